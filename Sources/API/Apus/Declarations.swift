@@ -41,11 +41,12 @@ public struct QueueOf<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
     ///   - formerly: The queue's name before a rename. Messages stay stored under it, and both names work.
     ///   - capacity: The number of waiting messages at which clients are rejected with `queue.full`.
     ///   - messageBytesMax: The maximum size of a message as JSON.
-    ///   - attempts: The maximum number of deliveries. A message is redelivered if the loop iteration that
-    ///     took it throws before completing it. After the last attempt, a waiting sender receives the error.
+    ///   - attempts: The maximum number of deliveries. A message is redelivered if the code that handles it
+    ///     throws before completing it. After the last attempt, a waiting sender receives the error.
     ///   - visibility: The delay before a message is redelivered.
     ///   - deadLetter: The name of a queue with the same body type that receives messages with no attempts
-    ///     left, even if it is full. Its `retention` limits how long they stay.
+    ///     left, even if it is full. Its `retention` limits how long they stay. By default, such messages are
+    ///     kept for 30 days in the queue `NAME:failed`.
     ///   - retention: The maximum time that a message waits. An older message is dropped when the queue is
     ///     next used, and a waiting sender receives `queue.message_expired`. The default is no limit.
     public init(

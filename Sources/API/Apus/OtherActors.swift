@@ -65,6 +65,7 @@ package struct OutgoingCall: Sendable {
     package var target: ActorAddress
     package var action: String
     package var input: [UInt8]
+    package var rollback: TurnCompensation?
 
     /// Creates a call to a built-in action.
     init(_ action: String, _ input: [UInt8], of target: ActorAddress) {

@@ -66,7 +66,9 @@ package protocol RunDriver: AnyObject, Sendable {
         _ message: TakenMessage, node: WorkflowCore.Node, index: Int, reply: [UInt8]
     ) async throws
     /// Sends a message to another actor.
-    @concurrent func send(_ name: String, in scope: WorkflowCore.Node, _ post: OutgoingPost) async throws
+    @concurrent func send(
+        _ name: String, in scope: WorkflowCore.Node, _ post: OutgoingPost, rollback: TurnCompensation?)
+        async throws
     /// Calls an action of another actor. Returns nil on timeout.
     @concurrent func call(
         _ name: String, in scope: WorkflowCore.Node, _ call: OutgoingCall, within: Duration?
@@ -89,6 +91,9 @@ package protocol RunDriver: AnyObject, Sendable {
     @concurrent func endScope(
         _ scope: WorkflowCore.Node, _ failure: (any Error)?, rollsBack: Bool
     ) async throws
+    /// Ends the scope in which `consume` handles its messages. After a failure, compensates the scope and
+    /// then releases the messages. Returns whether the messages were handled successfully.
+    @concurrent func endHandler(_ scope: WorkflowCore.Node, _ failure: (any Error)?) async throws -> Bool
     /// Returns the code version that is recorded under `name`. See `Workflow.version(_:latest:)`.
     @concurrent func version(
         _ name: String, in scope: WorkflowCore.Node, latest: UInt64
@@ -243,6 +248,7 @@ package struct TurnRequest: Sendable {
     package var body: @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects)
     /// If set, the turn's result is sent as the reply to this message.
     package var messageToComplete: (message: TakenMessage, node: WorkflowCore.Node, index: Int)?
+    package var rollback: TurnCompensation?
     package let failsIfOversized: Bool = OversizedTurn.shouldFail
 }
 
@@ -294,6 +300,8 @@ package struct MessageWaitRequest: Sendable {
     /// The maximum time that the oldest message waits for the batch to reach `limit`. It applies only when
     /// waiting on a single queue.
     package var batchWindow: Duration?
+    /// Whether a message that has failed before is taken alone. It applies only with `batchWindow`.
+    package var isolatesRetries: Bool = false
 }
 
 /// Selects which queued messages a receive operation takes. Other messages stay in their queue.

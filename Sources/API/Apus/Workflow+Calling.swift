@@ -29,7 +29,7 @@ extension Workflow {
         let post = try OutgoingPost(
             body, to: queue, of: ActorAddress.of(kind, key), delay: delay,
             options: MessageOptions(priority: priority, deduplicationKey: deduplicationKey))
-        try await driver.send(name, in: scope, post)
+        try await driver.send(name, in: scope, post, rollback: nil)
     }
 
     /// Sends a message to a completable queue of another actor exactly once, and waits for the reply.
@@ -110,7 +110,7 @@ extension OutgoingCall {
     /// The prefix of a request with options, followed by `DELAY/PRIORITY/KEY/QUEUE` (format version 4).
     private static let optionsPrefix: String = "apus:request-with:"
 
-    fileprivate init(_ request: OutgoingPost) {
+    init(_ request: OutgoingPost) {
         let (options, millis) = (
             request.options, (UInt64(clamping: request.delay.wholeMicroseconds) + 999) / 1_000
         )

@@ -32,10 +32,8 @@ extension Workflow {
         _ name: String, rollback: Bool = false,
         _ body: (inout Workflow<Definition>) async throws -> Value
     ) async throws -> Result<Value, AttemptFailure> {
-        let inner = try await driver.enterScope(name, in: scope)
-        var workflow = Workflow(
-            instance: instance, driver: driver, scope: inner, branch: branch,
-            path: HistoryPath(path.components + [.name(name)]))
+        var workflow = try await enterScope(name)
+        let inner = workflow.scope
         let failure: AttemptFailure
         do {
             let value = try await body(&workflow)
@@ -49,5 +47,12 @@ extension Workflow {
         }
         try await driver.endScope(inner, failure, rollsBack: rollback)
         return .failure(failure)
+    }
+
+    func enterScope(_ name: String) async throws -> Workflow {
+        let inner = try await driver.enterScope(name, in: scope)
+        return Workflow(
+            instance: instance, driver: driver, scope: inner, branch: branch,
+            path: HistoryPath(path.components + [.name(name)]))
     }
 }

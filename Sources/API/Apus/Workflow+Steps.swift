@@ -108,14 +108,7 @@ extension Workflow {
     public mutating func turn(
         _ name: String, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void
     ) async throws {
-        let instance = instance
-        _ = try await driver.turn(
-            TurnRequest(
-                name: name, scope: scope,
-                body: { now in
-                    let effects = try instance.runTurn(now: now) { turn in try body(&turn) }.effects
-                    return (.void, effects)
-                }, messageToComplete: nil))
+        _ = try await driver.turn(TurnRequest(name: name, scope: scope, body: erasedVoidTurn(body)))
     }
 
     /// Changes the actor and replies to a message with the result of `body`, in one commit.
@@ -188,7 +181,14 @@ extension Workflow {
         }
     }
 
-    private func erasedBody<Value: Codable & Sendable>(
+    func erasedVoidTurn(
+        _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void
+    ) -> @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects) {
+        let instance = instance
+        return { now in (.void, try instance.runTurn(now: now) { turn in try body(&turn) }.effects) }
+    }
+
+    func erasedBody<Value: Codable & Sendable>(
         _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
     ) -> @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects) {
         let instance = instance

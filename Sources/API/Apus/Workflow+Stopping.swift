@@ -45,7 +45,14 @@ extension Workflow {
                 "wait", from: [queue], within: nil, filter)
             return .stopped(try branch.recordReader(for: "wait").read(Stop.self, from: taken[0].body))
         }
-        let working = Ending("work") { branch in
+        let working = Self.workBranch(work, stoppedBy: Stop.self)
+        return try outcome(of: try await race(name, [stopping, working], isStoppable: true))
+    }
+
+    private static func workBranch<Value: Codable & Sendable, Stop: Codable & Sendable>(
+        _ work: @escaping @Sendable (inout Workflow<Definition>) async throws -> Value, stoppedBy: Stop.Type
+    ) -> Branch<Definition, WorkEnd<Value, Stop>> {
+        Branch("work") { branch in
             do {
                 let end = WorkEnd<Value, Stop>.finished(try await work(&branch))
                 // Catch encoding errors now: if this branch failed, the race would still await a stop.
@@ -56,7 +63,10 @@ extension Workflow {
                 return WorkEnd(failure: error, at: branch.path)
             }
         }
-        switch try await race(name, [stopping, working], isStoppable: true) {
+    }
+
+    private func outcome<Value, Stop>(of end: WorkEnd<Value, Stop>) throws -> WorkOutcome<Value, Stop> {
+        switch end {
         case .finished(let value): return .finished(value)
         case .stopped(let stop): return .stopped(stop)
         case .failed(let failure): throw failure.stepFailure(reportFinding: driver.reportFinding)
@@ -72,6 +82,43 @@ extension Workflow {
         _ work: @escaping @Sendable (inout Workflow<Definition>) async throws -> Void
     ) async throws -> WorkOutcome<NoOutput, Stop> {
         try await run(name, until: queue, after: number, where: isStop) { branch in
+            try await work(&branch)
+            return NoOutput()
+        }
+    }
+
+    /// Runs work with a time limit, across restarts and hibernation.
+    ///
+    /// ```swift
+    /// try await workflow.withDeadline("booking", in: .minutes(15)) { saga in try await book(&saga) }
+    /// ```
+    /// At the deadline, the work is cancelled like the losing branch of a race.
+    /// - Throws: A ``StepFailure`` whose `timedOut` is true at the deadline, or the error of the work as in
+    ///   `run(_:until:)`.
+    @discardableResult
+    public mutating func withDeadline<Value: Codable & Sendable>(
+        _ name: String, in duration: Duration,
+        _ work: @escaping @Sendable (inout Workflow<Definition>) async throws -> Value
+    ) async throws -> Value {
+        let timer = Branch<Definition, WorkEnd<Value, NoOutput>>("timer") { branch in
+            try await branch.sleep("deadline", for: duration)
+            return .stopped(NoOutput())
+        }
+        let end = try await race(name, Self.workBranch(work, stoppedBy: NoOutput.self), timer)
+        if case .finished(let value) = try outcome(of: end) { return value }
+        throw StepFailure(
+            step: "\(HistoryPath(path.components + [.name(name)]))", type: FailureRecord.timedOut,
+            message: "the deadline passed after \(duration)", attempts: 1, timedOut: true, history: [],
+            value: nil)
+    }
+
+    /// Runs work that has no result with a time limit.
+    @_disfavoredOverload
+    public mutating func withDeadline(
+        _ name: String, in duration: Duration,
+        _ work: @escaping @Sendable (inout Workflow<Definition>) async throws -> Void
+    ) async throws {
+        try await withDeadline(name, in: duration) { (branch) -> NoOutput in
             try await work(&branch)
             return NoOutput()
         }

@@ -9,6 +9,7 @@ package struct HeldMessages {
     package var all: [TakenMessage] { messages(under: 0).sorted { $0.number < $1.number } }
 
     private func messages(under index: Int32) -> [TakenMessage] {
+        if history.isHandled(index) { return [] }
         let item = history.items[Int(index)]
         switch item.entry?.operation {
         case .next(_, let taken):

@@ -77,7 +77,9 @@ extension WorkflowCore {
     }
 
     /// Returns whether the node is still valid, meaning that it has not been pruned.
-    package func isValid(_ node: Node) -> Bool { items[Int(node.index)].generation == node.generation }
+    package func isValid(_ node: Node) -> Bool {
+        node.index < items.count && items[Int(node.index)].generation == node.generation
+    }
 
     /// Returns whether code may still use the node: it is valid, and its branch is not closed.
     package func isOpen(_ node: Node) -> Bool {

@@ -57,7 +57,6 @@ extension WorkflowCore {
 }
 
 extension HistoryOperation {
-
     /// Whether the last attempt of a step or compensation may have taken effect even though no result was
     /// stored.
     package var isOutcomeUnknown: Bool {

@@ -206,9 +206,10 @@ extension WorkflowCore {
     /// that a join or race interrupted. Returns false if it belongs to a rollback of the whole run. Entries
     /// in `deleted` are ignored.
     func isCaught(_ index: Int32, besides deleted: Set<UInt64>) -> Bool {
-        let wasInterrupted = belongsToUnfinishedStep(index)
+        var wasInterrupted = belongsToUnfinishedStep(index)
         var index = items[Int(index)].parent
         while index > 0 {
+            if isHandler(index) { wasInterrupted = true }
             if let entry = items[Int(index)].entry, !deleted.contains(entry.sequence) {
                 if case .attempt(.some) = entry.operation { return true }
                 if wasInterrupted, !entry.operation.cancelledBranches.isEmpty { return true }

@@ -1,6 +1,6 @@
 import ApusBase
 
-/// Compensations, which reverse the effects of a failed run (W50 to W54). Each is a child node of its step.
+/// Compensations, which reverse the effects of a failed run (W50 to W54). Each is a child of its operation.
 extension WorkflowCore {
     /// Returns the node of a step's compensation, if it has one.
     package func rollback(of step: Node) -> Node? {
@@ -29,7 +29,9 @@ extension WorkflowCore {
     }
 
     func belongsToUnfinishedStep(_ rollback: Int32) -> Bool {
-        items[Int(items[Int(rollback)].parent)].entry?.operation.isOpen ?? false
+        guard let operation = items[Int(items[Int(rollback)].parent)].entry?.operation else { return false }
+        // A call in flight is not interrupted. It counts as completed, and its compensation awaits its outcome.
+        return operation.kind == .step && operation.isOpen
     }
 
     /// Returns the branches of a join or race that have pending compensations.

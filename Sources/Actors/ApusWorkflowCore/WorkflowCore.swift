@@ -239,6 +239,7 @@ package struct WorkflowCore: Sendable {
     /// Returns the messages received directly in a scope, in order. Each is paired with the `next` operation
     /// that received it and its index in that operation's batch.
     package func takenMessages(in scope: Node) -> [(next: Node, index: Int, message: TakenMessage)] {
+        if isHandled(scope.index) { return [] }
         let taken = items[Int(scope.index)].children.values.compactMap { child in
             guard let entry = items[Int(child)].entry, case .next(_, let messages?) = entry.operation
             else { return nil as (sequence: UInt64, next: Node, messages: [TakenMessage])? }

@@ -83,6 +83,10 @@ extension ActorError.Code {
     /// An operator cancelled the message before the run took it.
     public static let messageCancelled = Self(
         "queue.message_cancelled", 410, "Send it again if it is still needed.")
+
+    /// The consumer handled the message, but sent no reply.
+    public static let messageUnanswered = Self(
+        "queue.message_unanswered", 410, "Reply in the body of `consume`, or send without waiting.")
     /// The kind declares no such event.
     public static let eventUnknown = Self("event.unknown", 404, "Use an event from `metadata.known`.")
     /// Too many messages are waiting for delivery to the target's partition.
@@ -354,6 +358,7 @@ extension ActorError.Code {
         actionTimedOut, codeTrapped, actorQuarantined, actorParked, stateUnreadable, databaseUnreadable,
         runEnded, runFailed, runCancelled, notRecoverable, notPausable, notRestorable, halfRestored,
         internalError, unreadableReply, queueUnknown, queueFull, messageExpired, messageCancelled,
+        messageUnanswered,
         eventUnknown, outboxFull,
         tooLarge, tooManyMessages, tooDeep, scheduleInvalid, scheduleUnnamed, tooManySchedules,
         databaseStatement, databaseConstraint, databaseRefused, databaseLimit, databaseValue, databaseEnded,

@@ -89,6 +89,7 @@ extension LiveActor: StreamHost {
 
 extension LiveActor: QueueHost {
     var hasRunEnded: Bool { run.record.status.hasEnded }
+    var hasRunFailed: Bool { run.status == .failed }
     var isQuarantined: Bool { run.record.parking?.cause == .quarantined }
     var waiterCount: Int { slot.queue.senderCount }
 

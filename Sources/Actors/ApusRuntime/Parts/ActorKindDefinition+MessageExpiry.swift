@@ -25,7 +25,8 @@ extension ActorKindDefinition {
         return remaining
     }
 
-    private func retention(ofQueue name: String) -> Duration? {
-        queues[storedNames.queue(name)]?.rules.retention
+    func retention(ofQueue name: String) -> Duration? {
+        if let queue = queues[storedNames.queue(name)] { return queue.rules.retention }
+        return deadLetters.source(ofDefault: name) == nil ? nil : DeadLetterQueues.defaultRetention
     }
 }

@@ -46,7 +46,8 @@ struct MessageIntake {
             rules = try validate(body.bytes, for: queue, options, isAwaited: waits, host)
             if waits, host.waiterCount >= host.settings.waitersMax { throw .overloaded }
             blobHolder = try queues.blobs.holder(of: request.request)
-            isRefused = waits ? host.hasRunEnded : try host.rejectsMessages
+            let awaitsRecovery = request.isStoredCall && host.hasRunFailed
+            isRefused = waits ? host.hasRunEnded : try host.rejectsMessages && !awaitsRecovery
         } catch { return request.reply(.failure(error)) }
         if request.request.isWebhookEvent {
             // Accept the event even if the queue is full or the run has ended, because some providers never
@@ -91,9 +92,14 @@ struct MessageIntake {
         if queues.mailbox.count(in: queue) == 1 { logWaitingEvents(in: queue, "the run has ended", host) }
     }
 
-    /// Warns about the first message for an actor whose run completed before its kind had a workflow.
+    /// Warns about the first message for an actor whose run has failed, or predates its kind's workflow.
     private func warnIfNeverRead(_ queue: String, _ host: any QueueHost) {
         guard host.hasRunEnded, queues.mailbox.count(in: queue) == 1 else { return }
+        if host.hasRunFailed {
+            host.logger.warning(
+                "messages wait in queue \"\(queue)\" of \(host.address) until you recover or restart its run")
+            return
+        }
         host.logger.warning(
             """
             no run reads queue "\(queue)" of \(host.address); if its kind has a workflow now, start it with \
@@ -109,7 +115,8 @@ struct MessageIntake {
     /// Whether a queue accepts a message from another actor even beyond its capacity. That message is already
     /// committed, and leaving it with its sender would delay the later messages between the two partitions.
     private func hasRoomInBacklog(of queue: String, _ host: any QueueHost) -> Bool {
-        !host.hasRunEnded && queues.mailbox.byteCount(in: queue) < host.settings.queueBacklogBytesMax
+        let mayBeRead = !host.hasRunEnded || host.hasRunFailed
+        return mayBeRead && queues.mailbox.byteCount(in: queue) < host.settings.queueBacklogBytesMax
     }
 
     /// Queues a message from another actor.
@@ -138,9 +145,9 @@ struct MessageIntake {
             host.record([position()]) {}
             return true
         }
-        guard try !host.rejectsMessages else { throw ActorError.runEnded }
+        guard try !host.rejectsMessages || host.hasRunFailed else { throw ActorError.runEnded }
         queues.expire(in: [queue], host)
-        if mayUseBacklog, hasRoomInBacklog(of: queue, host) { rules.capacity = .max }
+        if mayUseBacklog || host.hasRunFailed, hasRoomInBacklog(of: queue, host) { rules.capacity = .max }
         let outgoing = OutgoingMessage(
             queue: queue, body: body, rules: rules,
             delay: .microseconds(Int64(clamping: delivery.delayMicros)),

@@ -9,6 +9,8 @@ import Logging
 /// Connects the queues to the run that takes messages, and to the senders that wait for replies.
 protocol QueueHost: TurnHost {
     var hasRunEnded: Bool { get }
+    /// Whether the run has failed. An operator can continue it, so it still accepts other actors' messages.
+    var hasRunFailed: Bool { get }
     var isParked: Bool { get }
     var isQuarantined: Bool { get }
     func isRunWaiting(on queue: String) -> Bool
@@ -214,7 +216,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     /// Removes and returns a queue's expired messages with the error for their senders, or returns nil if
     /// none have expired.
     private func removeExpired(from queue: String, _ host: any TurnHost) -> ([QueuedMessage], ActorError)? {
-        guard let retention = host.kind.queues[queue]?.rules.retention else { return nil }
+        guard let retention = host.kind.retention(ofQueue: queue) else { return nil }
         let time = host.now.rawValue
         let span = UInt64(clamping: retention.wholeMicroseconds)
         let expired = time > span ? mailbox.expire(queue, before: time - span) : []
@@ -284,45 +286,71 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         _ messages: [TakenMessage], _ error: any Error, _ host: any QueueHost
     ) -> (operations: [TurnOperation], notify: () -> Void) {
         guard !messages.isEmpty else { return ([], {}) }
-        let error = host.turns.publicError(error, of: "the run")
+        let error = host.turns.publicError(error, of: "a message handler")
         var operations: [TurnOperation] = []
         var failures = messages.map { ($0.number, error) }
-        // A dead-letter queue may have no consumer, so expire its old messages when new ones arrive.
-        for queue in Set(messages.compactMap { host.kind.queues[$0.queue]?.rules.deadLetterQueue }).sorted() {
-            guard let (expired, expiry) = removeExpired(from: queue, host) else { continue }
-            operations += expired.flatMap { delete($0, with: expiry, host) }
-            failures += expired.map { ($0.number, expiry) }
+        let byQueue = Dictionary(grouping: messages) { host.kind.deadLetters.queue(for: $0.queue) }
+        for (queue, letters) in byQueue.sorted(by: { $0.key < $1.key }) {
+            // A dead-letter queue may have no consumer, so expire its old messages when new ones arrive.
+            if let (expired, expiry) = removeExpired(from: queue, host) {
+                operations += expired.flatMap { delete($0, with: expiry, host) }
+                failures += expired.map { ($0.number, expiry) }
+            }
+            operations += deadLetter(letters, in: queue, host)
         }
-        operations += messages.flatMap {
-            deadLetter($0, host) + storeReply($0.requester, .failure(error), host)
-        }
+        operations += messages.flatMap { storeReply($0.requester, .failure(error), host) }
         return (
             operations,
             { for (number, error) in failures { host.notifyWaiters(of: number, .failure(error)) } }
         )
     }
 
-    private func deadLetter(_ message: TakenMessage, _ host: any TurnHost) -> [TurnOperation] {
-        guard let queue = host.kind.queues[message.queue]?.rules.deadLetterQueue,
-            var rules = host.kind.queues[queue]?.rules
-        else {
-            host.logger.warning(
-                """
-                message \(message.number) in queue "\(message.queue)" of \(host.address) failed its last \
-                attempt and was deleted; declare `deadLetter:` to keep such messages
-                """)
+    /// Whether a dead-letter queue accepts more messages. Only a default one is bounded, because it uses memory
+    /// that the program has not asked for.
+    func canKeepDeadLetters(in queue: String, _ host: any PartHost) -> Bool {
+        if host.kind.queues[queue] != nil { return true }
+        return host.admission.version >= .v7
+            && mailbox.byteCount(in: queue) < host.settings.queueBacklogBytesMax
+    }
+
+    private func deadLetter(
+        _ messages: [TakenMessage], in queue: String, _ host: any TurnHost
+    ) -> [TurnOperation] {
+        guard canKeepDeadLetters(in: queue, host) else {
+            for message in messages {
+                host.logger.warning(
+                    """
+                    message \(message.number) in queue "\(message.queue)" of \(host.address) failed its last \
+                    attempt and was deleted; declare `deadLetter:` to keep such messages
+                    """)
+            }
             return []
         }
-        if mailbox.count(in: queue) == rules.capacity {
+        logDeadLetters(count: messages.count, in: queue, host)
+        // Ignore the capacity: the messages were already acknowledged and must not be lost.
+        let rules = Queue<NoInput>(capacity: .max).rules
+        return messages.compactMap { message in
+            host.increment(\.deadLetters)
+            let letter = OutgoingMessage(
+                queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions(),
+                sender: message.sender)
+            return enqueue(letter, origin: message.firstNumber, host).map { .put($0) }
+        }
+    }
+
+    private func logDeadLetters(count: Int, in queue: String, _ host: any PartHost) {
+        guard let capacity = host.kind.queues[queue]?.rules.capacity else {
+            host.logger.warning(
+                """
+                new dead letters in queue "\(queue)" of \(host.address): \(count); retry them with \
+                `apus queues redeliver` before they expire
+                """)
+            return
+        }
+        let before = mailbox.count(in: queue)
+        if (before..<before + count).contains(capacity) {
             host.logger.warning("dead-letter queue \"\(queue)\" of \(host.address) exceeds its capacity")
         }
-        host.increment(\.deadLetters)
-        // Ignore the capacity: the message was already acknowledged and must not be lost.
-        rules.capacity = .max
-        let letter = OutgoingMessage(
-            queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions(),
-            sender: message.sender)
-        return enqueue(letter, origin: message.firstNumber, host).map { [.put($0)] } ?? []
     }
 }
 

@@ -150,6 +150,7 @@ struct CodeCompatibility: ActorProcedure {
     func refreshStatus() {
         var reason = parts.schedules.table.blockedReason
         for (queue, _) in parts.queues.mailbox.counts where reason == nil && !actor.hasRunEnded {
+            if actor.kind.deadLetters.contains(queue) { continue }
             reason =
                 PendingWork.message(queue: queue, body: [])
                 .missingDeclaration(in: actor.kind, prefix: "a queued message is waiting: ")?.reason
@@ -166,7 +167,9 @@ struct CodeCompatibility: ActorProcedure {
     /// Reports to a replay check the values outside the state and the history that the code cannot read.
     private func checkPendingWork(_ check: ReplayFindings.Reporter) {
         let mailbox = parts.queues.mailbox
-        let messages = actor.hasRunEnded ? [] : mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }
+        // No code reads a default dead-letter queue.
+        let queues = mailbox.counts.filter { actor.kind.deadLetters.source(ofDefault: $0.queue) == nil }
+        let messages = actor.hasRunEnded ? [] : queues.flatMap { mailbox.messages(in: $0.queue) }
         let invocations = parts.schedules.table.pendingInvocations
         let kind = actor.kind
         let connections = parts.connections.map { Array($0.table.openRecords.values) } ?? []

@@ -198,7 +198,7 @@ struct Deactivation: ActorProcedure {
         else { return }
         let mailbox = parts.queues.mailbox
         let messages = mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }
-        guard let expiry = actor.kind.expiryOfWebhookEvents(in: messages) else { return }
+        guard let expiry = actor.kind.expiryOfUnreadMessages(messages, of: run.record) else { return }
         if expiry <= actor.now.rawValue { destroyExpired() }
     }
 

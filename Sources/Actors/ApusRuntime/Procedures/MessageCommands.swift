@@ -34,7 +34,8 @@ struct MessageCommands {
 
     /// Moves dead letters to the end of their original queue, and resets their attempt counts. If `number` is
     /// nil, moves as many of the oldest messages as fit in the queue and in one batch.
-    func redeliver(_ number: UInt64?, from queue: String, to named: String?) throws(ActorError) -> String? {
+    func redeliver(_ number: UInt64?, from name: String, to named: String?) throws(ActorError) -> String? {
+        let queue = deadLetterQueue(named: name)
         let (target, rules) = try source(of: queue, named: named)
         let mailbox = actor.kind.omittingExpired(queues.mailbox, at: actor.now)
         let letters = mailbox.messages(in: queue).filter { number == nil || $0.number == number }
@@ -63,14 +64,22 @@ struct MessageCommands {
         return nil
     }
 
+    /// Accepts the name of an ordinary queue in place of its default dead-letter queue, if that has messages.
+    private func deadLetterQueue(named name: String) -> String {
+        let deadLetters = actor.kind.deadLetters
+        let own = deadLetters.queue(for: name)
+        let isDefault = deadLetters.source(ofDefault: own) != nil
+        return isDefault && !deadLetters.contains(name) && queues.mailbox.count(in: own) > 0 ? own : name
+    }
+
     /// Finds the queue that declares `queue` as its dead-letter queue, because messages do not store their
     /// original queue. If several queues do, `named` must select one.
     private func source(of queue: String, named: String?) throws(ActorError) -> (String, QueueRules) {
         let declared = actor.kind.queues
-        guard declared[queue] != nil else {
+        let sources = actor.kind.deadLetters.sources(of: queue)
+        guard declared[queue] != nil || !sources.isEmpty else {
             throw .queueUnknown(queue, kind: actor.address.kind, known: Array(declared.keys))
         }
-        let sources = declared.mapValues(\.rules).filter { $0.value.deadLetterQueue == queue }
         guard !sources.isEmpty else {
             throw .validation("queue \"\(queue)\" is not the dead-letter queue of any queue", field: "queue")
         }

@@ -37,7 +37,7 @@ struct ExpiryRule {
         let messages = try store.items(of: actor.id, in: partition, space: .message).map {
             try QueuedMessage.decode($0.body)
         }
-        guard let release = kind.expiryOfWebhookEvents(in: messages) else {
+        guard let release = kind.expiryOfUnreadMessages(messages, of: run) else {
             keptForEvents()
             return nil
         }
@@ -98,10 +98,12 @@ extension ActorKindDefinition {
     /// nil if an event is in a queue without such a period.
     ///
     /// The actor must be kept until then, because providers do not resend acknowledged events.
-    func expiryOfWebhookEvents(in messages: [QueuedMessage]) -> UInt64? {
-        let deadLetters = Set(queues.values.compactMap(\.rules.deadLetterQueue))
+    /// The same holds for the messages that other actors sent after the run had failed.
+    func expiryOfUnreadMessages(_ messages: [QueuedMessage], of run: RunRecord) -> UInt64? {
         var expiry: UInt64 = 0
-        for message in messages where message.isWebhookEvent {
+        for message in messages {
+            let awaitsRecovery = run.status == .failed && message.enqueuedAt > run.statusChangedAt
+            guard message.isWebhookEvent || awaitsRecovery else { continue }
             let queue = storedNames.queue(message.queue)
             guard !deadLetters.contains(queue) else { continue }
             guard let period = queues[queue]?.rules.retention else { return nil }

@@ -106,7 +106,7 @@ final class ExpirySweep {
             eventWarnings.logIfDue(shard.reading.monotonic) { [shard] _ in
                 shard.logger.warning(
                     """
-                    retention keeps \(actor.address), because it has unread webhook events; restart its run, \
+                    retention keeps \(actor.address), because it has unread messages; restart its run, \
                     or delete the events or the actor
                     """)
             }

@@ -16,12 +16,11 @@ struct AttentionFilter: Sendable {
         }
         // Scan the messages, because only the kind's code declares which queues hold dead letters. The index
         // has no term for them.
-        guard let kind = kinds[name], kind.queues.values.contains(where: { $0.rules.deadLetterQueue != nil })
-        else { return [] }
+        guard let kind = kinds[name], !kind.queues.isEmpty else { return [] }
         var found: Set<ActorID> = []
         try index.forEachMessage(of: name) { actor, bytes in
             guard !found.contains(actor), let message = try? QueuedMessage.decode(bytes) else { return }
-            if kind.isDeadLetterQueue(message.queue), !kind.hasExpired(message, at: now) {
+            if kind.deadLetters.contains(message.queue), !kind.hasExpired(message, at: now) {
                 found.insert(actor)
             }
         }
@@ -31,7 +30,7 @@ struct AttentionFilter: Sendable {
     func matches(_ actor: DescribedActor) throws -> Bool {
         guard reason != .deadLetters else {
             let kind = kinds[actor.address.kind.name]
-            return try actor.mailbox().counts.contains { $1 > 0 && kind?.isDeadLetterQueue($0) == true }
+            return try actor.mailbox().counts.contains { $1 > 0 && kind?.deadLetters.contains($0) == true }
         }
         if case .live(let live) = actor, reason == .setAsideValues {
             return SetAsideValues.exist(in: live.instance.encodedState)
@@ -44,11 +43,5 @@ struct AttentionFilter: Sendable {
         }
         return try actor.store.item(reason.itemID, of: actor.id, in: actor.partition.id, space: .attention)
             != nil
-    }
-}
-
-extension ActorKindDefinition {
-    fileprivate func isDeadLetterQueue(_ storedName: String) -> Bool {
-        queues.values.contains { $0.rules.deadLetterQueue == storedNames.queue(storedName) }
     }
 }

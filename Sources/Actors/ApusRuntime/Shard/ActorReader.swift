@@ -53,12 +53,15 @@ extension ListQueues: ActorReader {
     func read(_ actor: DescribedActor) throws -> Output {
         let declared = try actor.kind.queues
         let mailbox = try actor.mailbox()
-        let queues = Set(declared.keys).union(mailbox.counts.map(\.queue)).sorted().map { name in
-            Queue {
+        let deadLetters = try actor.kind.deadLetters
+        let names = Set(declared.keys).union(mailbox.counts.map(\.queue))
+        let queues = names.sorted().map { name in
+            let deadLetter = deadLetters.queue(for: name)
+            return Queue {
                 $0.name = name
                 $0.count = mailbox.count(in: name)
                 $0.capacity = declared[name]?.rules.capacity
-                $0.deadLetter = declared[name]?.rules.deadLetterQueue
+                $0.deadLetter = names.contains(deadLetter) ? deadLetter : nil
             }
         }
         return Output { $0.queues = queues }
@@ -69,7 +72,8 @@ extension ListMessages: ActorReader {
     func read(_ actor: DescribedActor) throws -> Output {
         let declared = try actor.kind.queues
         let all = try actor.mailbox().messages(in: queue)
-        guard declared[queue] != nil || !all.isEmpty else {
+        let isKnown = try declared[queue] != nil || !actor.kind.deadLetters.sources(of: queue).isEmpty
+        guard isKnown || !all.isEmpty else {
             throw ActorError.queueUnknown(queue, kind: actor.address.kind, known: Array(declared.keys))
         }
         let remaining = all.drop { $0.number <= after }

@@ -138,6 +138,7 @@ final class FakeHost: TurnHost {
     func addToCommit(_ operations: [TurnOperation]) { stagedOperations += operations }
     func whenCommitted(_ then: @escaping () -> Void) { commitCallbacks.append(then) }
     func touch() {}
+    var hasRunFailed: Bool { false }
     func turnWillBegin() {}
     func didAcceptInput(of request: ShardRequest) {}
     func deadlinesChanged() { parts.refreshTimes() }

@@ -191,6 +191,7 @@ extension FakeRunHost {
     var overflowTarget: ActorAddress? { nil }
     var rejectsMessages: Bool { hasRunEnded }
     var hasRunEnded: Bool { run.record.status.hasEnded }
+    var hasRunFailed: Bool { run.status == .failed }
     var isParked: Bool { false }
     var isQuarantined: Bool { false }
     var waiterCount: Int { 0 }

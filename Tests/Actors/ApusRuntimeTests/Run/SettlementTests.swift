@@ -76,15 +76,13 @@ extension HarnessNode where R == Logistics {
         try await waitFor("\(count) stored calls") {
             // Only a request restarts a crashed node.
             _ = try await describe("campaign", "c")
-            return try storedCallCount == count
+            return storedCallCount == count
         }
     }
 
     private var storedCallCount: Int {
-        get throws {
-            try (0..<UInt32(store.identity.ring.partitionCount)).reduce(0) {
-                try $0 + store.items(of: .partition, in: PartitionID(rawValue: $1), space: .call).count
-            }
+        (0..<UInt32(store.identity.ring.partitionCount)).reduce(0) {
+            $0 + store.items(of: .partition, in: PartitionID(rawValue: $1), space: .call).count
         }
     }
 

@@ -14,6 +14,7 @@ struct DeadLetters: Feature {
     /// The expected message bodies by queue name, oldest first. Nil (unknown) after an actor restore, which
     /// merges old and new messages.
     private var queues: [String: [Int]]? = ["letters": [], "retried": []]
+    private var till = TillModel()
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let id = dice.nextID()
@@ -23,6 +24,7 @@ struct DeadLetters: Feature {
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         if case .add(let id) = operation {
             if try await actor.enqueue("letters", String(id)) { queues?["letters"]?.append(id) }
+            try await till.send(id, beside: actor)
             return
         }
         guard actor.exists, let oldest = try await messages(in: "letters", actor).first else { return }
@@ -38,14 +40,21 @@ struct DeadLetters: Feature {
     }
 
     func check(_ actor: TestActor) async throws {
+        try await till.check(beside: actor)
         guard actor.exists, let queues, queues.values.contains(where: { !$0.isEmpty }) else { return }
         if actor.world.deployment.formatVersion == .current {
             let page = try await actor.world.get("/actors?kind=subject&attention=deadLetters&fields=key")
             let isFound = page.body["actors"]?.array?.contains {
                 $0["key"]?.array?.first?.string == actor.key
             }
+            // A cancellation or a failure also keeps the messages that the run was handling.
+            let counts = actor.description?["queues"]
+            let isKept = ["jobs", "signals", "texts", "approvals", "stops", "questions"].contains {
+                counts?["\($0):failed"]?.integer ?? 0 > 0
+            }
             try verify(
-                isFound == (queues["letters"] != []), "a search finds dead letters", "\(actor.key): \(page)")
+                isFound == (queues["letters"] != [] || isKept), "a search finds dead letters",
+                "\(actor.key): \(page)")
         }
         for (name, expected) in queues {
             let found = try await messages(in: name, actor).map(\.body)
@@ -64,10 +73,11 @@ struct DeadLetters: Feature {
     }
 
     mutating func handle(_ event: ActorEvent, _ actor: TestActor) {
-        if event == .destroyed { self = Self() }
+        if event == .destroyed { queues = Self().queues }
     }
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
         queues = scope == .actor ? nil : backup.queues
+        if scope == .deployment { till = backup.till }
     }
 }

@@ -4,6 +4,7 @@ import Apus
 struct ChangedProgram: Registry {
     let subject: Subject
     let ticket = Ticket()
+    let till = Till()
     let complaint: Complaint = Complaint()
     let notepad: Notepad = Notepad()
     let helpdesk = Helpdesk()

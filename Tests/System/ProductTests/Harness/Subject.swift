@@ -5,6 +5,7 @@ import Foundation
 struct Program: Registry {
     let subject: Subject
     let ticket = Ticket()
+    let till = Till()
     let complaint: Complaint = Complaint()
     let notepad: Notepad = Notepad()
     let helpdesk = Helpdesk()

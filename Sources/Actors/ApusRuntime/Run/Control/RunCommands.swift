@@ -260,7 +260,12 @@ struct RunCommands {
         let outcome =
             (input == nil ? "" : " with new input") + summary(discarding: interrupted)
             + childRunSummary(for: entries)
-        let command = PendingCommand(.restart(input: input), after: try rollbacks(of: interrupted))
+        var due = try rollbacks(of: interrupted)
+        if !hasEnded, status != .stalled {
+            // The restarted run handles the requeued messages of its consumers again.
+            due.formUnion(MessageHandlers(in: shared.core.history).pendingRollbacks(under: .root))
+        }
+        let command = PendingCommand(.restart(input: input), after: due)
         try claimActor(needsCode: true)
         if let parent = request.parent { shared.core.link(to: parent, isNew: false) }
         if !hasEnded { run.interruptions.interrupt(isFinal: true) }

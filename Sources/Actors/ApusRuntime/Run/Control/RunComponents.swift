@@ -20,6 +20,7 @@ struct RunComponents {
     var outbox: OutboxGate { OutboxGate(host, shared) }
     var hooks: RunHooks { RunHooks(host, shared) }
     var conditions: ConditionChecks { ConditionChecks(host, shared) }
+    var compensations: CompensationTable { CompensationTable(host, shared) }
     var awaitedRuns: AwaitedRuns { AwaitedRuns(host, shared) }
 
     // MARK: Operations
@@ -27,11 +28,14 @@ struct RunComponents {
     var steps: StepRunner { StepRunner(context: StepContext(host: host, shared: shared, state: state.steps)) }
     var interruptions: StepInterruptions { StepInterruptions(context: steps.context) }
     var forks: ForkRunner { ForkRunner(state: state.forks, steps: steps) }
+    var rollbacks: RollbackRunner { RollbackRunner(steps: steps) }
     var sleeps: RunSleeps { RunSleeps(recorder: recorder, waits: waits) }
     var leftovers: LeftoverMessages { LeftoverMessages(recorder: recorder) }
     var scopes: ScopeRunner { ScopeRunner(shared: shared, recorder: recorder, taken: taken, sleeps: sleeps) }
     var calls: RunCalls {
-        RunCalls(recorder: recorder, waits: waits, stopGate: stopGate, awaitedRuns: awaitedRuns)
+        RunCalls(
+            recorder: recorder, waits: waits, stopGate: stopGate, awaitedRuns: awaitedRuns,
+            compensations: compensations)
     }
     var children: ChildRuns {
         ChildRuns(shared: shared, recorder: recorder, scheduler: scheduler, calls: calls)

@@ -161,8 +161,9 @@ struct RunExecution: ExecutionControl {
     /// Discards what the closed execution has left in memory, and starts a new one.
     private func startPendingReplay() {
         run.state.execution.isReplayPending = false
-        run.steps.compensations.removeAll()
+        run.compensations.removeAll()
         shared.positions.removeBranches()
+        run.recorder.rejections.executionBegan()
         shared.core.reopen()
         run.catchUp.begin()
         start()
@@ -174,7 +175,7 @@ struct RunExecution: ExecutionControl {
     /// reviews the result, and a closed execution ignores it.
     private func codeReturned(_ result: Result<[UInt8], any Error>) {
         if let review = run.recorder.review {
-            review.finish(with: result, unregistered: run.steps.compensations.unregistered(under: .root))
+            review.finish(with: result, unregistered: run.compensations.unregistered(under: .root))
             return
         }
         guard !shared.core.isClosed else { return }
@@ -251,7 +252,7 @@ struct RunExecution: ExecutionControl {
         let selection = shared.core.record.pendingCommand?.rollbacks
         run.state.execution.task = Task(executorPreference: host) {
             do {
-                try await run.steps.compensations.compensate(.root, among: selection, initiator: .runtime)
+                try await run.rollbacks.compensate(.root, among: selection, initiator: .runtime)
             } catch {
                 // The execution was closed. The next one continues the rollback.
                 return
@@ -305,7 +306,7 @@ struct RunExecution: ExecutionControl {
             }
             host.streams.runEnded(StreamEnd(ended.status), host)
         }
-        run.steps.compensations.removeAll()
+        run.compensations.removeAll()
         let cancellations = run.releaseOtherRuns()
         host.record(hook ?? RecordableTurn(), also: change.operations + cancellations) {
             change.onCommit()
@@ -337,7 +338,7 @@ struct RunExecution: ExecutionControl {
     func close(isCancelled: Bool = true) {
         guard !shared.core.isClosed else { return }
         run.forks.abort(shared.core.close())
-        run.steps.compensations.removeAll()
+        run.compensations.removeAll()
         if isCancelled { tasks.forEach(host.cancel) }
     }
 

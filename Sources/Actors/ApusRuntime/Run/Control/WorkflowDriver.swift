@@ -86,6 +86,7 @@ final class WorkflowDriver: RunDriver {
         return try await run.stopGate.performUnlessStopped(request.name, in: request.scope) { [self] in
             let turns = RunTurns(
                 recorder: run.recorder, waits: run.waits, taken: run.taken, outbox: run.outbox,
+                compensations: run.compensations,
                 audit: run.state.audit?.conditions)
             try turns.perform(request, resuming: $0)
         }
@@ -171,16 +172,24 @@ final class WorkflowDriver: RunDriver {
     @concurrent func endScope(_ scope: Node, _ failure: (any Error)?, rollsBack: Bool) async throws {
         if let failure {
             try await failScope(scope, failure)
-            if rollsBack { try await run.steps.compensations.compensate(scope, initiator: .workflowCode) }
+            if rollsBack { try await run.rollbacks.compensate(scope, initiator: .workflowCode) }
         }
         try await run.scheduler.performImmediately { [self] in
             try run.scopes.endAttempt(scope, failure: failure)
         }
     }
 
+    @concurrent func endHandler(_ scope: Node, _ failure: (any Error)?) async throws -> Bool {
+        if let failure, failure is RunClosed { throw failure }
+        let handlers = RunHandlers(
+            shared: shared, recorder: run.recorder, scheduler: run.scheduler, taken: run.taken,
+            compensations: run.compensations, rollbacks: run.rollbacks)
+        return try await handlers.end(scope, failure: failure)
+    }
+
     @concurrent func checkpoint(_ name: String, in scope: Node) async throws {
         try await run.scheduler.performOperation { [self] in
-            try run.steps.compensations.checkpoint(name, in: scope, resuming: $0)
+            try run.compensations.checkpoint(name, in: scope, resuming: $0)
         }
     }
 
@@ -239,17 +248,19 @@ final class WorkflowDriver: RunDriver {
         }
         // Compensate the steps that the fork interrupted, because their outcomes will never be known.
         if !end.interrupted.isEmpty {
-            try await run.steps.compensations.compensate(
+            try await run.rollbacks.compensate(
                 end.node, among: end.interrupted, initiator: .workflowCode)
         }
         return end.results
     }
 
-    @concurrent func send(_ name: String, in scope: Node, _ post: OutgoingPost) async throws {
+    @concurrent func send(
+        _ name: String, in scope: Node, _ post: OutgoingPost, rollback: TurnCompensation?
+    ) async throws {
         try ActorError.checkSize(post.body.count, "the message", limit: ActorMessage.payloadBytesMax)
         try await audit?.check(name, in: scope) { [Array("\"\(post.target)\"".utf8), post.body] }
         try await run.stopGate.performUnlessStopped(name, in: scope) { [self] in
-            try run.calls.send(name, in: scope, post: post, resuming: $0)
+            try run.calls.send(name, in: scope, post: post, rollback: rollback, resuming: $0)
         }
     }
 

@@ -215,6 +215,7 @@ struct ForkRunner {
             }
             host.onShard {
                 state.branches[ticket] = nil
+                recorder.rejections.branchEnded(scope)
                 if state.tickets[scope] == ticket { state.tickets[scope] = nil }
                 if shared.core.isClosed { shared.lateCalls.branchEnded() }
                 catchUp.delayEnd(of: scope) { branchReturned(index, of: node, at: scope, result: result) }
@@ -291,7 +292,7 @@ struct ForkRunner {
         let ended = scopes(of: fork, ended: true)
         shared.core.addToDigest(branches: ended, at: node)
         let records = Self.records(of: fork, outcomes: outcomes)
-        steps.compensations.markIfIncomplete(fork: node)
+        CompensationTable(host, shared).markIfIncomplete(fork: node)
         let cancelledCalls = scopes(of: fork, ended: false).flatMap { awaitedRuns.calls(under: $0) }
         closeBranches(of: node)
         operations += awaitedRuns.withdraw(cancelledCalls)
@@ -344,7 +345,9 @@ struct ForkRunner {
             return
         }
         let interrupted = shared.core.history.rollbacksOfOpenSteps(under: node)
-        fork.call.resume(.success((results, node, interrupted)))
+        // The messages of a cancelled consumer have returned to their queue, and will be handled again.
+        let handlers = MessageHandlers(in: shared.core.history).pendingRollbacks(under: node)
+        fork.call.resume(.success((results, node, interrupted.union(handlers))))
     }
 
     /// Cancels the tasks of a fork's branches, and makes their operations throw (W45).
@@ -366,6 +369,7 @@ struct ForkRunner {
         let forks = pending.forks.compactMap { state.activeForks.removeValue(forKey: $0) }
         for fork in forks.sorted(by: { $0.ticket < $1.ticket }) {
             stopGate.remove(fork.node)
+            recorder.rejections.noteCancellation(at: fork.node)
             fork.call.failAtEpochEnd()
         }
     }

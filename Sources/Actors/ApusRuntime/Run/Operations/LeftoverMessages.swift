@@ -13,7 +13,7 @@ struct LeftoverMessages {
     /// The queues that contain messages. Dead-letter queues are excluded, because they need no consumer.
     private var counts: [(queue: String, count: Int)] {
         host.queues.mailbox.counts.filter { queue, count in
-            count > 0 && !host.kind.queues.values.contains { $0.rules.deadLetterQueue == queue }
+            count > 0 && !host.kind.deadLetters.contains(queue)
         }
     }
 

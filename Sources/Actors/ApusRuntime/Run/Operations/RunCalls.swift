@@ -12,11 +12,15 @@ struct RunCalls {
     let waits: RunWaits
     let stopGate: StopGate
     let awaitedRuns: AwaitedRuns
+    let compensations: CompensationTable
 
     private var host: any RunHost { recorder.host }
 
     /// Sends a message to another actor's queue, unless the history shows that it was sent.
-    func send(_ name: String, in scope: Node, post: OutgoingPost, resuming call: OpenOperation<Void>) throws {
+    func send(
+        _ name: String, in scope: Node, post: OutgoingPost, rollback: TurnCompensation?,
+        resuming call: OpenOperation<Void>
+    ) throws {
         recorder.review?.call(name, in: scope, to: post.target, hasTimeout: false)
         // A recorded message must replay, whatever the queue's limit is now. The error is not recorded, so
         // every replay must throw it again, including that of a rollback or a finished branch.
@@ -24,6 +28,7 @@ struct RunCalls {
             try recorder.requireOpen(scope)
             try ActorError.checkSize(post.body.count, "the message", limit: post.bodyBytesMax)
         }
+        compensations.register(rollback, named: name, in: scope)
         let (node, recorded) = try recorder.visit(name, kind: .send, in: scope)
         guard recorded == nil else {
             call.succeed()
@@ -32,7 +37,9 @@ struct RunCalls {
         var post = post
         post.trace = recorder.traces.trace(at: node)
         self.post(host.message(post), at: node, resuming: call) { sent, operation in
-            host.record([operation, recorder.addEntry(.send(sent), at: node)], then: call.succeed)
+            let entry = recorder.addEntry(.send(sent), at: node)
+            let compensation = compensations.add(rollback, named: name, to: node)
+            host.record([operation, entry] + compensation, then: call.succeed)
         }
     }
 
@@ -57,6 +64,7 @@ struct RunCalls {
         resuming call: OpenOperation<[UInt8]?>
     ) throws {
         recorder.review?.call(name, in: scope, to: outgoing.target, hasTimeout: timeout != nil)
+        compensations.register(outgoing.rollback, named: name, in: scope)
         let (node, recorded) = try recorder.visit(name, kind: .call, in: scope)
         let needsRun = outgoing.needsRun
         switch recorded {
@@ -77,9 +85,9 @@ struct RunCalls {
             let message = try makeMessage(for: outgoing, at: node, in: scope)
             post(message, at: node, resuming: call) { sent, operation in
                 let deadline = timeout.map { (host.now + $0).rawValue }
-                host.record([
-                    operation, recorder.addEntry(.call(sent, deadline: deadline, .waiting), at: node),
-                ])
+                let entry = recorder.addEntry(.call(sent, deadline: deadline, .waiting), at: node)
+                let compensation = compensations.add(outgoing.rollback, named: name, to: node)
+                host.record([operation, entry] + compensation)
                 awaitResponse(to: sent, needsRun: needsRun, until: deadline, at: node, resuming: call)
             }
         }
@@ -168,6 +176,7 @@ struct RunCalls {
         host.touch()
         let entry = recorder.addEntry(.call(sent, deadline: deadline, .answered(reply)), at: call.node)
         host.record([entry, extraOperation()]) { resume?(reply) }
+        compensations.callEnded(at: call.node)
         return true
     }
 }

@@ -56,7 +56,9 @@ struct RunMessages {
         // A wait with a filter or a batch window has exactly one queue.
         let selector = request.filter.map { MessageSelector($0, in: request.queues[0]) }
         let batch = request.batchWindow.map {
-            BatchWindow($0, size: request.limit, in: request.queues[0], of: host)
+            BatchWindow(
+                $0, size: request.limit, isolatesRetries: request.isolatesRetries, in: request.queues[0],
+                of: host)
         }
         // The fork that this wait stops, if it belongs to `Workflow.run(_:until:)`.
         let forkToStop = selector?.awaitsStopMessage == true ? stopGate.fork(stoppedBy: request.scope) : nil
@@ -81,7 +83,8 @@ struct RunMessages {
         if mayTakeNow, !offers.isCollecting(batch, at: host.now) {
             var pass = MessageSelector.Pass()
             let messages = offers.take(
-                from: request.queues, upTo: request.limit, matching: selector, at: host.now, for: node,
+                from: request.queues, upTo: request.limit, as: batch, matching: selector, at: host.now,
+                for: node,
                 pass: &pass)
             // The filter may have stalled the run.
             try recorder.requireOpen(node)

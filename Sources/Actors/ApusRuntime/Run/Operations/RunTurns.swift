@@ -9,12 +9,14 @@ struct RunTurns {
     let waits: RunWaits
     let taken: TakenMessages
     let outbox: OutboxGate
+    let compensations: CompensationTable
     let audit: ConditionAudit?
 
     private var host: any RunHost { recorder.host }
 
     /// Returns the recorded outcome of a turn, or executes the turn.
     func perform(_ request: TurnRequest, resuming call: OpenOperation<OperationResult>) throws {
+        compensations.register(request.rollback, named: request.name, in: request.scope)
         let (node, recorded) = try recorder.visit(request.name, kind: .turn, in: request.scope)
         switch recorded {
         case .turn(.completed(let value)):
@@ -56,7 +58,8 @@ struct RunTurns {
             let completion = try taken.markCompleted(message, with: value.bytes)
             if let completion { reply = completion }
         }
-        host.record(turn, also: [entry] + reply.operations, reply.onCommit)
+        let compensation = compensations.add(request.rollback, named: request.name, to: node)
+        host.record(turn, also: [entry] + compensation + reply.operations, reply.onCommit)
         if !turn.posts.isEmpty { outbox.refresh() }
         if let audited { audit?.endTurn(audited, result: value.bytes, recorder: recorder) }
         waits.afterRecord { call.resume(.success(.fresh(value.value))) }

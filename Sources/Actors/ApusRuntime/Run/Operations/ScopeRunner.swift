@@ -109,8 +109,25 @@ struct ScopeRunner {
             let start = shared.core.history.startOfIteration(of: loop)
         {
             stage(start, at: scope)
+            warnIfCompensationsAccumulate(in: loop, iteration: iteration, at: scope)
         }
         return .new
+    }
+
+    /// Warns once for each kind and loop that a failure would reverse the work of earlier messages.
+    private func warnIfCompensationsAccumulate(in loop: Node, iteration: UInt64, at scope: Node) {
+        guard !shared.core.history.takenMessages(in: scope).isEmpty,
+            let first = shared.core.history.firstIterationToCompensate(of: loop), first < iteration
+        else { return }
+        let name = recorder.path(of: loop).name
+        let isFirst = host.kind.stateCoding.markReported(
+            path: "rollbacks of \(host.address.kind.name) in \(name)")
+        guard isFirst else { return }
+        host.logger.warning(
+            """
+            loop "\(name)" of \(host.address) takes messages and keeps the rollbacks of earlier ones, so one \
+            failure also reverses their work; use `consume`, or `rollbackCheckpoint` in each iteration
+            """)
     }
 
     /// Deletes the entries of finished iterations, except for the recent ones that the kind retains.

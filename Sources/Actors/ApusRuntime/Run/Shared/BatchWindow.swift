@@ -9,10 +9,12 @@ struct BatchWindow {
     let queue: String
     private let size: Int
     private let windowMicros: UInt64
+    private let isolatesRetries: Bool
 
-    init(_ window: Duration, size: Int, in queue: String, of host: any RunHost) {
+    init(_ window: Duration, size: Int, isolatesRetries: Bool, in queue: String, of host: any RunHost) {
         let rules = host.kind.queues[queue]?.rules
         self.queue = queue
+        self.isolatesRetries = isolatesRetries
         // Cap the size and the window, so that the batch ends before the queue overflows or messages expire.
         self.size = max(1, min(size, rules?.capacity ?? size))
         let windowMax = rules?.retention.map { $0 / 2 } ?? window
@@ -25,5 +27,14 @@ struct BatchWindow {
         guard let arrivals = mailbox.arrivalTimes(ofFirst: size, in: queue) else { return nil }
         let isFull = mailbox.readyMessages(in: queue).count >= size
         return min(arrivals.lowerBound + windowMicros, isFull ? arrivals.upperBound : .max)
+    }
+
+    /// Reduces `limit` so that a message that has failed before is taken alone, if the wait asks for that.
+    func count(upTo limit: Int, in mailbox: MailboxCore) -> Int {
+        guard isolatesRetries else { return limit }
+        let new = mailbox.readyMessages(in: queue).prefix(limit).prefix {
+            $0.deliveryCount == 1 && $0.originalNumber == nil
+        }
+        return max(1, new.count)
     }
 }

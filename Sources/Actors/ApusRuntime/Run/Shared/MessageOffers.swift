@@ -100,7 +100,8 @@ struct MessageOffers {
         promoteDueMessages(of: batch, at: time)
         if isCollecting(batch, at: time) { return }
         let messages = take(
-            from: names, upTo: limit, matching: waits.selector(of: ticket), at: time, horizon: horizon,
+            from: names, upTo: limit, as: batch, matching: waits.selector(of: ticket), at: time,
+            horizon: horizon,
             for: wait.node, pass: &pass)
         guard !messages.isEmpty else { return }
         waits.deliver(messages, to: ticket)
@@ -127,11 +128,13 @@ struct MessageOffers {
     /// Dequeues up to `limit` messages, or the first message that matches `selector`. During a catch-up, the
     /// selector ignores messages that arrived after `horizon`.
     func take(
-        from names: [String], upTo limit: Int, matching selector: MessageSelector?, at time: Timestamp,
+        from names: [String], upTo limit: Int, as batch: BatchWindow?, matching selector: MessageSelector?,
+        at time: Timestamp,
         horizon: Timestamp? = nil, for node: Node, pass: inout MessageSelector.Pass
     ) -> [TakenMessage] {
         guard let selector else {
-            return queues.take(from: names, upTo: limit, at: time.rawValue).map(TakenMessage.init)
+            let count = batch?.count(upTo: limit, in: queues.mailbox) ?? limit
+            return queues.take(from: names, upTo: count, at: time.rawValue).map(TakenMessage.init)
         }
         let message = selector.select(at: time, recorder: recorder, pass: &pass)
         // Check that the scope is still open, because it can be closed while the user's filter runs.

@@ -161,7 +161,9 @@ struct ReplayReview {
             return check.finish(error.mismatch, advice: error.advice)
         }
         // An error at the end of the history is expected: the code may have wrapped `RunClosed`.
-        if !isRollingBack, history.endOfReplay == nil, case .failure(let error) = result {
+        if !isRollingBack, history.endOfReplay == nil, case .failure(let error) = result,
+            !(error is RunClosed)
+        {
             let failure: FailureRecord = host.turns.failureRecord(of: error)
             return check.finish("the run would fail: \(failure.type): \(failure.message)")
         }

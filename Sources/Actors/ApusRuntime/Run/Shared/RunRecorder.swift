@@ -20,6 +20,7 @@ struct RunRecorder {
 
     private var scheduler: RunScheduler { RunScheduler(host, shared) }
     var traces: RunTraces { RunTraces(host, shared) }
+    var rejections: RejectedOperations { RejectedOperations(host, shared) }
     /// The review of this replay by a deploy check. It is nil in normal execution.
     var review: ReplayReview? { host.replayCheck.map { ReplayReview(host: host, shared: shared, check: $0) } }
 
@@ -89,7 +90,10 @@ struct RunRecorder {
     func visit(
         _ name: String, kind: OperationKind, in scope: Node
     ) throws(RunClosed) -> (node: Node, recorded: HistoryOperation?) {
-        try requireOpen(scope)
+        guard isOpen(scope) else {
+            rejections.noteRejection(of: name, in: scope)
+            throw RunClosed()
+        }
         // Trim a full history only after the replay, which needs all of its entries.
         let isFull = shared.core.history.entryCount >= host.options.historyMax
         if isFull, shared.core.history.unvisitedEntryCount == 0 {
@@ -104,6 +108,7 @@ struct RunRecorder {
         guard let place else {
             // The execution may only replay, and has reached the end of the recorded operations.
             review?.stop(at: name, in: scope)
+            rejections.noteRejection(of: name, in: scope)
             throw RunClosed()
         }
         if let recorded = place.recorded { scheduler.countReplayed(recorded) }

@@ -127,7 +127,12 @@ struct RunWaits {
 
     /// Fails the given waits with `RunClosed`.
     func cancel(_ tickets: [RunCore.Ticket]) {
-        for ticket in tickets.sorted() { remove(ticket)?.call.failAtEpochEnd() }
+        for ticket in tickets.sorted() {
+            let wait = remove(ticket)
+            guard let wait else { continue }
+            RejectedOperations(host, shared).noteCancellation(at: wait.node)
+            wait.call.failAtEpochEnd()
+        }
     }
 
     private func remove(_ ticket: RunCore.Ticket) -> PendingWait? {

@@ -22,6 +22,8 @@ final class SharedRunState: @unchecked Sendable {
     var receivers: MessageReceivers.State = MessageReceivers.State()
     var offers: MessageOffers.State = MessageOffers.State()
     var stopGate: StopGate.State = StopGate.State()
+    var compensations: CompensationTable.State = CompensationTable.State()
+    var rejections: RejectedOperations.State = RejectedOperations.State()
     let outbox: OutboxGate.State = OutboxGate.State()
     var traces: RunTraces.State = RunTraces.State()
     var catchUp: CatchUp.State?

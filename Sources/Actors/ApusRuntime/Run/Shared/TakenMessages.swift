@@ -3,6 +3,7 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
+import Logging
 
 /// Records the messages that a run has taken, and completes, redelivers or discards them.
 struct TakenMessages {
@@ -86,6 +87,33 @@ struct TakenMessages {
         shared.core.visitCompletion(at: node, index: index)
     }
 
+    /// Fails the senders that still await a reply to the handled messages of a scope. Returns nil if there are
+    /// no such messages.
+    func failUnanswered(in scope: Node) -> RunChange? {
+        var operations: [TurnOperation] = []
+        var numbers: [UInt64] = []
+        let error = ActorError(.messageUnanswered, "the message was handled without a reply")
+        for (node, index, message) in shared.core.history.takenMessages(in: scope)
+        where host.kind.queues[message.queue]?.isCompletable == true {
+            let release = markReleased(message, at: node, index: index)
+            guard let release else { continue }
+            operations += [release] + queues.storeReply(message.requester, .failure(error), host)
+            numbers.append(message.number)
+        }
+        guard !numbers.isEmpty else { return nil }
+        return RunChange(operations: operations) {
+            for number in numbers { host.notifyWaiters(of: number, .failure(error)) }
+        }
+    }
+
+    /// Returns the dead-letter queue of a scope's messages if it cannot keep them.
+    func fullDeadLetterQueue(for scope: Node) -> String? {
+        guard let message = shared.core.history.takenMessages(in: scope).first?.message else { return nil }
+        let queue = host.kind.deadLetters.queue(for: message.queue)
+        queues.expire(in: [queue], host)
+        return queues.canKeepDeadLetters(in: queue, host) ? nil : queue
+    }
+
     // MARK: Releasing
 
     /// Returns the operation that records the release of a received message, or nil if it is already
@@ -101,9 +129,20 @@ struct TakenMessages {
         var operations: [TurnOperation] = []
         for (node, index, message) in taken {
             let release = markReleased(message, at: node, index: index)
-            if let release { operations += [release, reinsert(message)] }
+            guard let release else { continue }
+            operations += [release, reinsert(message)]
+            if index == 0 { warnIfApplied(message, at: node) }
         }
         return operations
+    }
+
+    private func warnIfApplied(_ message: TakenMessage, at node: Node) {
+        guard MessageHandlers(in: shared.core.history).hasEffects(after: node) else { return }
+        host.logger.warning(
+            """
+            message \(message.number) returns to queue "\(message.queue)" of \(host.address), although the \
+            code after "\(recorder.path(of: node))" may have applied it; take it with `next(_:from:commit:)`
+            """)
     }
 
     /// Puts a message back into its queue, in its old position.
@@ -114,8 +153,11 @@ struct TakenMessages {
 
     /// Redelivers or discards the messages that a failed scope has taken and not completed (W34).
     /// - Parameter then: Called after the change is committed, or at once if the scope holds no messages.
-    func release(takenIn scope: Node, because error: any Error, then: @escaping () -> Void = {}) {
-        let change = release(scope, because: error, mayRedeliver: true) + RunChange(onCommit: then)
+    func release(
+        takenIn scope: Node, because error: any Error, mayRedeliver: Bool = true,
+        then: @escaping () -> Void = {}
+    ) {
+        let change = release(scope, because: error, mayRedeliver: mayRedeliver) + RunChange(onCommit: then)
         guard !change.operations.isEmpty else {
             then()
             return
@@ -147,7 +189,9 @@ struct TakenMessages {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
         for (node, index, message) in shared.core.history.takenMessages(in: scope) {
-            guard queues.requiresCompletion(message, host) else { continue }
+            // A message at the top level is part of the run's own input, and stays in its history.
+            let isKept = scope != .root && host.formatVersion >= .v7
+            guard isKept || queues.requiresCompletion(message, host) else { continue }
             let settled = markReleased(message, at: node, index: index)
             guard let settled else { continue }
             operations.append(settled)

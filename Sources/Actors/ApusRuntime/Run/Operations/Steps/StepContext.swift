@@ -5,7 +5,6 @@ struct StepContext {
         var steps: StepRunner.State = StepRunner.State()
         var attempts: AttemptRecorder.State = AttemptRecorder.State()
         var permits: StepPermits.State = StepPermits.State()
-        var compensations: Compensations.State = Compensations.State()
     }
 
     let host: any RunHost

@@ -17,7 +17,7 @@ struct StepFailures {
     private var hooks: RunHooks { RunHooks(host, shared) }
     private var steps: StepRunner { StepRunner(context: context) }
     private var permits: StepPermits { StepPermits(context: context) }
-    private var compensations: Compensations { Compensations(context: context) }
+    private var compensations: StepCompensations { StepCompensations(context: context) }
     private var attempts: AttemptRecorder { AttemptRecorder(context: context) }
     private var emitter: StepEmitter { StepEmitter(context: context) }
 

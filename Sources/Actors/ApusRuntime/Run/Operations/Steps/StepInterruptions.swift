@@ -47,6 +47,7 @@ struct StepInterruptions {
             }
             step.abandonAttempt(reason: "cancelled")
             if host.isAwake { emitter.end(step, .cancelled) }
+            RejectedOperations(host, shared).noteCancellation(at: step.node)
             step.call.failAtEpochEnd()
         }
     }

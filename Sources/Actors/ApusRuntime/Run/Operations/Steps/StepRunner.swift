@@ -31,7 +31,7 @@ struct StepRunner {
     var permits: StepPermits { StepPermits(context: context) }
     var jobs: RemoteSteps { RemoteSteps(context: context) }
     var leases: RunLeases { RunLeases(context: context) }
-    var compensations: Compensations { Compensations(context: context) }
+    private var compensations: StepCompensations { StepCompensations(context: context) }
     var attempts: AttemptRecorder { AttemptRecorder(context: context) }
     var emitter: StepEmitter { StepEmitter(context: context) }
 

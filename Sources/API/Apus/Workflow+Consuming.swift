@@ -1,0 +1,183 @@
+import ApusWorkflowCore
+
+extension Workflow {
+    #if CheckedLoops
+    /// The body of a consumer, which receives a scope and a message or a batch.
+    public typealias ConsumerBody<Input, Result> =
+        @Sendable (inout Workflow<Definition>, Input) async throws -> Result
+    #else
+    /// The body of a consumer, which receives a scope and a message or a batch.
+    public typealias ConsumerBody<Input, Result> = (inout Workflow<Definition>, Input) async throws -> Result
+    #endif
+
+    /// Handles the messages of a queue one at a time, indefinitely.
+    ///
+    /// ```swift
+    /// try await workflow.consume("orders", from: \.orders) { scope, order in
+    ///     try await scope.step("ship", retry: .upTo(3)) { try await ship(order.body) }
+    /// }
+    /// ```
+    ///
+    /// When `body` returns, its operations are final. If it throws, only its own operations are compensated,
+    /// and the message is delivered again until the queue's `attempts` are used up. It is then kept as a dead
+    /// letter. In both cases, the consumer continues.
+    @preconcurrency
+    public mutating func consume<Body, Reply>(
+        _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
+        _ body: ConsumerBody<Message<Body, Reply>, Void>
+    ) async throws -> Never {
+        let source = ConsumedQueue(queue: try queueName(queue))
+        try await loop(name) { iteration in
+            _ = try await iteration.handleNext(from: source) { try await body(&$0, $1[0]) }
+        }
+    }
+
+    /// Handles the messages of a queue one at a time, until `body` returns `.done`.
+    @discardableResult
+    @preconcurrency
+    public mutating func consume<Body, Reply, Result: Codable & Sendable>(
+        _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
+        _ body: ConsumerBody<Message<Body, Reply>, LoopStep<Result>>
+    ) async throws -> Result {
+        let source = ConsumedQueue(queue: try queueName(queue))
+        return try await loop(name) { (iteration) -> LoopStep<Result> in
+            try await iteration.handleNext(from: source) { try await body(&$0, $1[0]) } ?? .again
+        }
+    }
+
+    /// Handles the messages of a queue in batches, indefinitely.
+    ///
+    /// A batch begins when `limit` messages are queued, or the oldest has waited for `window`. If `body`
+    /// throws, each message of the batch has used one attempt. A message that has failed before is delivered
+    /// alone, so that one bad message cannot fail the others again.
+    @preconcurrency
+    public mutating func consume<Body, Reply>(
+        _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, upTo limit: Int,
+        window: Duration = .zero, _ body: ConsumerBody<[Message<Body, Reply>], Void>
+    ) async throws -> Never {
+        let source = ConsumedQueue(queue: try queueName(queue), limit: max(1, limit), window: window)
+        try await loop(name) { iteration in _ = try await iteration.handleNext(from: source, body) }
+    }
+
+    /// Handles the messages of a queue in batches, until `body` returns `.done`.
+    @discardableResult
+    @preconcurrency
+    public mutating func consume<Body, Reply, Result: Codable & Sendable>(
+        _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, upTo limit: Int,
+        window: Duration = .zero, _ body: ConsumerBody<[Message<Body, Reply>], LoopStep<Result>>
+    ) async throws -> Result {
+        let source = ConsumedQueue(queue: try queueName(queue), limit: max(1, limit), window: window)
+        return try await loop(name) { (iteration) -> LoopStep<Result> in
+            try await iteration.handleNext(from: source, body) ?? .again
+        }
+    }
+
+    // The compiler cannot infer `Result` from a body that returns a plain `.done`, hence these overloads.
+
+    /// Handles the messages of a queue one at a time, until `body` returns `.done` without a result.
+    @_disfavoredOverload
+    @preconcurrency
+    public mutating func consume<Body, Reply>(
+        _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
+        _ body: ConsumerBody<Message<Body, Reply>, LoopStep<NoOutput>>
+    ) async throws {
+        let _: NoOutput = try await consume(name, from: queue, body)
+    }
+
+    /// Handles the messages of a queue in batches, until `body` returns `.done` without a result.
+    @_disfavoredOverload
+    @preconcurrency
+    public mutating func consume<Body, Reply>(
+        _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, upTo limit: Int,
+        window: Duration = .zero, _ body: ConsumerBody<[Message<Body, Reply>], LoopStep<NoOutput>>
+    ) async throws {
+        let _: NoOutput = try await consume(name, from: queue, upTo: limit, window: window, body)
+    }
+
+    /// Takes the next messages and handles them in a final scope. Returns nil if that has failed.
+    private func handleNext<Body, Reply, Value>(
+        from source: ConsumedQueue, _ body: (inout Workflow, [Message<Body, Reply>]) async throws -> Value
+    ) async throws -> Value? {
+        let request = MessageWaitRequest(
+            name: "next", scope: scope, queues: [source.queue], limit: source.limit,
+            batchWindow: source.window, isolatesRetries: true)
+        let (node, taken) = try await driver.nextMessages(request)
+        let reader = recordReader(for: request.name)
+        if source.window == nil, taken.count > 1 {
+            throw reader.stallOnMismatch("the history has a batch, but the code reads one message")
+        }
+        let messages = try taken.enumerated().map {
+            try Message<Body, Reply>($1, node: node, index: $0, reader)
+        }
+        var handler = try await enterScope(MessageHandlers.scopeName)
+        let value: Value
+        do {
+            value = try await body(&handler, messages)
+        } catch {
+            _ = try await driver.endHandler(handler.scope, error)
+            return nil
+        }
+        let isHandled = try await driver.endHandler(handler.scope, nil)
+        return isHandled ? value : nil
+    }
+
+    // MARK: Taking a message with a turn
+
+    /// Takes a message and applies it to the actor exactly once.
+    ///
+    /// ```swift
+    /// try await branch.next("payment", from: \.payments, commit: { turn, cents in turn.state.paid += cents })
+    /// ```
+    ///
+    /// The turn `commit` also settles the message, so that neither a lost race nor a later error returns it to
+    /// its queue. The turn `rollback` reverses `commit` if the run is rolled back.
+    @discardableResult
+    public mutating func next<Body>(
+        _ name: String, from queue: KeyPath<Definition.Queues, Queue<Body>>,
+        where isWanted: (@Sendable (Body) -> Bool)? = nil,
+        commit: @escaping @Sendable (inout Turn<Definition>, Body) throws -> Void,
+        rollback: (@Sendable (inout Turn<Definition>, Body) throws -> Void)? = nil
+    ) async throws -> Message<Body, Never> {
+        let filter = isWanted.map { MessageFilter($0) }
+        let (node, taken) = try await takeMessages(name, from: [try queueName(queue)], within: nil, filter)
+        return try await settle(taken[0], at: node, name: name, commit: commit, rollback: rollback)
+    }
+
+    /// Takes a message and applies it to the actor exactly once. Returns `nil` after `timeout`.
+    @discardableResult
+    public mutating func next<Body>(
+        _ name: String, from queue: KeyPath<Definition.Queues, Queue<Body>>, within timeout: Duration,
+        where isWanted: (@Sendable (Body) -> Bool)? = nil,
+        commit: @escaping @Sendable (inout Turn<Definition>, Body) throws -> Void,
+        rollback: (@Sendable (inout Turn<Definition>, Body) throws -> Void)? = nil
+    ) async throws -> Message<Body, Never>? {
+        let filter = isWanted.map { MessageFilter($0) }
+        let (node, taken) = try await takeMessages(
+            name, from: [try queueName(queue)], within: timeout, filter)
+        guard let message = taken.first else { return nil }
+        return try await settle(message, at: node, name: name, commit: commit, rollback: rollback)
+    }
+
+    private func settle<Body: Codable & Sendable>(
+        _ taken: TakenMessage, at node: WorkflowCore.Node, name: String,
+        commit: @escaping @Sendable (inout Turn<Definition>, Body) throws -> Void,
+        rollback: (@Sendable (inout Turn<Definition>, Body) throws -> Void)?
+    ) async throws -> Message<Body, Never> {
+        let message = try Message<Body, Never>(taken, node: node, index: 0, recordReader(for: name))
+        let body = message.body
+        var request = TurnRequest(
+            name: "\(name) (commit)", scope: scope, body: erasedVoidTurn { try commit(&$0, body) },
+            messageToComplete: (taken, node, 0))
+        if let rollback { request.rollback = turnCompensation { try rollback(&$0, body) } }
+        _ = try await driver.turn(request)
+        return message
+    }
+}
+
+/// The queue of a consumer, and the size of its batches.
+private struct ConsumedQueue: Sendable {
+    let queue: String
+    var limit: Int = 1
+    /// Nil if the consumer handles single messages.
+    var window: Duration?
+}

@@ -1,0 +1,78 @@
+import Apus
+import ApusBase
+import ApusWorkflowCore
+import Logging
+
+/// Ends the scope in which `consume` has handled its messages (W153).
+struct RunHandlers {
+    typealias Node = WorkflowCore.Node
+
+    let shared: SharedRunState
+    let recorder: RunRecorder
+    let scheduler: RunScheduler
+    let taken: TakenMessages
+    let compensations: CompensationTable
+    let rollbacks: RollbackRunner
+
+    private var host: any RunHost { recorder.host }
+
+    /// Makes a handler's operations final, or compensates them and then releases its messages.
+    /// - Returns: Whether the handler has succeeded.
+    @concurrent func end(_ scope: Node, failure: (any Error)?) async throws -> Bool {
+        let error = try await scheduler.performImmediately { try recordOutcome(of: scope, failure: failure) }
+        guard let error else { return true }
+        try await rollbacks.compensate(scope, initiator: .workflowCode)
+        try await scheduler.performOperation { try releaseMessages(of: scope, because: error, resuming: $0) }
+        return false
+    }
+
+    /// Records the outcome before any compensation, so that no replay can succeed after a partial rollback.
+    /// - Returns: The error of the handler, or nil if it has succeeded.
+    private func recordOutcome(of scope: Node, failure: (any Error)?) throws -> (any Error)? {
+        try recorder.leave(scope)
+        if case .attempt(let recorded)? = shared.core.history.recordedOperation(at: scope) {
+            recorder.leaveRecordedScope(scope)
+            return recorded.map { failure ?? recorder.error(at: scope, failure: $0) }
+        }
+        let iteration = try iteration(of: scope)
+        guard let failure else {
+            let replies = taken.failUnanswered(in: iteration)
+            host.addToCommit(compensations.removeAll(under: scope))
+            host.addToCommit([recorder.addEntry(.attempt(nil), at: scope)])
+            // Otherwise the outcome is written with the loop's next record.
+            if let replies { host.record(replies) }
+            return nil
+        }
+        try recorder.requireFormat(.v7, for: "keeping the failed message of a consumer")
+        var record = host.turns.failureRecord(of: failure)
+        record.value = nil
+        try recorder.requireOpen(scope)
+        host.addToCommit([recorder.addEntry(.attempt(record), at: scope)])
+        taken.release(takenIn: scope, because: failure)
+        host.logger.warning(
+            "\"\(recorder.path(of: iteration))\" of \(host.address) failed to handle a message: \(record.summary)"
+        )
+        return failure
+    }
+
+    private func releaseMessages(
+        of scope: Node, because error: any Error, resuming call: OpenOperation<Void>
+    ) throws {
+        let iteration = try iteration(of: scope)
+        if let queue = taken.fullDeadLetterQueue(for: iteration) {
+            throw recorder.stall(
+                "queue \"\(queue)\" has no room for another dead letter; redeliver some, and recover the run")
+        }
+        // Another attempt would repeat an effect that was not reversed.
+        let isReversed = !MessageHandlers(in: shared.core.history).hasFailedRollback(under: scope)
+        taken.release(takenIn: iteration, because: error, mayRedeliver: isReversed, then: call.succeed)
+    }
+
+    /// Returns the iteration that took a handler's messages. Throws unless it may record new work.
+    private func iteration(of scope: Node) throws(RunClosed) -> Node {
+        try recorder.requireOpen(scope)
+        guard !shared.core.history.isReplayOnly(scope), let iteration = shared.core.history.parent(of: scope)
+        else { throw RunClosed() }
+        return iteration
+    }
+}

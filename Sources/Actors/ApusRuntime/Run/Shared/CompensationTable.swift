@@ -1,0 +1,148 @@
+import Apus
+import ApusBase
+import ApusWorkflowCore
+
+/// Tracks the pending compensations of a run's operations (W50 to W54).
+///
+/// The history stores which compensations are pending. Closures cannot be stored, so each execution registers
+/// them again as it reaches their operations.
+struct CompensationTable {
+    typealias Node = WorkflowCore.Node
+
+    /// The code that reverses an operation.
+    enum Handler {
+        /// Runs as a step, under the limit of the step that it reverses.
+        case step(name: String, limit: StepLimit?, body: @Sendable () async throws -> Void)
+        case turn(name: String, TurnCompensation)
+    }
+
+    struct State {
+        /// The code of each compensation, by its node in the history.
+        fileprivate var handlers: [Node: Handler] = [:]
+        /// The wait of each rollback that needs the outcome of a call, by the node of that call.
+        fileprivate var outcomeWaits: [Node: RunCore.Ticket] = [:]
+        /// Whether some closures are not registered, because a race ended before a losing branch had
+        /// replayed.
+        fileprivate(set) var isIncomplete: Bool = false
+        /// The number of handlers above which `removePruned` examines them again.
+        fileprivate var pruneThreshold: Int = 0
+    }
+
+    let host: any RunHost
+    private let shared: SharedRunState
+
+    init(_ host: any RunHost, _ shared: SharedRunState) {
+        self.host = host
+        self.shared = shared
+    }
+
+    private var recorder: RunRecorder { RunRecorder(host, shared) }
+    private var waits: RunWaits { RunWaits(host, shared) }
+
+    subscript(node: Node) -> Handler? { shared.compensations.handlers[node] }
+
+    /// Adds a pending compensation to an operation, and returns the changes for that operation's record.
+    func add(to operation: Node) -> [TurnOperation] {
+        // Replace any earlier entry: compensations run in reverse entry order, so entries must be ordered by
+        // when their operations ended.
+        let deletions = remove(of: operation)
+        let node = shared.core.addRollback(to: operation)
+        return deletions + [recorder.addEntry(.unstartedRollback, at: node)]
+    }
+
+    /// Adds and registers the compensation of a new call, send or turn, if it has one.
+    func add(_ rollback: TurnCompensation?, named name: String, to operation: Node) -> [TurnOperation] {
+        guard let rollback else { return [] }
+        let changes = add(to: operation)
+        register(.turn(name: name, rollback), for: operation)
+        return changes
+    }
+
+    /// Stores the code that reverses an operation, if the history contains a compensation for it.
+    func register(_ handler: Handler, for operation: Node) {
+        guard let node = shared.core.history.rollback(of: operation) else { return }
+        shared.compensations.handlers[node] = handler
+        removePruned()
+    }
+
+    /// Registers the compensation of a recorded call, send or turn. Call this before visiting the operation,
+    /// because a replay for a rollback stops at a call that is in flight.
+    func register(_ rollback: TurnCompensation?, named name: String, in scope: Node) {
+        guard let rollback, recorder.isOpen(scope),
+            let operation = shared.core.history.node(named: name, in: scope)
+        else { return }
+        register(.turn(name: name, rollback), for: operation)
+    }
+
+    /// Returns the pending compensations in a scope whose closures this execution has not registered.
+    func unregistered(under scope: Node) -> [Node] {
+        shared.core.history.rollbacks(under: scope).filter { shared.compensations.handlers[$0] == nil }
+    }
+
+    /// Sets `isIncomplete` if a join or race ends before all of its compensation closures are registered.
+    func markIfIncomplete(fork node: Node) {
+        if !unregistered(under: node).isEmpty { shared.compensations.isIncomplete = true }
+    }
+
+    // MARK: Calls in flight
+
+    /// Begins a wait whose trigger is signalled when the call at `node` has its response.
+    func awaitOutcome(of call: Node, _ wait: PendingWait) {
+        shared.compensations.outcomeWaits[call] = waits.add(wait)
+        host.report(.waitBegan)
+    }
+
+    func callEnded(at call: Node) {
+        let ticket = shared.compensations.outcomeWaits.removeValue(forKey: call)
+        if let ticket { waits.signal(ticket) }
+    }
+
+    // MARK: Removing
+
+    /// Drops the compensations of all earlier steps (W50).
+    func checkpoint(_ name: String, in scope: Node, resuming call: OpenOperation<Void>) throws {
+        let (node, recorded) = try recorder.visit(name, kind: .checkpoint, in: scope)
+        guard recorded == nil else {
+            call.succeed()
+            return
+        }
+        let entry = recorder.addEntry(.checkpoint, at: node)
+        let deletions = shared.core.history.rollbacks(before: node).flatMap(delete)
+        host.record([entry] + deletions, then: call.succeed)
+    }
+
+    func remove(of operation: Node) -> [TurnOperation] {
+        shared.core.history.rollback(of: operation).map(delete) ?? []
+    }
+
+    /// Makes the operations of a scope final.
+    func removeAll(under scope: Node) -> [TurnOperation] {
+        shared.core.history.rollbacks(under: scope).flatMap(delete)
+    }
+
+    private func delete(_ node: Node) -> [TurnOperation] {
+        shared.compensations.handlers[node] = nil
+        return shared.core.removeRollback(node).map(TurnOperation.deleteEntry)
+    }
+
+    /// Releases the closures of compensations whose history entries were pruned.
+    private func removePruned() {
+        guard shared.compensations.handlers.count > shared.compensations.pruneThreshold else {
+            return
+        }
+        shared.compensations.handlers = shared.compensations.handlers.filter {
+            shared.core.history.isValid($0.key)
+        }
+        shared.compensations.pruneThreshold = 2 * shared.compensations.handlers.count
+    }
+
+    /// Releases all compensation closures, which may retain the actor.
+    func removeAll() { shared.compensations = State() }
+}
+
+extension HistoryOperation {
+    /// A compensation without attempts, which is due as soon as a rollback reaches it.
+    fileprivate static var unstartedRollback: HistoryOperation {
+        .rollback(.retrying(at: 0), attempts: 0, log: AttemptLog(), startedAt: 0)
+    }
+}

@@ -1,0 +1,133 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import ApusRuntime
+import Logging
+import Synchronization
+import Testing
+
+/// A node without threads, so that a test can act between any two rounds. It restarts after a crash.
+final class SteppedNode {
+    private final class Collected<Value: Sendable>: Sendable { let values = Mutex<[Value]>([]) }
+
+    private struct Handler: LogHandler {
+        let lines: Collected<String>
+        var logLevel: Logger.Level = .warning
+        var metadata: Logger.Metadata = [:]
+
+        subscript(metadataKey key: String) -> Logger.MetadataValue? {
+            get { metadata[key] }
+            set { metadata[key] = newValue }
+        }
+
+        func log(event: LogEvent) { lines.values.withLock { $0.append("\(event.message)") } }
+    }
+
+    let clock: ManualClock
+    private(set) var store = MemoryStore()
+    private(set) var roundCount = 0
+    /// Called before each round.
+    var beforeRound: (SteppedNode) throws -> Void = { _ in }
+    private var host: ActorHost
+    private let makeHost: (MemoryStore) -> ActorHost
+    private let lines = Collected<String>()
+    /// The unanswered requests, which a restart repeats.
+    private var requests: [(ActorRequest, Collected<Result<ActorReply, ActorError>>)] = []
+    private var requestCount = 0
+
+    init(_ registry: some Registry, configure: (inout HostSettings) -> Void = { _ in }) throws {
+        let kinds = try RegistryReader.kinds(of: registry)
+        var settings = HostSettings(shards: 2)
+        settings.steppedSeed = 1
+        configure(&settings)
+        let logger = Logger(label: "stepped") { [lines] _ in Handler(lines: lines) }
+        clock = ManualClock()
+        makeHost = { [clock, settings] store in
+            ActorHost(kinds: kinds, store: store, clock: clock, settings: settings, logger: logger) { _ in }
+        }
+        host = makeHost(store)
+    }
+
+    deinit { host.crashAndTearDown() }
+
+    func logLines(with text: String) -> [String] { lines.values.withLock { $0.filter { $0.contains(text) } } }
+
+    /// Crashes now, and again after `records` more records.
+    func restart(crashingAfter records: Int? = nil) {
+        let reopened = store.reopened(crashAfter: records)
+        store.crash()
+        host.crashAndTearDown()
+        store = reopened
+        host = makeHost(store)
+        requests.removeAll { !$1.values.withLock(\.isEmpty) }
+        for (request, results) in requests { submit(request, results) }
+    }
+
+    private func submit(_ request: ActorRequest, _ results: Collected<Result<ActorReply, ActorError>>) {
+        host.submit(request) { [store] result in
+            if !store.isCrashed { results.values.withLock { $0.append(result) } }
+        }
+    }
+
+    /// Submits a request, and returns a function that reads its result.
+    @discardableResult
+    func submit(
+        _ operation: ActorRequest.Operation, to path: String
+    ) throws -> () -> Result<ActorReply, ActorError>? {
+        requestCount += 1
+        let target = try #require(ActorAddress(path: path))
+        let request = ActorRequest(target: target, operation: operation, identity: .key("\(requestCount)"))
+        let results = Collected<Result<ActorReply, ActorError>>()
+        requests.append((request, results))
+        submit(request, results)
+        return { results.values.withLock(\.first) }
+    }
+
+    @discardableResult
+    func perform(_ operation: ActorRequest.Operation, on path: String) throws -> ActorReply {
+        let result = try submit(operation, to: path)
+        try run()
+        return try #require(result()).get()
+    }
+
+    func send(_ json: String, to queue: String, of path: String) throws {
+        try perform(.send(queue: queue, body: Payload(json), options: MessageOptions()), on: path)
+    }
+
+    func command(_ command: Steering.Command, on path: String) throws {
+        try perform(.steer(Steering(command, by: "ada")), on: path)
+    }
+
+    func describe(_ path: String) throws -> Payload {
+        guard case .document(let document) = try perform(.describe, on: path) else { return .null }
+        return document
+    }
+
+    func status(of path: String) throws -> String? { try describe(path)["run"]?["status"]?.string }
+
+    /// Returns a member of the actor's description as JSON.
+    func json(_ group: String, _ member: String, of path: String) throws -> String? {
+        try describe(path)[group]?[member].map { String(decoding: $0.bytes, as: UTF8.self) }
+    }
+
+    /// Runs until the node is idle, and fires the timers that are due within `duration`.
+    func run(for duration: Duration = .zero) throws {
+        let end = (clock.reading().wall + duration).rawValue
+        for _ in 0..<100_000 {
+            try beforeRound(self)
+            roundCount += 1
+            let isBusy = host.step()
+            if store.isCrashed {
+                restart()
+                continue
+            }
+            host.assertInvariants()
+            if isBusy || (0..<host.shardCount).contains(where: host.hasWork) { continue }
+            let now = clock.reading().wall.rawValue
+            let next = host.nextDeadline() ?? .max
+            if now >= end, next > now { return }
+            clock.advance(to: max(now, min(next, end)))
+        }
+        Issue.record("the node never became idle")
+    }
+}

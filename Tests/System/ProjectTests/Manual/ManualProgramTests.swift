@@ -1,0 +1,21 @@
+import Foundation
+import Testing
+
+@Suite("The sagas of the manual")
+struct ManualProgramTests {
+    @Test(
+        "The fault tests run the workflow that the page shows",
+        arguments: [
+            ("start/tutorial.md", "Order"), ("workflows/compensation.md", "Trip"),
+            ("actors/queues.md", "Checkout"),
+        ])
+    func testedWorkflowMatchesPage(page: String, type: String) throws {
+        let lines = try SourceText(root: Repository.root, path: "docs/\(page)").lines
+        let actor = lines.drop { !$0.contains("struct \(type): DurableActor") }.prefix { $0 != "}" }
+        let workflow = actor.drop { !$0.contains("func run(") }.dropFirst().joined()
+        let tested = try SourceText(
+            root: Repository.root, path: "Tests/Actors/ApusRuntimeTests/Sagas/ManualPrograms.swift")
+        #expect(workflow.contains("rollback:"))
+        #expect(tested.text.filter { !$0.isWhitespace }.contains(workflow.filter { !$0.isWhitespace }))
+    }
+}
