@@ -41,7 +41,7 @@ void apus_ledger_note_foreign_trap(void) { note(foreign_trap_record, 0); }
 __attribute__((weak)) void _exit(int status) {
     const struct apus_actor_thread *thread = apus_thread_current();
     if (thread != NULL && thread->visit != 0 && thread->marker != NULL)
-        note(exit_record, *thread->marker & ~(uint64_t)APUS_CODE_MASK);
+        note(exit_record, apus_marker_mark(thread->marker));
     for (;;) syscall(SYS_exit_group, status);
 }
 

@@ -181,8 +181,8 @@ static void on_trap(int signal, siginfo_t *info, void *context) {
         }
         apus_thread_note_trap(thread);
         // The watchdog attributes this trap, and the thread never runs again.
-        if (thread->marker != NULL) *thread->marker = 0;
-        thread->signal = signal;
+        apus_marker_free(thread->marker);
+        __atomic_store_n(&thread->signal, signal, __ATOMIC_RELEASE);
         apus_traps_ring();
         if (!is_sound) apus_process_await_deadline();
         for (;;) pause();
@@ -305,7 +305,7 @@ void apus_thread_keep_reserve(struct apus_actor_thread *thread) {
 
 void apus_thread_retire(struct apus_actor_thread *thread) {
     apus_thread_here = NULL;
-    if (thread->marker != NULL) *thread->marker = 0;
+    apus_marker_free(thread->marker);
     thread->marker = NULL;
     if (thread->signal_stack != NULL) {
         stack_t none = {.ss_flags = SS_DISABLE};

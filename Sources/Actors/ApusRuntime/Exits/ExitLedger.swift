@@ -224,7 +224,7 @@ package final class ExitLedger: @unchecked Sendable {
         thread.pointee.marker = nil
     }
 
-    /// Marks an actor's step or action as suspended until the caller sets the marker to zero.
+    /// Marks an actor's step or action as suspended until the caller passes the marker to `free`.
     /// - Returns: nil if so much code is suspended that it is no useful evidence.
     func markSuspended(_ mark: ExitMark) -> Marker? {
         let range = Self.suspensionMarkers
@@ -239,6 +239,9 @@ package final class ExitLedger: @unchecked Sendable {
         }
         return nil
     }
+
+    /// Frees a marker atomically, because other shards may be probing it.
+    static func free(_ marker: Marker?) { apus_marker_free(marker) }
 
     /// Records a possible cause of the next exit that blames no actor. For a record with further words, call
     /// this last, because the time makes the record valid.
@@ -273,7 +276,7 @@ package final class ExitLedger: @unchecked Sendable {
         }
         let isInUserCode = thread.visit != 0
         guard isInUserCode, let marker = thread.marker else { return }
-        let mark = marker.pointee & ~MarkerValue.activityMask
+        let mark = apus_marker_mark(marker)
         // A thread without a shard uses its own name and the process's ledger.
         let executor = thread.shard.map { Unmanaged<ShardExecutor>.fromOpaque($0).takeUnretainedValue() }
         let threadName = thread.name.map(String.init(cString:))

@@ -14,7 +14,10 @@ extension LiveActor: TurnHost {
     var turns: TurnRunner { TurnRunner(parts, self) }
     var logPosition: LogPosition { partition.position }
 
-    func addToCommit(_ operations: [TurnOperation]) { commit.add(operations) }
+    func addToCommit(_ operations: [TurnOperation]) {
+        assert(shard.isOnShard)
+        commit.add(operations)
+    }
 
     func replyToRead(_ request: ShardRequest, with result: Result<ActorReply, ActorError>) {
         shard.replyToRead(request, with: result)
@@ -28,12 +31,16 @@ extension LiveActor: TurnHost {
     }
 
     func scheduleNextRound(_ body: @escaping () -> Void) {
+        assert(shard.isOnShard)
         // `unsafe` is acceptable because the closure runs only on the shard.
         nonisolated(unsafe) let body = body
         shard.executor.postToNextRound { self.whenOutsideTurn(body) }
     }
 
-    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { shard.counters[keyPath: counter] += 1 }
+    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) {
+        assert(shard.isOnShard)
+        shard.counters[keyPath: counter] += 1
+    }
 
     func didAcceptInput(of request: ShardRequest) {
         if !isParked { partition.inputSampler.sample(request.request.operation, self) }

@@ -40,7 +40,8 @@ extension LiveActor {
     }
 
     var admission: RecordAdmission {
-        RecordAdmission(version: shard.store.formatVersion, storedFeature: commit.storedFeature)
+        assert(shard.isOnShard)
+        return RecordAdmission(version: shard.store.formatVersion, storedFeature: commit.storedFeature)
     }
 
     /// Appends a record even if only the wake time has changed.

@@ -28,7 +28,7 @@ extension LiveActor {
         case .request(let queue, let body, let timeout, let options):
             parts.queues.intake.send(body, to: queue, options, waits: true, timeout, request, self)
         case .destroy:
-            parts.actions.respond(to: request, .hook("onDestroy"), self) {
+            parts.actions.respond(to: request, .hook("onDestroy"), self) { now in
                 (.destroyed, try instance.destroy(now: now, caller: request.request.context))
             }
         case .delete(let condition):
@@ -37,7 +37,7 @@ extension LiveActor {
                 return replyToRead(request, with: .success(.output(SteeringOutcome.kept.document)))
             }
             let reply = ActorReply.output(SteeringOutcome(changed: true, detail: "deleted").document)
-            parts.actions.respond(to: request, .hook("onDestroy"), self) {
+            parts.actions.respond(to: request, .hook("onDestroy"), self) { now in
                 (reply, try instance.destroy(now: now, caller: request.request.context))
             }
         case .database(let use): parts.database.perform(use, request, self)
@@ -117,10 +117,10 @@ extension LiveActor {
             let (reply, turn) = try turns.perform(
                 site, in: message.trace, mayExceedOutboxLimit: message.isOneWay
             ) {
-                () throws -> (ActorReply, TurnEffects?) in
+                [now] () throws -> (ActorReply, TurnEffects?) in
                 if message.destroysTarget { return (.destroyed, try instance.destroy(now: now, caller: nil)) }
                 return try parts.actions.call(
-                    action, input, outputBytesMax: ActorMessage.payloadBytesMax, self)
+                    action, input, at: now, outputBytesMax: ActorMessage.payloadBytesMax, self)
             }
             let operations =
                 [partition.inbox.markApplied(place)]

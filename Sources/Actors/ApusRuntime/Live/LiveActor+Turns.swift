@@ -20,10 +20,14 @@ extension LiveActor {
         return try shard.executor.runContained(self, body)
     }
 
-    func beginTurnWithoutThread(_ place: TurnSite) { turnSite = place }
+    func beginTurnWithoutThread(_ place: TurnSite) {
+        assert(shard.isOnShard)
+        turnSite = place
+    }
 
     /// Ends a turn started by `beginTurnWithoutThread`, and calls `first` before any deferred work.
     func endTurnWithoutThread(_ first: () -> Void) {
+        assert(shard.isOnShard)
         (turnSite, turnCaller) = (nil, nil)
         resumeWaitingWork()
         first()
@@ -31,6 +35,7 @@ extension LiveActor {
 
     /// Calls `body` immediately if no turn is running, and otherwise after the current turn.
     func whenOutsideTurn(_ body: @escaping () -> Void) {
+        assert(shard.isOnShard)
         if turnSite == nil { body() } else { slot.queue.afterTurn.append(body) }
     }
 

@@ -110,8 +110,14 @@ final class LiveActor: @unchecked Sendable {
     var isCreated: Bool { id != .partition }
 
     var lifecycle: Lifecycle {
-        get { slot.lifecycle }
-        _modify { yield &slot.lifecycle }
+        get {
+            assert(shard.isOnShard)
+            return slot.lifecycle
+        }
+        _modify {
+            assert(shard.isOnShard)
+            yield &slot.lifecycle
+        }
     }
 
     /// Whether user code is disabled in this activation.

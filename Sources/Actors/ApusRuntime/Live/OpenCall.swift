@@ -3,6 +3,7 @@ import Apus
 /// Tracks the open calls of an actor's code, so that they can fail when its epoch ends.
 protocol OpenCallOwner: AnyObject {
     var calls: OpenSet<OpenCall> { get set }
+    var executor: ShardExecutor { get }
 }
 
 /// A pending call from user code into the runtime, for example one that awaits a commit. It resumes exactly
@@ -14,6 +15,7 @@ class OpenCall: OpenEntry, @unchecked Sendable {
     final var openSetIndex: Int?
 
     init(of actor: any OpenCallOwner) {
+        assert(actor.executor.isOnShard)
         self.actor = actor
         actor.calls.insert(self)
     }
@@ -24,6 +26,7 @@ class OpenCall: OpenEntry, @unchecked Sendable {
 
     /// Unregisters the call. Returns false if it has already ended and must not be resumed again.
     final func unregister() -> Bool {
+        assert(actor.executor.isOnShard)
         guard openSetIndex != nil else { return false }
         actor.calls.remove(self)
         return true

@@ -107,22 +107,33 @@ final class OwnedPartition: @unchecked Sendable {
         shard.round.records.append(SealedRecord(partition: id, position: position, hash: hash, bytes: bytes))
     }
 
-    var isServing: Bool { phase == .serving }
-    var hasEnded: Bool { phase == .over }
+    var isServing: Bool {
+        assert(shard.isOnShard)
+        return phase == .serving
+    }
+    var hasEnded: Bool {
+        assert(shard.isOnShard)
+        return phase == .over
+    }
 
     var observers: Observers {
+        assert(shard.isOnShard)
         let observers = observersIfUsed ?? Observers(self)
         observersIfUsed = observers
         return observers
     }
 
     /// Returns the partition time, which never decreases, even across owners.
-    func now(_ reading: ClockReading) -> Timestamp { clock.advance(to: reading) }
+    func now(_ reading: ClockReading) -> Timestamp {
+        assert(shard.isOnShard)
+        return clock.advance(to: reading)
+    }
 
     // MARK: Log
 
     /// Assigns the next log position to a record, and adds it to the hash chain.
     func seal(_ body: consuming TurnBody, _ reading: ClockReading) -> SealedRecord {
+        assert(shard.isOnShard)
         let time = clock.advance(to: reading).rawValue
         if isCommitted { waitingSince = reading.monotonic }
         position = position.next
@@ -141,12 +152,14 @@ final class OwnedPartition: @unchecked Sendable {
 
     /// Performs `release` when everything appended so far is committed.
     func holdUntilCommit(_ release: Release) {
+        assert(shard.isOnShard)
         outputGate.append(release)
         gatePositions.append(position)
     }
 
     /// Performs `release` when everything up to a position is committed.
     func holdUntilCommit(_ release: Release, at position: LogPosition) {
+        assert(shard.isOnShard)
         var place = outputGate.endIndex
         while place > outputGate.startIndex, gatePositions[place - 1] > position { place -= 1 }
         outputGate.insert(release, at: place)
@@ -156,6 +169,7 @@ final class OwnedPartition: @unchecked Sendable {
     var isCommitted: Bool { committedPosition >= position }
 
     func commit(_ position: LogPosition, _ reading: ClockReading) {
+        assert(shard.isOnShard)
         guard position > committedPosition else { return }
         committedPosition = position
         waitingSince = reading.monotonic
@@ -184,10 +198,14 @@ final class OwnedPartition: @unchecked Sendable {
     }
 
     /// Asks the state store to apply the partition's records without its usual delay.
-    func requestApply() { shard.round.applyRequests.insert(id) }
+    func requestApply() {
+        assert(shard.isOnShard)
+        shard.round.applyRequests.insert(id)
+    }
 
     /// Calls `then` once the state store has applied `position`. It is not called if the epoch ends first.
     func whenApplied(_ position: LogPosition, _ then: @escaping () -> Void) {
+        assert(shard.isOnShard)
         guard shard.store.appliedPosition(of: id) < position else { return then() }
         applyCallbacks.append { [self] in whenApplied(position, then) }
         requestApply()
@@ -337,6 +355,7 @@ final class OwnedPartition: @unchecked Sendable {
     /// Ends the epoch: aborts the actors, discards uncommitted output, and fails open requests and
     /// subscriptions.
     func endEpoch() {
+        assert(shard.isOnShard)
         phase = .over
         applyCallbacks = []
         let starts = exchange(&overdueActors, with: []).count + (hasServed ? 0 : 1)

@@ -8,6 +8,7 @@ final class PartitionTable {
     /// The number of actors that `didApply` may unload before it yields to the next round.
     private static let unloadsPerRound: UInt64 = 128
 
+    private let executor: ShardExecutor
     /// The partitions, indexed by their numbers.
     private var byID: [OwnedPartition?] = []
     /// The unprocessed events. Storing them here instead of on the stack preserves them if user code traps or
@@ -28,15 +29,22 @@ final class PartitionTable {
     var lowDiskThrottle = LogThrottle(every: .seconds(60))
     let sweeps = SweepTimers()
 
+    init(on executor: ShardExecutor) { self.executor = executor }
+
     subscript(id: PartitionID) -> OwnedPartition? {
-        Int(id.rawValue) < byID.count ? byID[Int(id.rawValue)] : nil
+        assert(executor.isOnShard)
+        return Int(id.rawValue) < byID.count ? byID[Int(id.rawValue)] : nil
     }
-    var values: some Sequence<OwnedPartition> { byID.lazy.compactMap { $0 } }
+    var values: some Sequence<OwnedPartition> {
+        assert(executor.isOnShard)
+        return byID.lazy.compactMap { $0 }
+    }
     var servedIDs: [PartitionID] { values.compactMap { $0.isServing ? $0.id : nil } }
     var timerCount: Int { values.reduce(0) { $0 + $1.timers.count } }
     var hasUnprocessedWork: Bool { !events.isEmpty || partitionWithOutput != nil }
 
     func handle(_ arrived: [PartitionEvent], on shard: Shard) {
+        assert(executor.isOnShard)
         performReleases()
         events.append(contentsOf: arrived)
         while let event = events.popFirst() {

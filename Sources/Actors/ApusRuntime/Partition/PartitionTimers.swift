@@ -16,11 +16,13 @@ final class PartitionTimers {
 
     /// Replaces the actor's deadline, in microseconds since 1970.
     func schedule(_ actor: ActorID, at due: UInt64) {
+        assert(partition.shard.isOnShard)
         timers.schedule(actor, at: due)
         registerDeadline()
     }
 
     func cancel(_ actor: ActorID) {
+        assert(partition.shard.isOnShard)
         timers.cancel(actor)
         registerDeadline()
     }

@@ -27,20 +27,22 @@ final class ActionPart: ActorPart, ActionOwner {
 
     func perform(_ name: String, _ input: Payload, _ request: ShardRequest, _ host: any ActionHost) {
         guard !host.kind.asyncActions.contains(name) else { return start(name, input, request, host) }
-        respond(to: request, .action(name), isQuery: host.kind.queries.contains(name), host) {
+        respond(to: request, .action(name), isQuery: host.kind.queries.contains(name), host) { now in
             try call(
-                name, input.bytes, outputBytesMax: RecordedValue.bytesMax, caller: request.request.context,
+                name, input.bytes, at: now, outputBytesMax: RecordedValue.bytesMax,
+                caller: request.request.context,
                 host)
         }
     }
 
     /// Calls the code of a synchronous action, inside a turn.
     func call(
-        _ name: String, _ input: [UInt8], outputBytesMax: Int, caller: RequestContext? = nil,
+        _ name: String, _ input: [UInt8], at now: Timestamp, outputBytesMax: Int,
+        caller: RequestContext? = nil,
         _ host: any TurnHost
     ) throws -> (ActorReply, TurnEffects?) {
         let (output, effects) = try host.instance.perform(
-            name, input: input, now: host.now, scheduledAt: nil, caller: caller)
+            name, input: input, now: now, scheduledAt: nil, caller: caller)
         try ActorError.checkSize(output.count, "the action's output", limit: outputBytesMax)
         return (.output(Payload(output)), effects)
     }
@@ -48,11 +50,13 @@ final class ActionPart: ActorPart, ActionOwner {
     /// Runs a turn, and replies to the request with its result.
     func respond(
         to request: ShardRequest, _ place: TurnSite, isQuery: @autoclosure () -> Bool = false,
-        _ host: any TurnHost, _ body: () throws -> (ActorReply, TurnEffects?)
+        _ host: any TurnHost, _ body: (_ now: Timestamp) throws -> (ActorReply, TurnEffects?)
     ) {
+        let now = host.now
         do {
             let (reply, turn) = try host.turns.perform(
-                place, in: request.request.trace, mayExceedOutboxLimit: request.isOneWay, body)
+                place, in: request.request.trace, mayExceedOutboxLimit: request.isOneWay
+            ) { try body(now) }
             host.didAcceptInput(of: request)
             if turn.isQuery { return host.replyToRead(request, with: .success(reply)) }
             deduplication.respond(to: request, with: .success(reply), recording: turn, host)
@@ -208,10 +212,11 @@ final class ActionPart: ActorPart, ActionOwner {
         do {
             let place = name.map(TurnSite.turn) ?? .ofAction(action.name)
             let isOneWay = action.requests.first?.isOneWay == true
+            let now = host.now
             let (value, turn) = try host.turns.perform(
                 place, in: action.trace, mayExceedOutboxLimit: isOneWay
             ) {
-                try body(host.now)
+                try body(now)
             }
             var extra: [TurnOperation] = []
             if let key {

@@ -106,12 +106,13 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
         }
         let caller = call.request.request.context
         let user = caller?.subject ?? caller?.name ?? call.key.id.description
-        let record = ConnectionRecord(call.key, user: user, since: host.now)
+        let now = host.now
+        let record = ConnectionRecord(call.key, user: user, since: now)
         let (_, turn) = try host.turns.perform(.hook("onConnect")) {
             (
                 (),
                 try hooks.connect(
-                    record, parameters: call.input.parameters.bytes, now: host.now, caller: caller)
+                    record, parameters: call.input.parameters.bytes, now: now, caller: caller)
             )
         }
         host.record(turn, also: []) {
@@ -149,8 +150,9 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
             else { break }
             var isTemporary = false
             let failed = { isTemporary = Self.isTemporary($0) }
+            let now = host.now
             let hook = host.turns.performHook("onDisconnect", isRepeatable: true, failed: failed) {
-                try hooks.disconnect(record, now: host.now)
+                try hooks.disconnect(record, now: now)
             }
             guard !isTemporary else {
                 wakeTime = host.now + .seconds(1)

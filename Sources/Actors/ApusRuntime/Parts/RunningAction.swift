@@ -99,7 +99,7 @@ final class RunningAction: @unchecked Sendable {
     /// Ends the action and releases its task, which breaks their retain cycle.
     func close(cancelling: Bool) {
         hasEnded = true
-        marker.take()?.pointee = 0
+        ExitLedger.free(marker.take())
         span.take()?.end(error: cancelling ? "cancelled" : nil)
         if cancelling { task?.cancel() }
         task = nil

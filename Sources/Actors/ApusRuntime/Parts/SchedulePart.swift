@@ -179,9 +179,10 @@ final class SchedulePart: ActorPart {
     /// the schedule are written first, so that the action's changes to its own schedule take precedence.
     private func perform(_ firing: Firing, _ advance: [TurnOperation], _ host: any TurnHost) {
         do {
+            let now = host.now
             var (output, turn) = try host.turns.perform(.action(firing.action), mayExceedOutboxLimit: true) {
                 let (output, effects) = try host.instance.perform(
-                    firing.action, input: firing.input, now: host.now, scheduledAt: firing.dueTime,
+                    firing.action, input: firing.input, now: now, scheduledAt: firing.dueTime,
                     caller: nil)
                 return (output, effects ?? TurnEffects())
             }

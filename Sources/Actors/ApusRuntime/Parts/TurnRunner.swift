@@ -67,7 +67,7 @@ struct TurnRunner {
     ///   - mayExceedOutboxLimit: Whether to accept the turn's messages even if the outbox or one of the
     ///     actor's queues is full. Pass true if the turn cannot be retried.
     ///   - body: Runs the user code, and returns its result and effects. The effects are nil for a read-only
-    ///     turn.
+    ///     turn. It does not own the shard, so read the time and other shard state before the call.
     func perform<Value>(
         _ place: TurnSite, in trace: TraceContext? = nil, others: Int = 0,
         mayExceedOutboxLimit: Bool = false,

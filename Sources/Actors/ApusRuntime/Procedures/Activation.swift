@@ -252,8 +252,9 @@ struct Activation: ActorProcedure {
             actor.deferUntilUpgrade(after: error) { $0.repeatsWakeHook = true }
             actor.replayCheck?.report(DeployFinding("`onWake` throws: \(error)", .undecided("onWake")))
         }
+        let now = actor.now
         let turn = parts.schedules.keepingDueTimes(actor) {
-            actor.turns.performHook("onWake", failed: failed) { try actor.instance.wake(now: actor.now) }
+            actor.turns.performHook("onWake", failed: failed) { try actor.instance.wake(now: now) }
         }
         parts.outbox.hasSentOnWake = turn?.posts.isEmpty == false
         if let turn, !turn.isEmpty { actor.record(turn) {} }

@@ -25,8 +25,9 @@ struct Deactivation: ActorProcedure {
         var turn: RecordableTurn?
         if !stays {
             let failed = { (error: any Error) in stays = mayStay && ActorError.Code.outboxFull ~= error }
+            let now = actor.now
             turn = actor.turns.performHook("onSleep", isRepeatable: mayStay, failed: failed) {
-                try actor.instance.sleep(now: actor.now)
+                try actor.instance.sleep(now: now)
             }
         }
         guard !stays else {
@@ -209,9 +210,10 @@ struct Deactivation: ActorProcedure {
         let policy = actor.kind.retention
         let approvals =
             actor.hasRunEnded || policy.deletesAwaitingApproval ? nil : actor.instance as? any ApprovalSource
+        let now = actor.now
         let turn = actor.turns.performHook("onDestroy", isRepeatable: true) {
             if try approvals?.awaitsApproval() == true { return TurnEffects() }
-            return try actor.instance.destroy(now: actor.now, caller: nil)
+            return try actor.instance.destroy(now: now, caller: nil)
         }
         if let turn, turn.destroysActor { return actor.record(turn) { shard.counters.expirations += 1 } }
         // `onDestroy` failed or an approval is pending. Postpone the expiry.

@@ -46,6 +46,7 @@ final class ScheduleReview: @unchecked Sendable {
 
     /// Queues a partition for review. Call this on the shard.
     func add(_ partition: PartitionID) {
+        assert(shard.isOnShard)
         partitions.append(partition)
         if !isRunning { runRound() }
     }

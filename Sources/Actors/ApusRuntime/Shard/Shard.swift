@@ -25,7 +25,7 @@ final class Shard: @unchecked Sendable {
     let settings: HostSettings
     let logger: Logger
     let time: ShardTime
-    let partitions = PartitionTable()
+    let partitions: PartitionTable
     let liveActors: LiveActors
     let round = ShardRound()
     let courier = Courier()
@@ -55,6 +55,7 @@ final class Shard: @unchecked Sendable {
         self.settings = settings
         self.logger = logger
         time = ShardTime(clock)
+        partitions = PartitionTable(on: executor)
         liveActors = LiveActors(StepCapacity(settings, store: store))
         let seed = settings.steppedSeed.map { ~$0 &+ UInt64(index) }
         generator = SplitMix64(seed: seed ?? UInt64.random(in: .min ... .max))
@@ -77,9 +78,16 @@ final class Shard: @unchecked Sendable {
         executor.start(name: "apus-shard-\(index)", roundHooks, reports)
     }
 
+    var isOnShard: Bool { executor.isOnShard }
     var ring: HashRing { store.identity.ring }
-    var reading: ClockReading { time.reading }
-    var isStopping: Bool { gracefulStop.isStopping }
+    var reading: ClockReading {
+        assert(isOnShard)
+        return time.reading
+    }
+    var isStopping: Bool {
+        assert(isOnShard)
+        return gracefulStop.isStopping
+    }
 
     func kind(_ address: ActorAddress) throws(ActorError) -> any ActorKindDefinition {
         guard let kind = kinds[address.kind.name] else {
@@ -93,6 +101,7 @@ final class Shard: @unchecked Sendable {
 
     /// Runs work as a separate job. Call this on the shard.
     func post(_ work: @escaping () -> Void) {
+        assert(isOnShard)
         // `unsafe` is acceptable because the closure runs only on the shard.
         nonisolated(unsafe) let work = work
         executor.post { work() }
@@ -185,6 +194,7 @@ final class Shard: @unchecked Sendable {
     /// Appends a record to a partition's log. It is sent to the journal at the end of the round, or dropped
     /// if the epoch has ended.
     func append(_ body: consuming TurnBody, to partition: OwnedPartition) -> LogPosition {
+        assert(isOnShard)
         guard !partition.hasEnded else { return partition.position }
         if SplitRecord.isNeeded(for: body) { return appendInParts(body, to: partition) }
         if body.byteCount <= RecordAdmission.turnBytesMax {
@@ -216,6 +226,7 @@ final class Shard: @unchecked Sendable {
     /// Performs `release` when everything appended to the partition so far is committed (R17). Drops it if
     /// the epoch ends first.
     func whenCommitted(_ partition: OwnedPartition, _ release: Release) {
+        assert(isOnShard)
         if partition.hasEnded { return release.drop() }
         if partition.isCommitted || !settings.rules.contains(.outputGate) { return release.perform() }
         partition.holdUntilCommit(release)

@@ -65,7 +65,7 @@ extension ShardExecutor {
             blockedSince.store(0, ordering: .relaxed)
         }
         if number & 1 == 1 {
-            let hasTrapped = owningThread.map { $0.pointee.signal != 0 } ?? false
+            let hasTrapped = owningThread.map { apus_thread_has_trapped($0) } ?? false
             if isUnchanged || hasTrapped, !detach(number, hasTrapped: hasTrapped, now) { reportBlocked(now) }
             return true
         }
@@ -114,7 +114,8 @@ extension ShardExecutor {
                 .exchanged, let thread = owningThread, let currentCall
             else { return nil }
             detachedThreads[number] = DetachedThread(
-                thread: thread, userCode: currentCall.userCode, isTurn: currentCall.isTurn, detachedAt: now)
+                thread: thread, userCode: currentCall.userCode, isTurn: currentCall.isTurn,
+                place: currentCall.description, detachedAt: now)
             if let marker = thread.pointee.marker {
                 let mark = currentCall.userCode.exitMark
                 _ = apus_marker_replace(
@@ -145,7 +146,7 @@ extension ShardExecutor {
             let process = apus_memory_use_of(nil)
             for (number, detached) in threads
             where threads[number]?.memoryGrowth.isCaused(by: detached.thread, process) == true {
-                let reason = "\(detached.userCode.describe(isTurn: detached.isTurn)) was filling the memory"
+                let reason = "\(detached.place) was filling the memory"
                 exits.note(.memoryGrowth, detached.userCode.exitMark, reason: reason)
                 watchdogState.growthExpiry = now + MemoryGrowth.validityMicros
             }
@@ -160,7 +161,7 @@ extension ShardExecutor {
         detachedThreads.withLock { detachedThreads in
             for (number, detached) in detachedThreads where !detached.hasReturned {
                 let held = now - min(now, detached.detachedAt)
-                if detached.thread.pointee.signal != 0 {
+                if apus_thread_has_trapped(detached.thread) {
                     // The signal handler has suspended the thread permanently.
                     detachedThreads[number] = nil
                     watchdogState.trapCount += 1
@@ -185,8 +186,7 @@ extension ShardExecutor {
             watchdogState.reportedCalls.formIntersection(detachedThreads.keys)
         }
         for detached in slow {
-            let place = detached.userCode.describe(isTurn: detached.isTurn)
-            watchdogHooks?.warn("\(place) is blocking a thread; \(name) continues on a new thread")
+            watchdogHooks?.warn("\(detached.place) is blocking a thread; \(name) continues on a new thread")
         }
         for (detached, loss) in lost {
             let give: @Sendable (ThreadLoss) -> Void = { [self, traps = watchdogState.trapCount] loss in
@@ -209,7 +209,7 @@ extension ShardExecutor {
         guard number & 1 == 1, let currentCall else { return }
         ownerCounter.store(number &+ 1, ordering: .releasing)
         var trap = trap
-        trap.isFatal = trapHooks.isFatal(currentCall.userCode.describe(isTurn: currentCall.isTurn))
+        trap.isFatal = trapHooks.isFatal(currentCall.description)
         reportThreadLoss(
             in: currentCall.userCode, isTurn: currentCall.isTurn, .trapped(trap),
             traps: watchdogState.trapCount)

@@ -66,6 +66,8 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     private(set) var name = ""
     private(set) var watchdogHooks: WatchdogHooks?
     private var steppedTraps: SteppedTraps?
+    /// Whether an executor without a thread is outside `step()`, so that its caller may inspect the shard.
+    private var isBetweenSteps: Bool = false
     /// Set these two before the executor starts.
     var exits: ExitLedger?
     var runningClock: RunningClock = .shared
@@ -108,6 +110,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         self.roundHooks = roundHooks
         self.watchdogHooks = reports
         steppedTraps = trapHooks
+        isBetweenSteps = true
         shuffleGenerator = SplitMix64(seed: seed)
     }
 
@@ -116,6 +119,8 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     @discardableResult
     func step() -> Bool {
         guard roundHooks != nil else { return false }
+        isBetweenSteps = false
+        defer { isBetweenSteps = true }
         guard let steppedTraps else { return stepOnCurrentThread() }
         switch steppedTraps.thread.run({ [self] in stepOnCurrentThread() }) {
         case .done(let isBusy): return isBusy
@@ -138,7 +143,10 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     var hasWork: Bool { !localQueue.isEmpty || workQueue.withLock { !$0.work.isEmpty } }
 
     /// The number of work items that the shard has accepted but not yet run. Read this on the shard.
-    var localWorkCount: Int { localQueue.count }
+    var localWorkCount: Int {
+        assert(isOnShard)
+        return localQueue.count
+    }
 
     /// Stops an executor that was started with `startStepped`.
     func endStepped() { (roundHooks, watchdogHooks) = (nil, nil) }
@@ -148,10 +156,12 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     private var identity: UnsafeMutableRawPointer { Unmanaged.passUnretained(self).toOpaque() }
 
     /// Whether the calling thread owns the executor and is not in user code.
-    var isCurrent: Bool {
-        guard let thread = apus_thread_current() else { return false }
-        return thread.pointee.visit == 0 && thread.pointee.shard == UnsafeRawPointer(identity)
-    }
+    var isCurrent: Bool { apus_thread_owns_shard(identity) }
+
+    /// Whether the caller may use the shard's state. Code that uses the state asserts this.
+    ///
+    /// It is false in user code, including the closure of a turn, because the shard can move at any time.
+    var isOnShard: Bool { isCurrent || isBetweenSteps }
 
     func enqueue(_ job: consuming ExecutorJob) { enqueue(UnownedJob(job), of: nil) }
 
@@ -177,7 +187,10 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
 
     /// Runs a closure directly after the current work item, while its data is still in the CPU cache. Call
     /// this on the shard.
-    func performNext(_ body: @escaping @Sendable () -> Void) { localQueue.prepend(.call(body)) }
+    func performNext(_ body: @escaping @Sendable () -> Void) {
+        assert(isOnShard)
+        localQueue.prepend(.call(body))
+    }
 
     /// Runs a closure immediately if the calling thread owns the executor, and enqueues it otherwise.
     func perform(_ body: @escaping @Sendable () -> Void) {
@@ -261,13 +274,11 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
 
     /// Names the user code of the calling thread, which is in the call `number`.
     func describeCall(_ number: UInt64) -> String? {
-        let call = detachedThreads.withLock { threads in
-            threads[number].map { ($0.userCode, $0.isTurn) } ?? currentCall.map { ($0.userCode, $0.isTurn) }
-        }
-        return call.map { $0.describe(isTurn: $1) }
+        detachedThreads.withLock { $0[number]?.place ?? currentCall?.description }
     }
 
     private func beginUserCode(_ visit: UserCodeCall) {
+        assert(isOnShard)
         guard let thread = apus_thread_current() else { return }
         self.currentCall = visit
         apus_marker_begin(thread, visit.userCode.exitMark)
@@ -286,7 +297,12 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
             expected: number, desired: number &+ 1, ordering: .acquiring
         )
         .exchanged
-        if isStillOwner { thread.pointee.visit = 0 }
+        if isStillOwner {
+            thread.pointee.visit = 0
+        } else {
+            // The watchdog holds this lock until it has retained the user code, which the caller may release.
+            detachedThreads.withLock { _ in }
+        }
         return isStillOwner
     }
 
@@ -304,7 +320,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         // Blocks forever if the code was abandoned meanwhile, so that its late result has no effect.
         claim.parker.park(micros: nil)
         thread.pointee.visit = 0
-        ownerThread.store(UInt(bitPattern: thread), ordering: .relaxed)
+        ownerThread.store(UInt(bitPattern: thread), ordering: .releasing)
         return true
     }
 
@@ -330,7 +346,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         defer { apus_thread_retire(thread) }
         while waitForOwnership(spare) {
             thread.pointee.shard = UnsafeRawPointer(identity)
-            ownerThread.store(UInt(bitPattern: thread), ordering: .relaxed)
+            ownerThread.store(UInt(bitPattern: thread), ordering: .releasing)
             guard runRounds() else { return }
             thread.pointee.shard = nil
             let detached = detachedThreads.withLock { $0.removeValue(forKey: thread.pointee.visit) }
@@ -422,9 +438,6 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
             let (actor, other) = visit.retainOwners()
             defer { actor.release() }
             let isStillOwner = run(visit) { job.runSynchronously(on: visit.userCode.asUnownedTaskExecutor()) }
-            // If this thread was detached, take the lock to wait until the watchdog has retained these
-            // objects.
-            if !isStillOwner { detachedThreads.withLock { _ in } }
             guard let other else { return isStillOwner }
             guard isStillOwner else {
                 other.release()

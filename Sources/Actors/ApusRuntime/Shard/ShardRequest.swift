@@ -49,6 +49,9 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
         if case .destroy = request.operation { isStoredCall } else { definition.runsUserCode }
     }
 
+    /// Whether the caller may use the request. The shard is known only between `begin(in:)` and the reply.
+    private var isOnShard: Bool { ownedPartition?.shard.isOnShard ?? true }
+
     /// Converts a timeout to a deadline without overflowing.
     static func deadline(in millis: UInt64, from now: UInt64) -> UInt64 {
         let (micros, overflow) = millis.multipliedReportingOverflow(by: 1_000)
@@ -57,6 +60,7 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
 
     /// Registers the request with the partition, which fails it if the epoch ends before the reply.
     func begin(in owned: OwnedPartition) {
+        assert(owned.shard.isOnShard)
         // A request that waited in a queue is already registered.
         guard openSetIndex == nil else { return }
         self.ownedPartition = owned
@@ -65,7 +69,10 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
 
     /// Removes the request from the partition's open requests. `Shard.abandon` can then no longer find it,
     /// and the caller becomes responsible for replying if the epoch ends.
-    func leaveOpenSet() { ownedPartition?.openRequests.remove(self) }
+    func leaveOpenSet() {
+        assert(isOnShard)
+        ownedPartition?.openRequests.remove(self)
+    }
 
     /// Sends the reply. Later calls have no effect.
     func reply(_ result: Result<ActorReply, ActorError>) {
@@ -75,13 +82,17 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     }
 
     /// Sends a part of a streamed reply, unless the request has finished.
-    func yield(_ part: ReplyPart) { if replyHandler != nil { request.stream?.yield(part) } }
+    func yield(_ part: ReplyPart) {
+        assert(isOnShard)
+        if replyHandler != nil { request.stream?.yield(part) }
+    }
 
     /// Whether the request was replied to or abandoned.
     var isFinished: Bool { replyHandler == nil }
 
     /// Finishes the request without a reply.
     func abandon() {
+        assert(isOnShard)
         replyHandler = nil
         ownedPartition?.openRequests.remove(self)
         ownedPartition = nil

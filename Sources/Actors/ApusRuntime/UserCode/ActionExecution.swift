@@ -60,7 +60,10 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
 
     private var owner: any ActionOwner { action.stream == nil ? actor.parts.actions : actor.parts.streaming }
 
-    func cancel() { actor.cancel(task) }
+    func cancel() {
+        assert(actor.shard.isOnShard)
+        actor.cancel(task)
+    }
 
     func abandon() { actor.faults.abandon(self) }
 
@@ -127,6 +130,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     /// Derives a blob write's fingerprint from the action's idempotency key, so that a retried action reuses
     /// the stored blob.
     private func withStableID(_ request: BlobRequest) -> BlobRequest {
+        assert(actor.shard.isOnShard)
         guard case .write(var write) = request else { return request }
         write.origin = .trusted
         if let hash = write.fingerprint.take(), write.isLast, action.identity != nil {
@@ -192,6 +196,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     }
 
     func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) {
+        assert(actor.shard.isOnShard)
         let reason = "\(describe(isTurn: isTurn)) \(loss.description)"
         actor.logger.critical("\(reason)")
         // Count a trap toward quarantine even if the action timed out while the trap was being symbolized.

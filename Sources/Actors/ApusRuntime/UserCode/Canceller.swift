@@ -64,7 +64,7 @@ final class Canceller: Sendable {
             let trapped = queue.busyThreads.compactMap {
                 UnsafeMutablePointer<apus_actor_thread>(bitPattern: $0)
             }
-            .filter { $0.pointee.signal != 0 }
+            .filter { apus_thread_has_trapped($0) }
             for thread in trapped { queue.busyThreads.remove(UInt(bitPattern: thread)) }
             return trapped.map { Trap(of: $0) }
         }

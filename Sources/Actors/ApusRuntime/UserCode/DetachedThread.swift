@@ -8,6 +8,8 @@ struct DetachedThread: @unchecked Sendable {
     /// The code that the thread is running. It is retained here because the thread may never return.
     let userCode: any UserCode
     let isTurn: Bool
+    /// The description of the code. The watchdog can read the actor's state only while it moves the shard.
+    let place: String
     /// When the thread was detached, in microseconds of `RunningClock`.
     let detachedAt: UInt64
     /// Whether the code was abandoned. If it returns after all, its result is ignored.

@@ -37,7 +37,7 @@ final class GuardedCall<Value: Sendable>: Sendable {
             if let value = result.withLock({ $0 }) { return value }
             let thread = UnsafeMutablePointer<apus_actor_thread>(
                 bitPattern: thread.load(ordering: .acquiring))
-            if let thread, thread.pointee.signal != 0 { return nil }
+            if let thread, apus_thread_has_trapped(thread) { return nil }
             if RunningClock.shared.micros > deadline { return nil }
         }
     }

@@ -99,7 +99,7 @@ final class HookRunner: Sendable {
 
         var trap: Trap? {
             UnsafeMutablePointer<apus_actor_thread>(bitPattern: thread.load(ordering: .acquiring))
-                .flatMap { $0.pointee.signal == 0 ? nil : Trap(of: $0) }
+                .flatMap { apus_thread_has_trapped($0) ? Trap(of: $0) : nil }
         }
     }
 

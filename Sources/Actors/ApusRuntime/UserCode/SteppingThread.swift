@@ -66,7 +66,7 @@ package final class SteppingThread: Sendable {
             if let isBusy = current.isBusy.withLock({ $0.take() }) { return .done(isBusy: isBusy) }
             let address = current.thread.load(ordering: .acquiring)
             guard let thread = UnsafeMutablePointer<apus_actor_thread>(bitPattern: address),
-                thread.pointee.signal != 0
+                apus_thread_has_trapped(thread)
             else { continue }
             runner.withLock { $0 = nil }
             // Omit the source location, so that a given seed produces the same records in every build.

@@ -31,7 +31,7 @@ protocol UserCode: TaskExecutor {
     var blamedActor: any UserCode { get }
     /// Identifies the actor in the `ExitLedger`; 0 if there is no actor.
     var exitMark: ExitMark { get }
-    /// Names the code and its actor in log and error messages.
+    /// Names the code and its actor in log and error messages. It may read the shard's state.
     func describe(isTurn: Bool) -> String
     /// How long one call may block a thread before it is abandoned; nil if another timeout applies.
     func blockingTimeLimit(isTurn: Bool) -> Duration?
@@ -72,6 +72,8 @@ struct UserCodeCall {
     unowned(unsafe) let userCode: any UserCode
     /// Whether the host called the code synchronously, as in a turn, rather than as a job of a task.
     var isTurn = false
+
+    var description: String { userCode.describe(isTurn: isTurn) }
 
     /// Retains the actor, and the code's executor if that is a different object. The caller releases both.
     func retainOwners() -> (actor: Unmanaged<AnyObject>, other: Unmanaged<AnyObject>?) {

@@ -14,12 +14,12 @@ struct apus_actor_thread {
     const void *shard;
     /// The sequence number of the current call into user code; 0 in runtime code.
     uint64_t visit;
-    /// The signal that stopped the thread; 0 while the thread is running.
-    volatile int32_t signal;
+    /// The signal that stopped the thread; 0 while the thread is running. See `apus_thread_has_trapped`.
+    int32_t signal;
     /// Whether the process may be corrupt and must exit as soon as the cause is recorded.
-    volatile bool is_fatal;
+    bool is_fatal;
     int32_t system_id;
-    volatile int32_t frame_count;
+    int32_t frame_count;
     uintptr_t frames[64];
     void *signal_stack;
     uintptr_t stack_low;
@@ -63,6 +63,16 @@ extern __thread struct apus_actor_thread *apus_thread_here __attribute__((tls_mo
 
 /// Returns the calling thread's state, or NULL if the thread is not registered.
 static inline struct apus_actor_thread *apus_thread_current(void) { return apus_thread_here; }
+
+/// Whether the calling thread owns the shard's executor and is not in user code.
+static inline bool apus_thread_owns_shard(const void *shard) {
+    return apus_thread_here != NULL && apus_thread_here->visit == 0 && apus_thread_here->shard == shard;
+}
+
+/// Whether a trap has stopped the thread. Check this before reading `signal`, `is_fatal` or the frames.
+static inline bool apus_thread_has_trapped(const struct apus_actor_thread *thread) {
+    return __atomic_load_n(&thread->signal, __ATOMIC_ACQUIRE) != 0;
+}
 
 /// Returns the calling thread's remaining stack space in bytes, or a large value if it is unknown.
 static inline size_t apus_thread_stack_left(void) {
@@ -129,6 +139,16 @@ static inline void apus_marker_end(const struct apus_actor_thread *thread) {
     if (thread->marker == NULL) return;
     uint64_t mark = __atomic_load_n(thread->marker, __ATOMIC_RELAXED) & ~(uint64_t)APUS_CODE_MASK;
     __atomic_store_n(thread->marker, mark, __ATOMIC_RELAXED);
+}
+
+/// Returns the mark in a marker, without the state of the code.
+static inline uint64_t apus_marker_mark(const uint64_t *marker) {
+    return __atomic_load_n(marker, __ATOMIC_RELAXED) & ~(uint64_t)APUS_CODE_MASK;
+}
+
+/// Frees a marker, so that any thread can claim it. Does nothing for NULL.
+static inline void apus_marker_free(uint64_t *marker) {
+    if (marker != NULL) __atomic_store_n(marker, 0, __ATOMIC_RELEASE);
 }
 
 /// Sets a marker if it has the expected value, and returns whether it did.
