@@ -160,7 +160,7 @@ test-product: build ## Test random combinations of all features for MINUTES=10, 
 test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEASES: prebuilt programs)
 	@./Scripts/install-missing git python3
 	@for product in example-node mock-services apus ThirdReleasedProgram FourthReleasedProgram \
-		FifthReleasedProgram; do \
+		FifthReleasedProgram SixthReleasedProgram; do \
 		$(BUILD) --product $$product || exit 1; done
 	./Scripts/test-upgrade $(TEST_FOLDER)/debug
 

@@ -421,6 +421,7 @@ if includesSystemTier {
         released("ThirdReleasedProgram", "c61d97e8", ["ApusAgents", "ApusHTTP"]),
         released("FourthReleasedProgram", "63f6237f", ["ApusAgents", "ApusHTTP"]),
         released("FifthReleasedProgram", "ba50a294", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
+        released("SixthReleasedProgram", "159cfec6", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
     ]
     #endif
 }

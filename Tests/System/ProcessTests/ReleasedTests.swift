@@ -19,6 +19,7 @@ extension ProcessTests {
             (commit: "c61d97e8", program: "ThirdReleasedProgram"),
             (commit: "63f6237f", program: "FourthReleasedProgram"),
             (commit: "ba50a294", program: "FifthReleasedProgram"),
+            (commit: "159cfec6", program: "SixthReleasedProgram"),
         ]
         #else
         private static let linuxReleases: [(commit: String, program: String)] = []
@@ -30,6 +31,7 @@ extension ProcessTests {
             case "FourthReleasedProgram": [["BASELINE_DEPLOY": "1"], ["BASELINE_DEPLOY": "2"]]
             case "FifthReleasedProgram":
                 [["BASELINE_DEPLOY": "1", "APUS_SHARDS": "1"], ["APUS_SHARDS": "1"]]
+            case "SixthReleasedProgram": [["BASELINE_DEPLOY": "1"]]
             default: [[:]]
             }
         }
@@ -50,17 +52,38 @@ extension ProcessTests {
             return program.output.text
         }
 
+        /// Serves a data directory, and expects the program to find everything that it stored.
+        private static func check(
+            _ data: String, with program: String, in fixture: ProcessFixture
+        ) async throws {
+            try await fixture.startNode(data: data)
+            let url = "http://127.0.0.1:\(try await fixture.port())"
+            let output = try await run(program, ["check", url])
+            #expect(output.contains("ok: everything that was stored then is served"), "\(output)")
+            #expect(try await fixture.stopNode() == .exited(0))
+        }
+
         @Test("Data stored by a released program is fully readable", arguments: releases)
         func releasedDataIsReadable(commit: String, program: String) async throws {
             try await ProcessFixture.with(program: program) { fixture in
                 try await Self.unpack("\(commit)/data.tar.gz", into: fixture.directory)
-                try await fixture.startNode(data: fixture.directory + "/base-data")
-                let url = "http://127.0.0.1:\(try await fixture.port())"
-                let output = try await Self.run(program, ["check", url])
-                #expect(output.contains("ok: everything that was stored then is served"), "\(output)")
-                #expect(try await fixture.stopNode() == .exited(0))
+                try await Self.check(fixture.directory + "/base-data", with: program, in: fixture)
             }
         }
+
+        #if os(Linux)
+        @Test("A backup of release 0.6.0 restores all of its data", arguments: ["on-demand", "continuous"])
+        func releasedBackupIsRestored(name: String) async throws {
+            let program = "SixthReleasedProgram"
+            try await ProcessFixture.with(program: program) { fixture in
+                try await Self.unpack("159cfec6/data.tar.gz", into: fixture.directory)
+                let backup = "\(fixture.directory)/base-backups/\(name)"
+                let data = fixture.directory + "/restored"
+                _ = try await Self.run("apus", ["backup", "restore", backup, "--data", data])
+                try await Self.check(data, with: program, in: fixture)
+            }
+        }
+        #endif
 
         @Test("The program compiles and works with data of its own", arguments: releases.map(\.program))
         func releasedProgramWorks(name: String) async throws {

@@ -10,12 +10,15 @@ ROOT: Path = Path(__file__).resolve().parents[3]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the released node is built only on Linux")
-def test_a_program_for_release_0_5_runs_unchanged(folder: Path) -> None:
-    data = folder / "released"
-    with Process("FifthReleasedProgram", data, "--data", data) as node:
+@pytest.mark.parametrize(
+    ("commit", "program"), [("ba50a294", "FifthReleasedProgram"), ("159cfec6", "SixthReleasedProgram")]
+)
+def test_a_released_program_runs_unchanged(folder: Path, commit: str, program: str) -> None:
+    data = folder / f"released-{commit}"
+    with Process(program, data, "--data", data) as node:
         node.wait_until_listening()
         result = subprocess.run(
-            [sys.executable, "-B", ROOT / "Tests/Released/ba50a294/client.py", node.url],
+            [sys.executable, "-B", ROOT / "Tests/Released" / commit / "client.py", node.url],
             env=os.environ | {"PYTHONPATH": str(ROOT / "clients/python/src")},
             capture_output=True,
             text=True,
