@@ -145,7 +145,7 @@ final class StepExecution: @unchecked Sendable {
     }
 
     /// Removes the attempt from the `ExitLedger`, so that it is not suspected of a later process exit.
-    func clearExitMarker() { marker.take()?.pointee = 0 }
+    func clearExitMarker() { ExitLedger.free(marker.take()) }
 
     /// Ends the running attempt and reports its duration. `error`, if set, is recorded on the attempt's span.
     func endAttempt(error: String? = nil) {
