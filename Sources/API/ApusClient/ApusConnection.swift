@@ -28,7 +28,7 @@ public final class ApusConnection: Sendable {
     struct Socket {
         let channel: any Channel
         /// Encoded frames that the next `flush()` writes to the channel.
-        var output = ByteBuffer()
+        var output: SocketOutput = SocketOutput()
     }
 
     let state: Mutex<State>
@@ -122,6 +122,23 @@ public final class ApusConnection: Sendable {
         updateCore { core, now, effects in core.connect(now: now, &effects) }
     }
 
+    /// Checks the open sockets and reconnects without a delay. Call this method after a network change.
+    public func refresh() {
+        updateCore { core, now, effects in core.refresh(now: now, &effects) }
+    }
+
+    /// Closes all sockets until you call ``resume()``. Call this method when an app enters the background.
+    ///
+    /// Subscriptions and requests wait. The timeouts of requests keep running.
+    public func suspend() {
+        updateCore { core, now, effects in core.suspend(now: now, &effects) }
+    }
+
+    /// Reconnects after ``suspend()``, renews subscriptions and sends pending requests.
+    public func resume() {
+        updateCore { core, now, effects in core.resume(now: now, &effects) }
+    }
+
     /// Closes all connections. Pending requests fail with `closed`, and subscriptions end.
     public func close() async {
         let channels = state.withLock { $0.sockets.values.map(\.channel) }
@@ -188,9 +205,9 @@ public final class ApusConnection: Sendable {
         let (writes, next) = state.withLock { state in
             state.isFlushScheduled = false
             var writes: [(any Channel, ByteBuffer)] = []
-            for (link, socket) in state.sockets where socket.output.readableBytes > 0 {
-                writes.append((socket.channel, socket.output))
-                state.sockets[link]?.output = ByteBuffer()
+            for (link, socket) in state.sockets where socket.output.buffer.readableBytes > 0 {
+                writes.append((socket.channel, socket.output.buffer))
+                state.sockets[link]?.output.buffer = ByteBuffer()
             }
             return (writes, state.core.nextTick(after: now))
         }
@@ -288,6 +305,11 @@ private final class LinkSocket: SocketOwner {
         channel.close(promise: nil)
     }
 
+    func socketProgressed() {
+        let now = connection.now
+        connection.state.withLock { $0.core.recordProgress(on: link, now: now) }
+    }
+
     func socketReceived(_ frames: [ServerFrame]) {
         if let token { for frame in frames { token.handle(frame) } }
         connection.updateCore(isOnLoop: true) { [link] core, now, effects in
@@ -337,6 +359,6 @@ extension ApusConnection.State {
         scratch.removeAll(keepingCapacity: scratch.capacity <= 64 << 10)
         frame.encode(into: &scratch)
         guard let place = sockets.index(forKey: link) else { return }
-        MaskedFrames.append(opcode: 1, scratch, mask: masks.next(), to: &sockets.values[place].output)
+        sockets.values[place].output.append(message: scratch, masks: &masks)
     }
 }

@@ -25,7 +25,9 @@ public struct ClientConfiguration: Sendable {
     /// How long a connection may receive no data before the client pings the node. If no response arrives
     /// within the same interval, the client closes the connection.
     public var heartbeat: Duration = .seconds(30)
-    /// The ping interval that replaces `heartbeat` while requests are pending and another node is available.
+    /// The ping interval that replaces `heartbeat` while requests are pending.
+    ///
+    /// The client waits for a response for the same time, or three times as long if it knows only one node.
     public var probe: Duration = .seconds(2)
     /// The maximum number of nodes to connect to. Requests for any other node are forwarded by a connected
     /// node.

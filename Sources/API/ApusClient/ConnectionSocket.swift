@@ -6,6 +6,7 @@ import NIOWebSocket
 /// Receives a socket's events, on the socket's event loop.
 protocol SocketOwner: AnyObject, Sendable {
     func socketOpened(_ channel: any Channel)
+    func socketProgressed()
     func socketReceived(_ frames: [ServerFrame])
     func socketClosed()
 }
@@ -71,6 +72,8 @@ final class ClientUpgrader: NIOHTTPClientProtocolUpgrader, Sendable {
     func upgrade(context: ChannelHandlerContext, upgradeResponse: HTTPResponseHead) -> EventLoopFuture<Void> {
         let channel = context.channel
         return context.eventLoop.makeCompletedFuture {
+            try channel.pipeline.syncOperations.addHandler(
+                ReadProgressHandler(owner: owner), position: .first)
             try channel.pipeline.syncOperations.addHandlers(
                 ByteToMessageHandler(WebSocketFrameDecoder(maxFrameSize: frameBytesMax)),
                 ConnectionSocket(owner: owner, messageBytesMax: frameBytesMax))
@@ -176,8 +179,10 @@ final class ConnectionSocket: ChannelInboundHandler {
 
 /// Encodes masked client frames (RFC 6455, section 5.3).
 enum MaskedFrames {
-    static func append(opcode: UInt8, _ payload: [UInt8], mask: UInt32, to buffer: inout ByteBuffer) {
-        buffer.writeInteger(0x80 | opcode)
+    static func append(
+        opcode: UInt8, _ payload: [UInt8], isFinal: Bool = true, mask: UInt32, to buffer: inout ByteBuffer
+    ) {
+        buffer.writeInteger(isFinal ? 0x80 | opcode : opcode)
         switch payload.count {
         case 0..<126: buffer.writeInteger(0x80 | UInt8(payload.count))
         case 126...Int(UInt16.max):

@@ -18,7 +18,8 @@ package final class CuttingProxy: Sendable {
 
     package var port: Int { server.withLock { $0?.localAddress?.port ?? 0 } }
 
-    package static func start(to port: Int) async throws -> CuttingProxy {
+    /// Starts a proxy. `bytesPerSecond` limits each direction of each connection.
+    package static func start(to port: Int, bytesPerSecond: Int? = nil) async throws -> CuttingProxy {
         let proxy = CuttingProxy()
         let channel = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .childChannelOption(.autoRead, value: false)
@@ -31,12 +32,15 @@ package final class CuttingProxy: Sendable {
                     .channelInitializer { upstream in
                         upstream.eventLoop.makeCompletedFuture {
                             try upstream.pipeline.syncOperations.addHandler(
-                                Pipe(to: client) { proxy.dropsReplies(generation) })
+                                Pipe(to: client, bytesPerSecond: bytesPerSecond) {
+                                    proxy.dropsReplies(generation)
+                                })
                         }
                     }
                     .connect(host: "127.0.0.1", port: port)
                     .flatMapThrowing { upstream in
-                        try client.pipeline.syncOperations.addHandler(Pipe(to: upstream) { false })
+                        try client.pipeline.syncOperations.addHandler(
+                            Pipe(to: upstream, bytesPerSecond: bytesPerSecond) { false })
                     }
                     .flatMap { client.setOption(.autoRead, value: true) }
             }
@@ -51,6 +55,14 @@ package final class CuttingProxy: Sendable {
 
     /// Drops all replies until the next `closeConnections`.
     package func dropReplies() { state.withLock { $0.mutedGeneration = $0.generation } }
+
+    /// Drops the replies of the open connections without closing them. New connections work normally.
+    package func silenceConnections() {
+        state.withLock { state in
+            state.mutedGeneration = state.generation
+            state.generation += 1
+        }
+    }
 
     /// Closes all connections. New connections work normally.
     package func closeConnections() {
@@ -71,8 +83,12 @@ package final class CuttingProxy: Sendable {
         typealias InboundIn = ByteBuffer
         private let peer: any Channel
         private let dropsData: @Sendable () -> Bool
+        private let bytesPerSecond: Int?
+        /// The time at which the last delayed packet is forwarded.
+        private var busyUntil: NIODeadline = .distantPast
 
-        init(to other: any Channel, swallows: @escaping @Sendable () -> Bool) {
+        init(to other: any Channel, bytesPerSecond: Int?, swallows: @escaping @Sendable () -> Bool) {
+            self.bytesPerSecond = bytesPerSecond
             self.peer = other
             self.dropsData = swallows
         }
@@ -83,7 +99,19 @@ package final class CuttingProxy: Sendable {
             let (good, bad) = (Array(#""spoilt""#.utf8), Array("NaN     ".utf8))
             for start in bytes.readerIndex..<max(bytes.readerIndex, bytes.writerIndex - good.count)
             where bytes.getBytes(at: start, length: good.count) == good { bytes.setBytes(bad, at: start) }
-            peer.writeAndFlush(bytes, promise: nil)
+            guard let bytesPerSecond else {
+                peer.writeAndFlush(bytes, promise: nil)
+                return
+            }
+            while bytes.readableBytes > 0,
+                let packet = bytes.readSlice(length: min(1_400, bytes.readableBytes))
+            {
+                let micros = Int64(packet.readableBytes * 1_000_000 / bytesPerSecond)
+                busyUntil = max(busyUntil, .now()) + .microseconds(micros)
+                context.eventLoop.scheduleTask(deadline: busyUntil) { [peer] in
+                    peer.writeAndFlush(packet, promise: nil)
+                }
+            }
         }
         func channelInactive(context: ChannelHandlerContext) { peer.close(promise: nil) }
         func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }

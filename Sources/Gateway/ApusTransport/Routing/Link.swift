@@ -34,8 +34,7 @@ struct Link {
     /// The time until which no requests are routed to this connection, because its node reported that it
     /// cannot serve them.
     var avoidUntil: Duration?
-    var lastContactAt: Duration
-    var pingedAt: Duration?
+    var liveness: LinkLiveness
     /// The time at which the last request or subscription was sent.
     var usedAt: Duration
     /// The number of pending requests on this connection.
@@ -45,17 +44,22 @@ struct Link {
     init(_ address: NodeAddress, at now: Duration) {
         self.address = address
         startedAt = now
-        lastContactAt = now
+        liveness = LinkLiveness(contactAt: now)
         usedAt = now
     }
 
     func isUsable(at now: Duration) -> Bool {
-        phase == .open && isTrusted && avoidUntil.map { $0 <= now } ?? true
+        phase == .open && isTrusted && !liveness.isSuspect && avoidUntil.map { $0 <= now } ?? true
     }
 
     mutating func count(_ request: RequestLedger.PendingRequest, by change: Int) {
         if request.event == nil { requestCount += change } else { subscriptionCount += change }
     }
+
+    var isEstablished: Bool { phase == .open || phase == .leaving }
+
+    /// Whether the client is waiting for the node, so that silence must be detected quickly.
+    var expectsData: Bool { requestCount > 0 || !isTrusted || liveness.awaitsResponse || liveness.isSuspect }
 
     var isIdle: Bool { requestCount == 0 && subscriptionCount == 0 }
 }

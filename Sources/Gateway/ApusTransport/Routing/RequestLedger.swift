@@ -185,7 +185,7 @@ package struct Backoff {
     }
 
     /// Returns the delay after `attempts` consecutive failures, given a random number from 0 to 1.
-    func delay(attempts: Int, jitter: Double) -> Duration {
+    package func delay(attempts: Int, jitter: Double) -> Duration {
         var pause = minimum
         for _ in 1..<max(2, min(attempts, 32)) where attempts > 1 && pause < maximum { pause *= 2 }
         pause = min(pause, maximum)

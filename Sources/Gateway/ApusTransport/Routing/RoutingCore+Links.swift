@@ -7,8 +7,7 @@ extension RoutingCore {
         _ frame: ServerFrame, from id: ClientLinkID, now: Duration, _ effects: inout [Effect]
     ) {
         guard let link = links[id] else { return }
-        links[id]?.lastContactAt = now
-        links[id]?.pingedAt = nil
+        recordProgress(on: id, now: now)
         switch frame {
         case .welcome(let version, _): handleWelcome(id, version, now, &effects)
         case .reply(let number, let reply):
@@ -30,7 +29,10 @@ extension RoutingCore {
         case .subscribed(let number), .opened(let number): receive(.opened, of: number, from: id, &effects)
         case .value(let number, let value, let position):
             receive(.value(value, position: position), of: number, from: id, &effects)
-        case .pong: break
+        case .pong:
+            // Requests and map polls may have waited while the connection was suspect.
+            dispatchWaiting(now, &effects)
+            pollMap(now, &effects)
         }
     }
 
@@ -187,27 +189,12 @@ extension RoutingCore {
             {
                 requestMap(id, waits: false, now, &effects)
             }
-            let limit = pingInterval(link)
-            if now - link.lastContactAt >= limit {
-                guard let pinged = link.pingedAt else {
-                    links[id]?.pingedAt = now
-                    return effects.append(.send(id, .ping(id: 0)))
-                }
-                guard now - pinged >= limit else { return }
-                effects.append(.close(id))
-                return linkClosed(id, now: now, &effects)
-            }
-            if canClose(id, link), now - link.usedAt >= settings.idleTimeout {
+            if now >= livenessDeadline(of: link) {
+                handleSilence(of: id, now, &effects)
+            } else if canClose(id, link), now - link.usedAt >= settings.idleTimeout {
                 drop(id, retryAt: nil, now, &effects)
             }
         }
-    }
-
-    /// The time without incoming frames after which the node is pinged.
-    private func pingInterval(_ link: Link) -> Duration {
-        guard knowsMultipleNodes else { return settings.heartbeat }
-        return min(
-            settings.heartbeat, link.requestCount > 0 ? settings.probeInterval : settings.probeInterval * 5)
     }
 
     /// Whether the connection can be closed, because it is idle and not needed for polling the map.
@@ -231,7 +218,7 @@ extension RoutingCore {
             switch link.phase {
             case .connecting, .greeting: due.append(link.startedAt + settings.connectTimeout)
             case .open, .leaving:
-                due.append((link.pingedAt ?? link.lastContactAt) + pingInterval(link))
+                due.append(livenessDeadline(of: link))
                 if canClose(id, link) { due.append(link.usedAt + settings.idleTimeout) }
                 if let avoidUntil = link.avoidUntil, avoidUntil > now { due.append(avoidUntil) }
                 guard link.phase == .open, let nextMapRequestAt = link.nextMapRequestAt,

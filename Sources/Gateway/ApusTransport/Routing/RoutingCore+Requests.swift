@@ -54,6 +54,7 @@ extension RoutingCore {
         ledger.pending[id]?.sentAt = now
         links[link]?.count(request, by: 1)
         links[link]?.usedAt = now
+        links[link]?.liveness.awaitsResponse = true
         effects.append(.send(link, ledger.frame(id, request, epoch: epoch, now: now)))
     }
 

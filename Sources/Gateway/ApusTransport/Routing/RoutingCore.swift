@@ -21,8 +21,7 @@ package struct RoutingCore {
         /// The time without incoming frames after which a connection is pinged. It is also the timeout for
         /// the reply to that ping.
         package var heartbeat: Duration = .seconds(30)
-        /// A shorter `heartbeat`, used while a connection has pending requests and the client knows another
-        /// node to fail over to.
+        /// A shorter `heartbeat`, used while a connection has pending requests.
         package var probeInterval: Duration = .seconds(2)
         /// The delay between connection attempts to one address.
         package var backoff = Backoff(minimum: .milliseconds(250), maximum: .seconds(30))
@@ -86,6 +85,8 @@ package struct RoutingCore {
     var hasSlowRequest = false
     /// Whether any node has ever accepted this client.
     var hasEverConnected = false
+    /// Whether the client opens no connections until `resume`.
+    var isSuspended: Bool = false
     private var nextLink: UInt64 = 1
     /// Whether a redirect is ignored unless it is newer than the cached map (A60). Only the simulator
     /// disables this check, to verify that the check is necessary.
@@ -114,8 +115,8 @@ package struct RoutingCore {
 
     package mutating func connect(now: Duration, _ effects: inout [Effect]) {
         guard status == .idle else { return }
-        status = .connecting
-        effects.append(.status(.connecting))
+        status = isSuspended ? .disconnected : .connecting
+        effects.append(.status(status))
         ensureConnection(now, &effects)
     }
 
@@ -184,7 +185,7 @@ package struct RoutingCore {
 
     /// The earliest time at which `ensureConnection` can start another attempt.
     func nextConnectTime(after now: Duration) -> Duration? {
-        guard !links.values.contains(where: { $0.isUsable(at: now) }) else { return nil }
+        guard !isSuspended, !links.values.contains(where: { $0.isUsable(at: now) }) else { return nil }
         let free = addresses.filter { addressStates[$0]?.link == nil }
         guard let first = free.map({ addressStates[$0]?.retryAt ?? .zero }).min(),
             links.count < settings.connectionsMax
@@ -201,7 +202,7 @@ package struct RoutingCore {
     }
 
     mutating func open(_ address: NodeAddress, _ now: Duration, _ effects: inout [Effect]) {
-        guard links.count < settings.connectionsMax else { return }
+        guard !isSuspended, links.count < settings.connectionsMax else { return }
         let link = ClientLinkID(rawValue: nextLink)
         nextLink += 1
         links[link] = Link(address, at: now)
@@ -217,7 +218,7 @@ package struct RoutingCore {
     ) -> Bool {
         guard links[link]?.phase == .connecting else { return false }
         links[link]?.phase = .greeting
-        links[link]?.lastContactAt = now
+        recordProgress(on: link, now: now)
         effects.append(
             .send(
                 link,

@@ -64,7 +64,7 @@ import Testing
         #expect(harness.takeSent(link).contains(.request(id, sequence: 1, epoch: nil)))
         try harness.rejectMap(ActorError("alone", "", group: "cluster"), from: link)
         harness.advance(.seconds(5))
-        #expect(harness.takeSent(link).isEmpty && harness.pendingConnections.isEmpty)
+        #expect(harness.takeSent(link) == [.ping] && harness.pendingConnections.isEmpty)
         #expect(harness.core.status == .connected)
     }
 
@@ -76,7 +76,7 @@ import Testing
         harness.welcome(link, version: 1)
         let id = harness.request(counter("a"))
         harness.advance(.seconds(5))
-        #expect(harness.takeSent(link) == [.hello, .request(id, sequence: 1, epoch: nil)])
+        #expect(harness.takeSent(link) == [.hello, .request(id, sequence: 1, epoch: nil), .ping])
     }
 
     @Test("Behind NAT, all requests use the reachable node")
