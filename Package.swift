@@ -8,6 +8,8 @@ let settings: [SwiftSetting] = [
     .enableUpcomingFeature("ExistentialAny"), .enableUpcomingFeature("MemberImportVisibility"),
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
 ]
+/// For the replacement of `Array.span` on iOS 18.
+let lifetimes: SwiftSetting = .enableExperimentalFeature("Lifetimes", .when(platforms: [.iOS]))
 let release: BuildSettingCondition = .when(platforms: [.linux], configuration: .release)
 /// For the engine's internal modules, whose exclusive access is checked at run time only in debug builds.
 let engine: [SwiftSetting] = settings + [.unsafeFlags(["-enforce-exclusivity=unchecked"], release)]
@@ -91,7 +93,7 @@ func tests(_ name: String, in subject: String, _ dependencies: [Target.Dependenc
 
 let package = Package(
     name: "apus",
-    platforms: [.macOS(.v26), .iOS(.v26)],
+    platforms: [.macOS(.v26), .iOS(.v18)],
     products: [
         .library(name: "Apus", targets: ["Apus"]),
         .library(name: "ApusNode", targets: ["ApusNode"]),
@@ -236,7 +238,7 @@ let package = Package(
                 "ApusBase", "ApusCrypto", "ApusProtocol", "ApusTracing", "CApusInspector", "CApusOpenSSL",
                 logging, nioCore, nioHTTP1, nioPosix, nioWebSocket,
             ]),
-        module("ApusProtocol", in: "Gateway", ["ApusBase"], engine),
+        module("ApusProtocol", in: "Gateway", ["ApusBase"], engine + [lifetimes]),
         module("ApusTLS", in: "Gateway", [nioCore, nioSSL]),
         module("ApusTransport", in: "Gateway", ["ApusBase", "ApusProtocol", nioCore, nioHTTP1, nioPosix]),
         .target(name: "CApusInspector", path: "inspector", exclude: ["pages", "README.md"]),
@@ -342,7 +344,7 @@ let package = Package(
 
         // The tests of each module
         tests("ApusAgents", in: "API", ["ApusTesting", "ScriptedModelServer", "TestSupport"]),
-        tests("ApusClient", in: "API", ["ApusGateway", "TestSupport"]),
+        tests("ApusClient", in: "API", ["ApusGateway", "ApusTesting", "TestSupport"]),
         tests(
             "ApusHTTP", in: "API", ["ApusNode", "ExampleActors", "OutsideWorldServer", "WorkflowTrials"]),
         tests("ApusNode", in: "API", ["ApusCLI", "ApusHTTP", "ApusTesting", "TestSupport"]),
@@ -385,6 +387,7 @@ if includesSystemTier {
             path: "Tests/Fuzz/FuzzTargets", swiftSettings: settings),
         support("Linearizability", []),
         support("ProtocolModel", ["ApusBase"], optimized),
+        tool("AppBackend", ["ApusNode"], []),
         tool("ChaosProbe", ["ApusCLI", "Linearizability"]),
         tool("FaultProxy", ["ApusMesh", argumentParser]),
         tool("RogueNode", ["ApusNode", "RogueActors"]),
@@ -401,7 +404,7 @@ if includesSystemTier {
             [
                 "ApusCLI", "ApusCommand", "ApusDemo", "ApusHTTP", "ApusLoad", "ChatNode", "ExampleNode",
                 "FaultProxy", "Linearizability", "MockServicesCommand", "RogueNode", "ScriptedModelServer",
-                "ShopNode", "TestSupport",
+                "ShopNode", "TestSupport", "AppBackend", "ScenarioWorker",
             ]),
         tests("Product", in: "System", ["ApusAgents", "ApusCLI", "ApusNode", "FaultyDisk", "TestSupport"]),
         tests("Project", in: "System", ["ApusAgents", "ApusLoad", "ApusNode", "ApusTesting", "TestSupport"]),

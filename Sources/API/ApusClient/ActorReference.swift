@@ -176,8 +176,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     public func snapshot() async throws -> ActorSnapshot<Definition.State> {
         try requireUnambiguous(read: "snapshot")
         let document = try await withUnwrappedErrors { try await connection.describe(address) }
-        return try PayloadCoding.decode(
-            ActorSnapshot.self, from: StateCoding.migratingState(Definition.State.self, in: document.bytes))
+        return try ActorSnapshot(description: document)
     }
 
     /// Applies a management command to the actor or its run, and records `person` as its author.
@@ -255,6 +254,13 @@ public struct ActorSnapshot<State: Decodable & Sendable>: Decodable, Sendable {
     public var run: Run?
     /// Whether the actor is in memory.
     public var awake: Bool
+}
+
+extension ActorSnapshot where State: DurableState {
+    init(description: Payload) throws {
+        let migrated = try StateCoding.migratingState(State.self, in: description.bytes)
+        self = try PayloadCoding.decode(Self.self, from: migrated)
+    }
 }
 
 /// An action or a query of one actor, ready to be called.

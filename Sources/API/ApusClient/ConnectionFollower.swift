@@ -80,7 +80,7 @@ final class ConnectionFollower: Sendable {
         error.is(.connectionClosed) && error.metadata["reason"] == DisconnectReason.timedOut.name
     }
 
-    private static func isTemporary(_ error: any Error) -> Bool {
+    static func isTemporary(_ error: any Error) -> Bool {
         guard let error = error as? ActorError else { return true }
         return error.httpStatus >= 500 || error.httpStatus == 429 || error.group == "node"
             || error.is(.outcomeUnknown) || error.is(.sessionExpired)

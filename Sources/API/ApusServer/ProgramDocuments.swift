@@ -22,6 +22,7 @@ extension GatewayConfiguration {
             "/api/openapi.json": .init(type: "application/json") { OpenAPIText.write(await declared()) },
             "/api/actors.d.ts": .init(type: text) { Array(TypeScriptText.render(await declared()).utf8) },
             "/api/actors.py": .init(type: text) { Array(PythonText.render(await declared()).utf8) },
+            "/api/actors.swift": .init(type: text) { Array(SwiftText.render(await declared()).utf8) },
         ]
         return configuration
     }

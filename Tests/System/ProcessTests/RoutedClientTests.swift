@@ -113,7 +113,7 @@ extension ProcessTests {
             throw DeadlineExceeded(expectation: "an agent beside \(other)", limit: .zero)
         }
 
-        private static func owner(of actor: ActorAddress, _ fixture: ClusterFixture) async throws -> Int {
+        static func owner(of actor: ActorAddress, _ fixture: ClusterFixture) async throws -> Int {
             let map = try await map(fixture)
             let owner = map.entries[Int(map.ring.partition(of: actor).rawValue)].owner
             return try #require(fixture.allMembers.firstIndex { UInt64($0.node) == owner?.rawValue })

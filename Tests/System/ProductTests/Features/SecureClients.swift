@@ -31,13 +31,26 @@ struct SecureClients: Feature {
             // Nodes advertise only plain-text ports, so the client stays on this node, which forwards the
             // request to the owner.
             let ports = actor.deployment.securePorts
-            let client = try ApusConnection(
-                nodes: ["wss://127.0.0.1:\(ports[id % ports.count])"], configuration: configuration)
+            let client = try Client(
+                Program.self, nodes: ["wss://127.0.0.1:\(ports[id % ports.count])"],
+                configuration: configuration)
             let input = Payload(try Call(Self.self, operation).json)
             var failure: ClientError?
-            do { _ = try await client.call(address, "perform", input) } catch { failure = error }
+            let model = await LiveState<Subject>()
+            let subject = client.subject(actor.key)
+            let following = Task { await model.follow(subject) }
+            do { _ = try await client.connection.call(address, "perform", input) } catch { failure = error }
+            client.connection.suspend()
+            client.connection.resume()
+            let isCurrent = await eventually(
+                within: failure == nil ? .seconds(60) : .zero, every: .milliseconds(5)
+            ) {
+                await model.state?.lists[Self.name]?.last == id
+            }
             await client.close()
+            await following.value
             try verify(failure == nil, "an action runs over a secure WebSocket", "\(failure as Any)")
+            try verify(isCurrent, "a live model is current after a reconnection", actor.key)
             expectedValues.append(id)
         }
     }

@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// A test case: the source of an actor with one mistake, and text that the first diagnostic must contain.

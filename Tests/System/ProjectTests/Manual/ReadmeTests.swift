@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// Every Swift example in the documentation compiles. `Page` describes how blocks are marked.

@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// Checks that unsafe or mistaken code does not compile. The compiler must reject exactly the lines marked
