@@ -7,11 +7,6 @@ import Synchronization
 /// The state of one HTTP request, from the arrival of its head to the end of its response. Used by
 /// `HTTPConnectionHandler` on the connection's event loop.
 final class HTTPExchange {
-    /// The body limit for `/cluster` requests, which are always small.
-    static let clusterBodyBytesMax = 64 << 10
-    /// The body limit for a sample of a deploy check, which contains the history of a run.
-    private static let sampleBytesMax: Int = 128 << 20
-
     let number: UInt64
     let method: HTTPMethod
     let uri: String
@@ -135,8 +130,7 @@ final class HTTPExchange {
             case .download:
                 (bodyBytesMax, raw) = (defaultMax, RawExchange(head: head, hidesToken: false))
             case .mcp: (bodyBytesMax, mcpHeaders) = (inputMax, head.headers)
-            case .cluster: bodyBytesMax = min(defaultMax, Self.clusterBodyBytesMax)
-            case .deployBaseline: bodyBytesMax = Self.sampleBytesMax
+            case .admin(let match): bodyBytesMax = match.bodyBytesMax(configured: defaultMax)
             default: bodyBytesMax = defaultMax
             }
         } catch {
@@ -313,9 +307,8 @@ final class HTTPExchange {
         switch route {
         case .success(.document(let path)):
             response.contentType = configuration.documents[path]?.contentType ?? response.contentType
-        case .success(.backup(let operation)) where operation.returnsBytes:
-            response.contentType = "application/octet-stream"
-        case .success(.metrics): response.contentType = NodeMetric.mediaType
+        case .success(.admin(let match)):
+            response.contentType = match.definition.options.contentType ?? response.contentType
         default: break
         }
         return response

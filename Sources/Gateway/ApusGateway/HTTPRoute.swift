@@ -3,14 +3,8 @@ import ApusProtocol
 
 /// The route of an HTTP request, parsed from its method and URI.
 package enum HTTPRoute: Hashable, Sendable {
-    case health
-    case status
-    /// Like `health`, but succeeds only after the node's replicas have caught up.
-    case readiness
-    /// The actors and partitions with the highest load.
-    case busiest(limit: Int)
-    /// Metrics in the Prometheus format.
-    case metrics
+    /// An operation in `AdminDefinition.all`.
+    indirect case admin(AdminMatch)
     /// An actor search, which returns a page of actors or, at `/actors/count`, the number of matches.
     indirect case search(ActorSearch)
     /// The search attributes of all kinds.
@@ -30,14 +24,6 @@ package enum HTTPRoute: Hashable, Sendable {
     /// Stores the request body as a blob of the actor.
     indirect case upload(UploadTarget)
     indirect case download(BlobDownload)
-    case cluster(ClusterOperation)
-    case access(AccessOperation)
-    case backup(BackupOperation)
-    case limits(LimitRoute)
-    /// Checks a sample of stored data against the running program, for `apus verify`.
-    case deployBaseline
-    /// The latest entries of the audit log.
-    case audit(limit: Int)
     /// The static inspector file at the given URL path.
     case page(String)
     /// The generated API description at the given URL path under `/api/`.
@@ -46,8 +32,6 @@ package enum HTTPRoute: Hashable, Sendable {
     case connect
     /// The Model Context Protocol endpoint.
     case mcp
-    /// The caller's name and permissions.
-    case whoami
     case webhook(kind: String, name: String)
 
     /// The error for a request that matches no route or has invalid parameters.
@@ -83,6 +67,7 @@ package enum HTTPRoute: Hashable, Sendable {
             self = try Self.readOnly(.search(Self.parseSearch(query: query)), method)
         case ("actors", 2) where segments[1] == "count":
             self = try Self.readOnly(.search(Self.parseSearch(query: query, isCount: true)), method)
+        case ("actors", 2) where segments[1] == "attributes": self = try Self.readOnly(.attributes, method)
         case ("actors", 3...):
             let target = ActorRouteParser(method: method, query: query)
             self = try target.parseV1Path(kind: segments[1], segments[2...])
@@ -94,43 +79,13 @@ package enum HTTPRoute: Hashable, Sendable {
             guard let key = segments[3][...].percentDecoded else { throw Self.notFoundRejection }
             self = try ActorRouteParser(method: method, query: query)
                 .parseV2Path(kind: segments[2], key: key, segments[4...])
-        case ("access", 2):
-            guard let name = segments[1][...].percentDecoded?.nonEmpty else { throw Self.notFoundRejection }
-            self = try Self.choose(["DELETE": .access(.revoke(name))], method)
-        case ("limits", _):
-            self = .limits(try LimitRoute(method: method, path: path[...], query: query))
-        case ("tasks", 1...2):
-            self = try Self.readOnly(
-                .limits(LimitRoute(task: segments.dropFirst().first, query: query)), method)
-        case ("backup", 2...3): self = .backup(try Self.parseBackup(segments.dropFirst(), method))
-        case ("audit", 1): self = try Self.readOnly(.audit(limit: Self.limit(query, default: 100)), method)
-        case ("busiest", 1): self = try Self.readOnly(.busiest(limit: Self.limit(query, default: 10)), method)
-        case ("cluster", 2) where segments[1] == "map":
-            self = try Self.readOnly(
-                .cluster(.map(after: Self.integer("after", query), waitMillis: 0)), method)
-        case ("cluster", 3) where segments[1] == "tokens" && !segments[2].isEmpty:
-            self = try Self.choose(["DELETE": .cluster(.revokeToken(segments[2]))], method)
+        case ("connect", 1): self = try Self.readOnly(.connect, method)
+        case ("mcp", 1): self = try Self.choose(["POST": .mcp], method)
         case _ where InspectorPage.all[path] != nil:
             self = try Self.readOnly(.page(path), method)
-        default: self = try Self.choose(Self.staticRoutes[segments.joined(separator: "/")] ?? [:], method)
+        default: self = .admin(try AdminMatch.find(method: method, path: path, query: query))
         }
     }
-
-    /// The routes without parameters, by path and method.
-    package static let staticRoutes: [String: [String: HTTPRoute]] = [
-        "healthz": ["GET": .health], "readyz": ["GET": .readiness], "status": ["GET": .status],
-        "metrics": ["GET": .metrics], "connect": ["GET": .connect], "whoami": ["GET": .whoami],
-        "mcp": ["POST": .mcp], "actors/attributes": ["GET": .attributes],
-        "verify": ["POST": .deployBaseline],
-        "access": ["GET": .access(.list), "POST": .access(.create)], "cluster": ["GET": .cluster(.describe)],
-        "cluster/nodes": ["GET": .cluster(.nodes)], "cluster/partitions": ["GET": .cluster(.partitions)],
-        "cluster/tokens": ["GET": .cluster(.tokens), "POST": .cluster(.createToken)],
-        "cluster/init": ["POST": .cluster(.initialize)], "cluster/join": ["POST": .cluster(.join)],
-        "cluster/admit": ["POST": .cluster(.admit)], "cluster/down": ["POST": .cluster(.down)],
-        "cluster/promote": ["POST": .cluster(.promote)], "cluster/move": ["POST": .cluster(.move)],
-        "cluster/drain": ["POST": .cluster(.drain)], "cluster/leave": ["POST": .cluster(.leave)],
-        "cluster/settings": ["POST": .cluster(.settings)], "cluster/upgrade": ["POST": .cluster(.upgrade)],
-    ]
 
     /// Returns the entry of `routes` for the HTTP method, treating HEAD as GET. Throws a 404 error if
     /// `routes` is empty, and a 405 error if the method has no entry.
@@ -146,7 +101,8 @@ package enum HTTPRoute: Hashable, Sendable {
     /// data or do their own authentication.
     var isPublic: Bool {
         switch self {
-        case .health, .readiness, .webhook, .cluster(.admit), .cluster(.describe): true
+        case .admin(let match): match.definition.access == .open
+        case .webhook: true
         default: false
         }
     }
@@ -157,17 +113,6 @@ package enum HTTPRoute: Hashable, Sendable {
             let sides = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
             if sides.count == 2 { values[String(sides[0])] = sides[1].percentDecoded ?? String(sides[1]) }
         }
-    }
-
-    private static func integer(
-        _ name: String, _ query: Substring, in range: ClosedRange<UInt64>? = nil
-    ) throws(Rejection) -> UInt64? {
-        let arguments = OperationArguments(.null, texts: parameters(query))
-        do { return try arguments.integer(name, in: range) } catch { throw Rejection(error: error) }
-    }
-
-    static func limit(_ query: Substring, default standard: UInt64) throws(Rejection) -> Int {
-        Int(try integer("limit", query, in: 1...UInt64(ActorSearch.limitMax)) ?? standard)
     }
 
     /// Splits a path into segments. Drops a trailing slash unless it belongs to an actor key, where it
@@ -187,23 +132,7 @@ package enum HTTPRoute: Hashable, Sendable {
         return segments
     }
 
-    static let notFoundRejection = Rejection(
-        error: ActorError(.routeNotFound, "no route matches this path"))
-
-    /// Parses the path after `/backup`.
-    private static func parseBackup(
-        _ segments: ArraySlice<String>, _ method: String
-    ) throws(Rejection) -> BackupOperation {
-        if let step = segments.first.flatMap({ BackupOperation.steps[$0] }), segments.count == 1 {
-            guard method == "POST" else { throw notAllowed(method, ["POST"]) }
-            return step
-        }
-        guard segments.count == 2, let partition = segments.first.flatMap({ UInt32($0) }),
-            let piece = segments.last.flatMap({ UInt32($0) })
-        else { throw notFoundRejection }
-        guard method == "GET" else { throw notAllowed(method, ["GET"]) }
-        return .read(PartitionID(rawValue: partition), piece: Int(piece))
-    }
+    static let notFoundRejection: Rejection = Rejection(error: .noRoute)
 
     private static func readOnly(_ route: HTTPRoute, _ method: String) throws(Rejection) -> HTTPRoute {
         try choose(["GET": route], method)

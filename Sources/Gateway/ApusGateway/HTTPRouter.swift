@@ -1,6 +1,5 @@
 import ApusBase
 import ApusProtocol
-import Logging
 import NIOCore
 import NIOHTTP1
 
@@ -41,10 +40,7 @@ struct HTTPRouter {
         let refusal: ActorError? = connection.admission(exchange).authenticationError
         if let refusal { return respond(GatewayResponse(refusal)) }
         switch exchange.route {
-        // Do not count health, metrics or cluster requests as traffic. They would delay a graceful shutdown.
-        case .success(.health), .success(.readiness), .success(.status), .success(.metrics),
-            .success(.cluster):
-            break
+        case .success(.admin(let match)) where !match.definition.options.isTraffic: break
         default: gateway.drainTracker.recordRequest()
         }
         switch exchange.route {
@@ -76,30 +72,8 @@ struct HTTPRouter {
                     id: exchange.number, actor: actor, event: event,
                     lastPosition: exchange.lastEventID ?? position),
                 unlessActor: other)
-        case .success(.metrics):
-            respondInTask(needing: .read) { [gateway] _ in
-                Payload(NodeMetric.prometheusText(await gateway.metrics()))
-            }
-        case .success(.busiest(let limit)):
-            respondInTask(needing: .read) { Payload(encoding: await $0.busiest(limit: limit)) }
-        case .success(.health), .success(.readiness), .success(.status): reportHealth()
-        case .success(.whoami):
-            respondInTask { [gateway, credentials = exchange.credentials] (_) throws(ActorError) in
-                try gateway.describeCaller(credentials)
-            }
         case .success(.webhook(let kind, let name)): receiveWebhook(name, of: kind)
-        case .success(.cluster(.describe)):
-            let credentials: ClientAuth? = exchange.hasForeignHost ? nil : exchange.credentials
-            respondInTask { [gateway] (_) throws(ActorError) in
-                try await gateway.describeCluster(to: credentials)
-            }
-        case .success(.cluster(let operation)):
-            administer("cluster \(operation.name)", isChange: operation.isAudited, needs: operation.scope) {
-                [gateway] (body) throws(ActorError) in try await gateway.cluster.perform(operation, body)
-            }
-        case .success(.access), .success(.backup), .success(.limits), .success(.audit),
-            .success(.deployBaseline):
-            serveAdminRoute()
+        case .success(.admin(let match)): administer(match)
         case .success(.search), .success(.attributes): search()
         case .success(.bulkCommand): respondingToError(serveBulkCommand)
         case .success(.mcp): respondingToError(serveMCP)
@@ -115,34 +89,14 @@ struct HTTPRouter {
         }
     }
 
-    /// Runs `body` in a task and responds with its result. If `scope` is not empty, the caller must have that
-    /// scope for all actors, or the request is rejected.
+    /// Runs `body` in a task and responds with its result.
     private func respondInTask(
-        needing scope: AccessScopes = [],
         _ body: @escaping @Sendable (any ActorService) async throws(ActorError) -> Payload
     ) {
-        Task { [gateway, port = connection.port, credentials = exchange.credentials] in
+        Task { [gateway, port = connection.port] in
             do throws(ActorError) {
-                if !scope.isEmpty { try gateway.access.admit(credentials, for: scope) }
                 port.post(.document(.success(try await body(gateway.service))))
             } catch { port.post(.document(.failure(error))) }
-        }
-    }
-
-    private func reportHealth() {
-        let isKnown =
-            !exchange.hasForeignHost && (try? gateway.access.authenticate(exchange.credentials)) != nil
-        let isDraining: Bool = exchange.route != .success(.status) && gateway.drainTracker.hasBegun
-        let isLeaving: Bool = connection.state.isStopping || isDraining
-        if exchange.route == .success(.readiness), !isLeaving, gateway.service.healthProblem == nil,
-            !gateway.service.hasCaughtUp
-        {
-            let advice: String? = isKnown ? gateway.service.bootstrapAdvice : nil
-            let message: String = advice ?? "replicas on this or another node are not in sync yet"
-            return respond(GatewayResponse(ActorError(.nodeCatchingUp, message)))
-        }
-        respondInTask { [gateway] (_) throws(ActorError) in
-            try await gateway.health(showsDetails: isKnown, isStopping: isLeaving)
         }
     }
 
@@ -221,62 +175,10 @@ struct HTTPRouter {
         }
     }
 
-    private func serveAdminRoute() {
-        switch exchange.route {
-        case .success(.access(let operation)):
-            administer("tokens \(operation.name)", isChange: operation != .list, needs: .cluster) {
-                [gateway] (body) throws(ActorError) in
-                let response: Payload = try await gateway.access.perform(operation, body)
-                let warnings: [String] = operation.deprecations(in: body)
-                for warning in warnings {
-                    gateway.logger.warning("token \(response["id"]?.string ?? ""): \(warning)")
-                }
-                return response.adding(warnings, as: "warnings")
-            }
-        case .success(.backup(let operation)):
-            administer("backup", isChange: operation == .hold, needs: .cluster) {
-                [gateway] (body) throws(ActorError) in
-                try await gateway.backups.perform(operation, session: body)
-            }
-        case .success(.limits(let route)):
-            let service = gateway.service
-            let identity = Result { () throws(ActorError) in try exchange.identity }
-            administer(route.name, isChange: route.isMutating, needs: route.isMutating ? .operate : .read) {
-                (body) throws(ActorError) in try await route.perform(body, identity.get(), on: service)
-            }
-        case .success(.deployBaseline):
-            administer("verify", isChange: false, needs: .cluster) { [gateway] (body) throws(ActorError) in
-                guard let check = gateway.configuration.deployBaseline else {
-                    throw HTTPRoute.notFoundRejection.error
-                }
-                return try await check.findings(in: body)
-            }
-        case .success(.audit(let limit)):
-            administer("audit", isChange: false, needs: .operate) { [gateway] _ in
-                gateway.configuration.audit?.lastEntries(limit) ?? Payload("{\"entries\":[]}")
-            }
-        default: respond(GatewayResponse(HTTPRoute.notFoundRejection))
-        }
-    }
-
-    private func administer(
-        _ command: String, isChange: Bool, needs scope: AccessScopes?,
-        _ work: @escaping @Sendable (Payload) async throws(ActorError) -> Payload
-    ) {
-        let body: Payload
-        do throws(ActorError) { body = try exchange.payload(field: "body") ?? .null } catch {
-            return respond(GatewayResponse(error))
-        }
-        let credentials = exchange.credentials
-        let from = connection.clientAddress
-        let changingRoute: HTTPRoute? = isChange ? try? exchange.route.get() : nil
-        respondInTask { [gateway, query = exchange.query] (_) throws(ActorError) in
-            try await gateway.administer(
-                command, authenticatedBy: credentials, from: from, isChange: isChange, needs: scope
-            ) { () throws(ActorError) in
-                let ignored = try changingRoute?.ignoredNames(of: command, body: body, query: query)
-                return try await work(body).adding(ignored ?? [], as: "ignored")
-            }
+    private func administer(_ match: AdminMatch) {
+        respondingToError { () throws(ActorError) in
+            let call = try AdminCall(match, exchange, connection)
+            respondInTask { (_) throws(ActorError) in try await call.perform() }
         }
     }
 }

@@ -22,7 +22,7 @@ enum LimitHolders {
             Task {
                 for (index, limit) in limits.prefix(limitsMax).enumerated() {
                     guard let address = limit["key"]?.string.flatMap(ActorAddress.init(limit:)),
-                        let whole = try? await LimitRoute.fetchDocument(
+                        let whole = try? await LimitOperation.fetchDocument(
                             service, address, .describe, timeoutMillis: 1_000)
                     else { break }
                     limits[index] = whole

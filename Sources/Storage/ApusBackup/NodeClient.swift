@@ -9,8 +9,10 @@ package protocol NodeClient: Sendable {
 
     /// Returns a client for each cluster member that is up, or only this client for a single node.
     func members() async throws -> [Self]
-    func get(_ path: String) async throws(OperatorFailure) -> [UInt8]
-    func post(_ path: String, body: [UInt8]) async throws(OperatorFailure) -> [UInt8]
+    /// Sends an administrative request once, and returns the response body.
+    func send<Output>(_ request: AdminRequest<Output>) async throws(OperatorFailure) -> [UInt8]
+    /// Sends an administrative request once, and decodes the response.
+    func fetch<Output: Decodable>(_ request: AdminRequest<Output>) async throws(OperatorFailure) -> Output
     /// Performs an operation once within `time`, or with retries if `time` is nil.
     func perform(
         _ operation: ActorRequest.Operation, on address: ActorAddress, key: String?,

@@ -209,7 +209,7 @@ package struct LoadCommand: AsyncParsableCommand {
         for (index, node) in nodes.enumerated() {
             let connection = NodeConnection(node)
             do {
-                let answer = try await connection.get("/status")
+                let answer = try await connection.send(NodeAPI.status.request())
                 return (node, try connection.decode(StatusDocument.self, from: answer))
             } catch { if index == nodes.count - 1 { throw error } }
         }

@@ -66,8 +66,8 @@ struct UnchangedProgramTests {
             let path: String = "/v2/actors/desk/a%E2%80%A8\(number)"
             _ = try await node.send(.PUT, path, Array(foreignValue(&random).utf8))
             for _ in 0..<2 {
-                _ = try await node.post(
-                    path + "/queues/forms", body: Array(#"{"body":\#(foreignValue(&random))}"#.utf8))
+                _ = try await node.send(
+                    .POST, path + "/queues/forms", Array(#"{"body":\#(foreignValue(&random))}"#.utf8))
             }
             #expect(
                 try await eventually {
@@ -99,7 +99,7 @@ struct UnchangedProgramTests {
         try await deployed.run(with: Office<Form>())
         var ofNode: Set<String> = []
         for path in deployed.samples ?? [] {
-            let response = try await node.post("/verify", body: Array(Data(contentsOf: URL(filePath: path))))
+            let response = try await node.send(.POST, "/verify", Array(Data(contentsOf: URL(filePath: path))))
             ofNode.formUnion(Payload(response).strings ?? [])
         }
         #expect(ofNode == deployed.deployedFindings)

@@ -71,15 +71,15 @@ private struct Change {
                 add("POST", "/actors?kind=box&command=\(definition.name)")
             }
         }
-        let notManagement: Set<HTTPRoute> = [.mcp, .deployBaseline, .cluster(.admit)]
-        for (path, routes) in HTTPRoute.staticRoutes.sorted(by: { $0.key < $1.key }) {
-            for (method, route) in routes where method != "GET" && !notManagement.contains(route) {
-                all.append(Change(method: method, path: "/" + path, readNames: Set(route.memberNames)))
-            }
+        for definition in AdminDefinition.all where definition.audit != nil {
+            let route: AdminRoute = definition.route
+            let arguments = Dictionary(uniqueKeysWithValues: route.placeholders.map { ($0, "00") })
+            var change = Change(method: route.method, path: route.target(with: arguments))
+            change.readNames = Set(definition.memberNames() ?? [])
+            if route == LimitAPI.override.definition.route { change.body = #"{"concurrency":1}"# }
+            all.append(change)
         }
-        all += ["/access/a", "/cluster/tokens/00", "/limits/a"].map { Change(method: "DELETE", path: $0) }
-        all.append(Change(method: "POST", path: "/limits/a", body: #"{"concurrency":1}"#))
-        return all + [Change(method: "POST", path: "/backup/hold")]
+        return all
     }
 }
 
@@ -194,7 +194,7 @@ struct UnreadInputTests {
         for name in ["pause", "resume", "cancel", "recover", "restart", "retry", "park", "release"] {
             #expect(try Steering(name: name, document: body) != nil)
         }
-        #expect(HTTPRoute.cluster(.move).memberNames == ["partition", "nodes"])
+        #expect(ClusterAPI.move.definition.memberNames() == ["partition", "nodes"])
     }
 
     @Test(

@@ -89,10 +89,14 @@ final class BackupSafetyTests {
     )
     func expiredLeaseIsTakenOver() async throws {
         let (node, connection) = try await start("first")
-        _ = try await connection.post("/backup/hold", "killed")
-        await #expect(throws: OperatorFailure.self) { try await connection.post("/backup/end", "other") }
+        _ = try await connection.send(.POST, "/backup/hold", Payload(encoding: "killed").bytes)
+        await #expect(throws: OperatorFailure.self) {
+            try await connection.send(.POST, "/backup/end", Payload(encoding: "other").bytes)
+        }
         _ = try await BackupRun(from: connection, to: folder, rate: nil).run()
-        await #expect(throws: OperatorFailure.self) { try await connection.post("/backup/done", "killed") }
+        await #expect(throws: OperatorFailure.self) {
+            try await connection.send(.POST, "/backup/done", Payload(encoding: "killed").bytes)
+        }
         try await node.stop()
     }
 

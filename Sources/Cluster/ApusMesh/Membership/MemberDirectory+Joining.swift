@@ -72,8 +72,8 @@ extension MemberDirectory {
         let reply: SeedReply
         do {
             let body = ClusterRequest.Admission(data: Data(request.encoded).base64EncodedString())
-            reply = try await caller.post(
-                Array(try JSONEncoder().encode(body)), to: "/cluster/admit", at: seed)
+            let admission = ClusterAPI.admit.request(body)
+            reply = try await caller.post(admission.body, to: admission.target, at: seed)
         } catch { throw .seed(seed, reason: Self.sanitizedForLog("\(error)")) }
         guard reply.status == 200 else {
             guard let failure = try? JSONDecoder().decode(ErrorResponseBody.self, from: Data(reply.body))

@@ -1,30 +1,12 @@
 import ApusBase
 import ApusProtocol
 
-/// The token management operations under `/access`.
-package enum AccessOperation: Hashable, Sendable {
-    case list, create
-    /// Revokes the token with this ID or name.
-    case revoke(String)
-
-    static let grantMembers: [String] = [
-        "may", "name", "kinds", "keys", "tasks", "expiresInSeconds", "requestsPerSecond",
-    ]
-
+extension AccessOperation {
     /// Returns a warning for each deprecated use in the body of this operation.
     func deprecations(in body: Payload) -> [String] {
         guard self == .create else { return [] }
         return ["kinds", "keys"].filter { body[$0]?.elements?.isEmpty == true }.map {
             "an empty \"\($0)\" list grants access to all \($0), and is deprecated; omit the member instead"
-        }
-    }
-
-    /// The operation's name in the audit log.
-    var name: String {
-        switch self {
-        case .list: "list"
-        case .create: "create"
-        case .revoke(let name): "revoke \(name)"
         }
     }
 }
@@ -109,7 +91,7 @@ extension AccessGate {
         for token: String, _ body: Payload, at now: Timestamp
     ) throws(ActorError) -> AccessGrant {
         let arguments = OperationArguments(body)
-        let known: [String] = AccessOperation.grantMembers
+        let known: [String] = AccessAPI.create.definition.memberNames() ?? []
         if let unknown = try arguments.members().keys.sorted().first(where: { !known.contains($0) }) {
             throw .validation("unknown token field \"\(unknown.prefix(40))\"", field: "body")
         }

@@ -225,36 +225,3 @@ struct ClientAuth: Sendable {
         }
     }
 }
-
-extension ClusterOperation {
-    /// The required scope, or `nil` if the operation does its own access check.
-    var scope: AccessScopes? {
-        switch self {
-        // Clients of any scope need the partition map to find actors.
-        case .map: []
-        // `admit` verifies a join token itself. `describe` needs no token so that orchestrators can probe it,
-        // but shows unauthenticated clients only whether the node is a member.
-        case .admit, .describe: nil
-        default: .cluster
-        }
-    }
-
-    /// Whether the operation is written to the audit log. `admit` is exempt, because the partition map
-    /// already records admitted nodes.
-    var isAudited: Bool {
-        switch self {
-        case .describe, .nodes, .partitions, .map, .tokens, .admit: false
-        default: true
-        }
-    }
-
-    /// The operation's name in the audit log.
-    var name: String {
-        switch self {
-        case .revokeToken: "revoke join token"
-        case .createToken: "create join token"
-        case .initialize: "init"
-        default: "\(self)"
-        }
-    }
-}

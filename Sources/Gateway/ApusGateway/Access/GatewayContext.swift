@@ -144,38 +144,6 @@ final class GatewayContext: Sendable {
             reply(.success(.created(isNew, Payload(isDiscarded ? #"{"inputDiscarded":true}"# : "{}"))))
         }
     }
-
-    /// Authorizes and runs a cluster or token command. The command is audited if `isChange` is true.
-    func administer(
-        _ command: String, authenticatedBy credentials: ClientAuth, from address: String, isChange: Bool,
-        needs scope: AccessScopes?, _ body: () async throws(ActorError) -> Payload
-    ) async throws(ActorError) -> Payload {
-        var entry = AuditTrail.Entry(caller: "", clientAddress: address, command: command)
-        let trail = isChange ? configuration.audit : nil
-        do throws(ActorError) {
-            if let scope {
-                entry.caller = try access.authenticate(credentials).name ?? ""
-                try access.admit(credentials, for: scope)
-            }
-            let answer = try await body()
-            guard let trail else { return answer }
-            // If the command created a token, add the token's name to the audit entry.
-            if let name = answer["name"]?.string { entry.command += " " + name }
-            trail.add(entry)
-            return answer
-        } catch {
-            entry.error = error
-            trail?.add(entry)
-            throw error
-        }
-    }
-
-    /// `GET /cluster`. Callers without the `cluster` scope learn only whether the node is a member.
-    func describeCluster(to credentials: ClientAuth?) async throws(ActorError) -> Payload {
-        let whole = try await cluster.perform(.describe, .null)
-        let isTrusted = (try? credentials.map(access.authenticate))?.may(.cluster, at: nil) ?? false
-        return isTrusted ? whole : .object(whole.members(["member", "instance"]))
-    }
 }
 
 extension ActorRequest {

@@ -30,4 +30,9 @@ package struct AuditDocument: WireDocument {
     package var actor: String?
     package var result: String = ""
     package init() {}
+
+    package struct Page: WireDocument {
+        package var entries: [AuditDocument] = []
+        package init() {}
+    }
 }

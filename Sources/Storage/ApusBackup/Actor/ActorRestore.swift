@@ -95,7 +95,7 @@ package struct ActorRestore: Sendable {
     }
 
     package func fetchClusterID() async throws(OperatorFailure) -> String {
-        try node.decode(StatusDocument.self, from: await node.get("/status")).cluster
+        try await node.fetch(NodeAPI.status.request()).cluster
     }
 
     private func replacedImages() async throws(OperatorFailure) -> ReplacedImages {

@@ -35,18 +35,7 @@ package final class BackupRun: Sendable {
         var unavailablePartitions: [UInt32]
     }
 
-    /// A request of the backup protocol. See `BackupOperation`.
-    private enum Step: String {
-        case pauseDelivery = "hold"
-        case openSnapshots = "mark"
-        /// Can be repeated, and is rejected if another backup has taken over.
-        case resumeDelivery = "flow"
-        case renewLease = "renew"
-        /// Releases the lock, and records a successful backup.
-        case complete = "done"
-        /// Only releases the lock.
-        case end
-    }
+    private typealias Step = BackupAPI.Step
 
     private enum SnapshotAttempt {
         case taken(ClusterSnapshot)
@@ -72,7 +61,7 @@ package final class BackupRun: Sendable {
         self.bytesPerSecondMax = rate
         self.isFull = isFull
         nodes = try await node.members()
-        let cluster = try node.decode(ClusterDocument.self, from: await node.get("/cluster"))
+        let cluster = try await node.fetch(ClusterAPI.describe.request())
         settings = cluster.replicationFactor.map {
             .init(replicationFactor: $0, inSyncMin: cluster.inSyncMin, voters: cluster.voterTarget)
         }
@@ -88,7 +77,9 @@ package final class BackupRun: Sendable {
         // message delivery.
         let existing = try await folder.store.list(PartitionArchive.directory)
         try await folder.store.requireMatchingKey()
-        let renewals = nodes.map { repeatRequest(.renewLease, to: [$0], every: Self.leaseRenewalInterval) }
+        let renewals = nodes.map {
+            repeatRequest(BackupAPI.renewLease, to: [$0], every: Self.leaseRenewalInterval)
+        }
         defer { for task in renewals { task.cancel() } }
         do {
             let snapshot = try await takeConsistentSnapshot()
@@ -98,11 +89,11 @@ package final class BackupRun: Sendable {
             }
             // Send keep-alive requests as well. Nodes of earlier releases do not support leases, and
             // abort a backup that stays idle for too long.
-            let keepAlive = repeatRequest(.resumeDelivery, to: nodes, every: Self.keepAliveInterval)
+            let keepAlive = repeatRequest(BackupAPI.resumeDelivery, to: nodes, every: Self.keepAliveInterval)
             defer { keepAlive.cancel() }
             let outcome = try await copy(snapshot, existing: existing)
             let countsAsBackup = !isTemporary && unavailableCount == 0
-            await releaseLocks(with: countsAsBackup ? .complete : .end)
+            await releaseLocks(with: countsAsBackup ? BackupAPI.complete : BackupAPI.end)
             await folder.deleteAbandonedFiles(among: existing)
             return outcome
         } catch {
@@ -127,7 +118,7 @@ package final class BackupRun: Sendable {
 
     /// Requests a step of this backup from a node.
     private func request(_ step: Step, from node: any NodeClient) async throws(OperatorFailure) -> [UInt8] {
-        try await node.post("/backup/\(step.rawValue)", body: session)
+        try await node.send(step.request(json: session))
     }
 
     /// Repeats a step until the returned task is cancelled. Errors are ignored: a node may lack the step or
@@ -145,7 +136,7 @@ package final class BackupRun: Sendable {
     }
 
     /// Releases the backup locks on the nodes. Errors are ignored, because an unreleased lock expires.
-    private func releaseLocks(with step: Step = .end) async {
+    private func releaseLocks(with step: Step = BackupAPI.end) async {
         let held = lockedNodes.withLock { exchange(&$0, with: []) }
         for index in held {
             _ = try? await request(step, from: nodes[index])
@@ -189,12 +180,13 @@ package final class BackupRun: Sendable {
     private func attemptSnapshot() async throws -> SnapshotAttempt {
         let description = try await pauseDelivery()
         let snapshots = try await nodes.mapConcurrently(width: nodes.count) { [self] node -> NodeSnapshot in
-            let response = try await request(.openSnapshots, from: node)
+            let response = try await request(BackupAPI.openSnapshots, from: node)
             return (node: node, response: try node.decode(BackupMarks.self, from: response))
         }
         var stayedPaused = true
         for node in nodes {
-            let flow = try node.decode(BackupFlow.self, from: await request(.resumeDelivery, from: node))
+            let flow = try node.decode(
+                BackupFlow.self, from: await request(BackupAPI.resumeDelivery, from: node))
             if !flow.held { stayedPaused = false }
         }
         guard let description, stayedPaused else {
@@ -208,7 +200,8 @@ package final class BackupRun: Sendable {
     private func pauseDelivery() async throws -> BackupNode? {
         var description: BackupNode?
         for (index, node) in nodes.enumerated() {
-            let found = try node.decode(BackupNode.self, from: await request(.pauseDelivery, from: node))
+            let found = try node.decode(
+                BackupNode.self, from: await request(BackupAPI.pauseDelivery, from: node))
             lockedNodes.withLock { $0.append(index) }
             if let description, description.cluster != found.cluster {
                 throw OperatorFailure.ended("\(node.location) belongs to another cluster")
@@ -245,7 +238,7 @@ package final class BackupRun: Sendable {
     private func accessTokens() async throws(OperatorFailure) -> Data? {
         for node in nodes {
             do {
-                return Data(try await node.post("/backup/tokens", body: []))
+                return Data(try await node.send(BackupAPI.tokens.request()))
             } catch {
                 guard case .refused(let refusal) = error, refusal.is(.routeNotFound) else { throw error }
             }
@@ -295,7 +288,7 @@ package final class BackupRun: Sendable {
         for node in nodes {
             do throws(OperatorFailure) {
                 // Delivery has already resumed, so this step only checks the lock.
-                _ = try await request(.resumeDelivery, from: node)
+                _ = try await request(BackupAPI.resumeDelivery, from: node)
             } catch {
                 // Only a rejection shows a takeover. A node may become unreachable after its downloads.
                 if case .refused = error { throw error }
@@ -313,7 +306,8 @@ package final class BackupRun: Sendable {
         let chunkCount = (source.part.bytes - 1) / chunkBytes + 1
         for chunk in 0..<chunkCount {
             try Task.checkCancellation()
-            let bytes = try await source.node.get("/backup/\(source.part.partition)/\(chunk)")
+            let place = ["partition": "\(source.part.partition)", "piece": "\(chunk)"]
+            let bytes = try await source.node.send(BackupAPI.read.request(with: place))
             try file.write(bytes, at: offset)
             offset += bytes.count
             try await throttle(afterReading: bytes.count, since: start)

@@ -22,10 +22,10 @@ struct AuditCommand: NodeCommand {
     func run(on node: NodeConnection) async throws {
         var entries: [AuditDocument] = []
         for member in allNodes ? try await node.members() : [node] {
-            entries += try node.decode(AuditPage.self, from: await member.get("/audit?limit=\(last)"))
-                .entries
+            entries += try await member.fetch(NodeAPI.audit.request(with: ["limit": "\(last)"])).entries
         }
-        let page = AuditPage(entries: entries.sorted { $0.at < $1.at }.suffix(last))
+        entries.sort { $0.at < $1.at }
+        let page = AuditDocument.Page { $0.entries = entries.suffix(last) }
         if common.json { return Console.print(json: Payload(encoding: page).bytes) }
         var table = TextTable("TIME", "CALLER", "FROM", "COMMAND", "ACTOR", "RESULT")
         for entry in page.entries {
@@ -39,5 +39,3 @@ struct AuditCommand: NodeCommand {
         Console.print(table.isEmpty ? ["the audit log is empty"] : table.lines(.automatic))
     }
 }
-
-private struct AuditPage: Codable, Sendable { var entries: [AuditDocument] }

@@ -23,7 +23,7 @@ struct BusiestCommand: NodeCommand {
     func run(on node: NodeConnection) async throws {
         var documents: [LoadDocument] = []
         for member in try await node.members() {
-            documents.append(try member.decode(from: await member.get("/busiest?limit=\(limit)")))
+            documents.append(try await member.fetch(NodeAPI.busiest.request(with: ["limit": "\(limit)"])))
         }
         let load = LoadDocument(merging: documents, limit: limit)
         if common.json { return Console.print(json: Payload(encoding: load).bytes) }

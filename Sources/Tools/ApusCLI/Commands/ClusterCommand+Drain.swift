@@ -31,7 +31,7 @@ extension ClusterCommand {
 
         func run(on connection: NodeConnection) async throws {
             let request = ClusterRequest.Drain(node: node, undo: undo ? true : nil)
-            try await common.post("/cluster/drain", request, connection)
+            try await common.send(ClusterAPI.drain.request(request), to: connection)
             if !undo, !noWait { try await waitUntilDrained(connection) }
         }
 
@@ -91,8 +91,8 @@ extension ClusterCommand {
             var isDraining: Bool = false
             for attempt in 0... {
                 do {
-                    return try await common.post(
-                        "/cluster/leave", ClusterRequest.Leave(node: node), connection)
+                    return try await common.send(
+                        ClusterAPI.leave.request(ClusterRequest.Leave(node: node)), to: connection)
                 } catch {
                     guard .now < deadline, try await isBeingReplaced(connection) else { throw error }
                 }
@@ -106,7 +106,7 @@ extension ClusterCommand {
         /// - Returns: false if the cluster has rejected the request, for example during an election.
         private func drain(_ connection: NodeConnection, reportsRejection: Bool) async -> Bool {
             do {
-                _ = try await connection.post("/cluster/drain", ClusterRequest.Drain(node: node))
+                _ = try await connection.send(ClusterAPI.drain.request(ClusterRequest.Drain(node: node)))
             } catch {
                 if reportsRejection { Console.printError("cannot drain node \(node) yet: \(error)") }
                 return false
@@ -118,7 +118,7 @@ extension ClusterCommand {
         /// Returns whether the cluster can replace the node automatically: the node is down, no partition is
         /// offline, and enough nodes remain to take over its replicas and its voter role.
         private func isBeingReplaced(_ connection: NodeConnection) async throws -> Bool {
-            let cluster: ClusterDocument = try connection.decode(from: await connection.get("/cluster"))
+            let cluster: ClusterDocument = try await connection.fetch(ClusterAPI.describe.request())
             let nodes = try await connection.fetchNodes()
             guard let lost = nodes.first(where: { $0.node == node && $0.state == "down" }) else {
                 return false

@@ -57,7 +57,9 @@ extension ClusterCommand {
             let own = try await Self.fetchCluster(node, within: wait)
             if own.member, once {
                 Console.printError("apus: the node is already a cluster member; nothing was changed")
-                return try await common.show("/cluster") { ClusterText.summaryLines($0, .automatic) }
+                return try await common.show(ClusterAPI.describe.request()) {
+                    ClusterText.summaryLines($0, .automatic)
+                }
             }
             var seeds: [(NodeLocation, ClusterDocument)] = []
             for location in seed
@@ -73,14 +75,15 @@ extension ClusterCommand {
             if let rejectionReason = ClusterText.rejectionReason(for: own, at: common.node, seeds: seeds) {
                 throw OperatorFailure.refused(ActorError(.clusterCommandRefused, rejectionReason))
             }
-            _ = try await node.post(
-                "/cluster/init",
-                ClusterRequest.Initialize {
-                    $0.nodes = nodes ?? (seeds.isEmpty ? nil : 1 + seeds.count)
-                    ($0.partitions, $0.voters) = (partitions, voters)
-                    ($0.replicationFactor, $0.inSyncMin) = (replicationFactor, inSyncMin)
-                })
-            try await common.show("/cluster") { ClusterText.summaryLines($0, .automatic) }
+            let settings = ClusterRequest.Initialize {
+                $0.nodes = nodes ?? (seeds.isEmpty ? nil : 1 + seeds.count)
+                $0.partitions = partitions
+                $0.voters = voters
+                $0.replicationFactor = replicationFactor
+                $0.inSyncMin = inSyncMin
+            }
+            _ = try await node.send(ClusterAPI.initialize.request(settings))
+            try await common.show(ClusterAPI.describe.request()) { ClusterText.summaryLines($0, .automatic) }
         }
 
         /// Fetches a node's cluster description, retrying while the node is unreachable.
@@ -90,7 +93,7 @@ extension ClusterCommand {
             var left = seconds
             while true {
                 do throws(OperatorFailure) {
-                    return try node.decode(from: try await node.get("/cluster"))
+                    return try await node.fetch(ClusterAPI.describe.request())
                 } catch {
                     guard case .unreachable = error, left > 0 else { throw error }
                     left -= 1
@@ -124,8 +127,8 @@ extension ClusterCommand {
             let text = tokenFile == "-" ? readLine() : try? String(contentsOfFile: tokenFile, encoding: .utf8)
             guard let text else { throw ValidationError("cannot read \(tokenFile)") }
             let token = text.trimmingCharacters(in: .whitespacesAndNewlines)
-            let bytes = try await node.post(
-                "/cluster/join", ClusterRequest.Join(seed: seed.address.description, token: token))
+            let request = ClusterRequest.Join(seed: seed.address.description, token: token)
+            let bytes = try await node.send(ClusterAPI.join.request(request))
             try common.printResponse(bytes, from: node) { ClusterText.summaryLines($0, .automatic) }
         }
     }

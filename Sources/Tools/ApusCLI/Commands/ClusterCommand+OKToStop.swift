@@ -14,15 +14,14 @@ extension ClusterCommand {
         @OptionGroup var common: CommonOptions
 
         func run(on connection: NodeConnection) async throws {
-            let cluster: ClusterDocument = try connection.decode(from: await connection.get("/cluster"))
+            let cluster: ClusterDocument = try await connection.fetch(ClusterAPI.describe.request())
             guard cluster.member else { return }
             let nodes: [NodesDocument.Node] = try await connection.fetchNodes()
             var others: Set<UInt64> = []
             for node in nodes where node.state == "up" && node.node != cluster.node {
                 if await !isStopping(node, connection) { others.insert(node.node) }
             }
-            let partitions: PartitionsDocument = try connection.decode(
-                from: await connection.get("/cluster/partitions"))
+            let partitions: PartitionsDocument = try await connection.fetch(ClusterAPI.partitions.request())
             guard let reason = ClusterText.reasonNotToStop(cluster, partitions, others: others) else {
                 return
             }
@@ -36,7 +35,7 @@ extension ClusterCommand {
             guard let location = NodeLocation(argument: node.clientAddress) else { return false }
             let peer = NodeConnection(location, like: connection)
             do {
-                _ = try await peer.send(.GET, "/healthz", [], key: nil, within: .seconds(2))
+                _ = try await peer.send(NodeAPI.health.request(), within: .seconds(2))
             } catch {
                 if case .refused = error { return true }
             }

@@ -15,7 +15,7 @@ extension ClusterCommand {
 
         func run(on connection: NodeConnection) async throws {
             let address: ActorAddress = try actor.address
-            let bytes: [UInt8] = try await connection.get("/cluster/map")
+            let bytes: [UInt8] = try await connection.send(ClusterAPI.map.request())
             guard let map = try? RoutingMap.decode(Payload(bytes)) else {
                 throw OperatorFailure.foreign(connection.location, "its partition map is invalid")
             }

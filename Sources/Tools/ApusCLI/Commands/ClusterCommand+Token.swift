@@ -35,7 +35,7 @@ extension ClusterCommand {
 
         func run(on node: NodeConnection) async throws {
             let request = ClusterRequest.CreateToken { ($0.validSeconds, $0.uses) = (hours * 3600, uses) }
-            let bytes = try await node.post("/cluster/tokens", request)
+            let bytes = try await node.send(ClusterAPI.createToken.request(request))
             let made = try node.decode(TokensDocument.Token.self, from: bytes)
             guard let token = made.token else { return }
             if let file {
@@ -68,11 +68,13 @@ extension ClusterCommand {
         @OptionGroup var common: CommonOptions
 
         func run() async throws {
-            try await common.show("/cluster/tokens") { ClusterText.tokens($0, now: .now, .automatic) }
+            try await common.show(ClusterAPI.tokens.request()) {
+                ClusterText.tokens($0, now: .now, .automatic)
+            }
         }
     }
 
-    struct Revoke: AsyncParsableCommand {
+    struct Revoke: NodeCommand {
         static let configuration = CommandConfiguration(
             abstract: "Revoke a join token. Nodes that joined with it remain members.")
 
@@ -87,8 +89,8 @@ extension ClusterCommand {
             }
         }
 
-        func run() async throws {
-            try await common.delete("/cluster/tokens/\(id)")
+        func run(on node: NodeConnection) async throws {
+            try await common.send(ClusterAPI.revokeToken.request(with: ["id": id]), to: node)
         }
     }
 }

@@ -1,3 +1,4 @@
+import ApusProtocol
 import ArgumentParser
 
 extension ClusterCommand {
@@ -15,7 +16,7 @@ extension ClusterCommand {
         @OptionGroup var common: CommonOptions
 
         func run(on connection: NodeConnection) async throws {
-            try await common.post("/cluster/upgrade", [String: String](), connection)
+            try await common.send(ClusterAPI.upgrade.request(), to: connection)
         }
     }
 }

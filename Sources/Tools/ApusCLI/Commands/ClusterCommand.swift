@@ -28,7 +28,7 @@ struct ClusterCommand: AsyncParsableCommand {
         @OptionGroup var common: CommonOptions
 
         func run() async throws {
-            try await common.show("/cluster") { ClusterText.summaryLines($0, .automatic) }
+            try await common.show(ClusterAPI.describe.request()) { ClusterText.summaryLines($0, .automatic) }
         }
     }
 
@@ -48,7 +48,7 @@ struct ClusterCommand: AsyncParsableCommand {
         @OptionGroup var common: CommonOptions
 
         func run() async throws {
-            try await common.show("/cluster/nodes") { ClusterText.nodes($0, now: .now, .automatic) }
+            try await common.show(ClusterAPI.nodes.request()) { ClusterText.nodes($0, now: .now, .automatic) }
         }
     }
 
@@ -74,7 +74,7 @@ struct ClusterCommand: AsyncParsableCommand {
         var on: UInt64?
 
         func run() async throws {
-            try await common.show("/cluster/partitions") {
+            try await common.show(ClusterAPI.partitions.request()) {
                 ClusterText.partitions($0, onlyTroubled: troubled, on: on, .automatic)
             }
         }
@@ -128,12 +128,12 @@ struct ClusterCommand: AsyncParsableCommand {
         func run(on connection: NodeConnection) async throws {
             if let down {
                 let request = ClusterRequest.Down(node: down, onlyVoter: onlyVoter ? true : nil)
-                return try await common.post("/cluster/down", request, connection)
+                return try await common.send(ClusterAPI.down.request(request), to: connection)
             }
             guard let partition, let node else { return }
             let request = ClusterRequest.Promote(
                 partition: partition, node: node, acceptDataLoss: acceptDataLoss ? true : nil)
-            try await common.post("/cluster/promote", request, connection)
+            try await common.send(ClusterAPI.promote.request(request), to: connection)
         }
     }
 
@@ -161,7 +161,7 @@ struct ClusterCommand: AsyncParsableCommand {
         func run() async throws {
             let request = ClusterRequest.Settings(
                 replicationFactor: replicationFactor, inSyncMin: inSyncMin, voters: voters)
-            try await common.perform { try await common.post("/cluster/settings", request, $0) }
+            try await common.perform { try await common.send(ClusterAPI.settings.request(request), to: $0) }
         }
     }
 
@@ -190,7 +190,7 @@ struct ClusterCommand: AsyncParsableCommand {
 
         func run(on connection: NodeConnection) async throws {
             let request = ClusterRequest.Move(partition: partition, nodes: nodes)
-            try await common.post("/cluster/move", request, connection)
+            try await common.send(ClusterAPI.move.request(request), to: connection)
         }
     }
 }

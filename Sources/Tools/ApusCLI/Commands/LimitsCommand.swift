@@ -1,7 +1,6 @@
 import ApusBase
 import ApusProtocol
 import ArgumentParser
-import NIOHTTP1
 
 struct LimitsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -17,9 +16,8 @@ struct LimitsCommand: AsyncParsableCommand {
         func run(on node: NodeConnection) async throws {
             var limits: [LimitDocument] = []
             while true {
-                let after = ActorKey.percentEncoded(limits.last?.key ?? "")
-                let bytes = try await node.sendWithRetries(.GET, "/limits?limit=500&after=\(after)")
-                let page: LimitDocument.Page = try node.decode(from: bytes)
+                let request = LimitAPI.list.request(with: ["limit": "500", "after": limits.last?.key ?? ""])
+                let (page, bytes) = try await node.fetchWithRetries(request)
                 if common.json { Console.print(json: bytes) }
                 limits += page.limits
                 if !page.more || page.limits.isEmpty { break }
@@ -35,7 +33,7 @@ struct LimitsCommand: AsyncParsableCommand {
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: Key
 
-        func run() async throws { try await target.send(.GET, common) }
+        func run() async throws { try await send(LimitAPI.show.request(with: ["key": target.key]), common) }
     }
 
     struct Set: AsyncParsableCommand {
@@ -76,7 +74,7 @@ struct LimitsCommand: AsyncParsableCommand {
         }
 
         func run() async throws {
-            try await target.send(.POST, common, body: Payload(encoding: rule.document).bytes)
+            try await send(LimitAPI.override.request(rule.document, with: ["key": target.key]), common)
         }
     }
 
@@ -87,7 +85,7 @@ struct LimitsCommand: AsyncParsableCommand {
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: Key
 
-        func run() async throws { try await target.send(.DELETE, common) }
+        func run() async throws { try await send(LimitAPI.reset.request(with: ["key": target.key]), common) }
     }
 
     struct Key: ParsableArguments {
@@ -99,13 +97,16 @@ struct LimitsCommand: AsyncParsableCommand {
                 throw ValidationError("a limit key must have 1 to \(ActorKey.partBytesMax) bytes")
             }
         }
+    }
 
-        func send(_ method: HTTPMethod, _ common: CommonOptions, body: [UInt8] = []) async throws {
-            try await common.perform { node in
-                let bytes = try await node.sendWithRetries(
-                    method, "/limits/\(ActorKey.percentEncoded(key))", body)
-                guard !common.json else { return Console.print(json: bytes) }
-                Console.print(try node.decode(LimitDocument.self, from: bytes).lines(at: .now))
+    /// Sends a request about one limit, and prints the limit.
+    private static func send(_ request: AdminRequest<LimitDocument>, _ common: CommonOptions) async throws {
+        try await common.perform { node in
+            let (limit, json) = try await node.fetchWithRetries(request)
+            if common.json {
+                Console.print(json: json)
+            } else {
+                Console.print(limit.lines(at: .now))
             }
         }
     }

@@ -112,19 +112,16 @@ struct CommonOptions: ParsableArguments {
         try await OperatorCommand.perform { try await work(connection) }
     }
 
-    /// Fetches the document at `path`, and prints it as JSON or as the lines that `text` returns.
-    func show<Document: Decodable>(_ path: String, as text: (Document) -> [String]) async throws {
-        try await perform { try printResponse(await $0.get(path), from: $0, as: text) }
-    }
-
-    /// Deletes the resource at `path`, and prints the node's confirmation.
-    func delete(_ path: String) async throws {
-        try await perform { try printResponse(await $0.send(.DELETE, path), from: $0, as: confirmation) }
+    /// Sends a request, and prints the response as JSON or as the lines that `text` returns.
+    func show<Document: Decodable>(
+        _ request: AdminRequest<Document>, as text: (Document) -> [String]
+    ) async throws {
+        try await perform { try printResponse(await $0.send(request), from: $0, as: text) }
     }
 
     /// Sends a command, and prints the node's confirmation.
-    func post(_ path: String, _ request: some Encodable & Sendable, _ node: NodeConnection) async throws {
-        try printResponse(await node.post(path, request), from: node, as: confirmation)
+    func send(_ request: AdminRequest<DoneDocument>, to node: NodeConnection) async throws {
+        try printResponse(await node.send(request), from: node, as: confirmation)
     }
 
     func printResponse<Document: Decodable>(

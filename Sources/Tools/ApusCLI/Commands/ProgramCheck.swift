@@ -97,7 +97,7 @@ final class ProgramCheck {
 
     /// Returns the findings that all running nodes have. During a deploy, they run different programs.
     private func findingsOfNodes(in samples: [String]) async throws -> Set<String> {
-        let status: StatusDocument = try node.decode(from: await node.get("/status"))
+        let status: StatusDocument = try await node.fetch(NodeAPI.status.request())
         // Saved runs come from this node, but a backup can belong to any cluster.
         guard check.savedRuns != nil || status.cluster == check.cluster else {
             throw OperatorFailure.ended("\(node.location) belongs to another cluster")
@@ -107,9 +107,8 @@ final class ProgramCheck {
             var found: Set<String> = []
             for path in samples {
                 let sample = Array(try Data(contentsOf: URL(filePath: path)))
-                let response = try await member.sendWithRetries(
-                    .POST, "/verify", sample, within: .seconds(600))
-                found.formUnion(try member.decode([String].self, from: response))
+                let request = NodeAPI.verify.request(json: sample)
+                found.formUnion(try await member.fetchWithRetries(request, within: .seconds(600)).output)
             }
             shared = shared?.intersection(found) ?? found
         }

@@ -8,14 +8,14 @@ struct StatusCommand: NodeCommand {
     @OptionGroup var common: CommonOptions
 
     func run(on node: NodeConnection) async throws {
-        let bytes = try await node.get("/status")
+        let bytes = try await node.send(NodeAPI.status.request())
         if let reason = try? node.decode([String: String].self, from: bytes)["waiting"] {
             throw OperatorFailure.ended(reason)
         }
         let status = try node.decode(StatusDocument.self, from: bytes)
         if common.json { return Console.print(json: bytes) }
         Console.print(ActorText.status(status, at: node.location, now: .now, .automatic))
-        let cluster = try? node.decode(ClusterDocument.self, from: await node.get("/cluster"))
+        let cluster = try? await node.fetch(ClusterAPI.describe.request())
         if cluster?.isOutdated == true { Console.print(ClusterText.unknownState) }
     }
 }

@@ -1,7 +1,6 @@
 import ApusBase
 import ApusProtocol
 import ArgumentParser
-import NIOHTTP1
 
 struct TasksCommand: NodeCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
@@ -13,15 +12,15 @@ struct TasksCommand: NodeCommand {
     var name: String?
 
     func run(on node: NodeConnection) async throws {
-        func get<Document: WireDocument>(_ path: String) async throws -> Document {
-            let bytes: [UInt8] = try await node.sendWithRetries(.GET, path)
+        func get<Document: WireDocument>(_ request: AdminRequest<Document>) async throws -> Document {
+            let (document, bytes) = try await node.fetchWithRetries(request)
             if common.json { Console.print(json: bytes) }
-            return try node.decode(from: bytes)
+            return document
         }
         var tasks: [TaskDocument] = []
-        if let name { tasks = [try await get("/tasks/" + ActorKey.percentEncoded(name))] }
+        if let name { tasks = [try await get(LimitAPI.showTask.request(with: ["name": name]))] }
         while name == nil {
-            let page: TaskDocument.Page = try await get("/tasks?after=\(tasks.last?.name ?? "")")
+            let page = try await get(LimitAPI.listTasks.request(with: ["after": tasks.last?.name ?? ""]))
             tasks += page.tasks
             if !page.more || page.tasks.isEmpty { break }
         }

@@ -64,12 +64,15 @@ struct TokensCommand: AsyncParsableCommand {
 
         func run(on node: NodeConnection) async throws {
             let scopes = may.flatMap { $0.split(separator: ",").map(String.init) }
-            let wanted = Payload.object([
-                "may": scopes, "name": name, "kinds": kind.nonEmpty, "keys": key.nonEmpty,
-                "tasks": task.nonEmpty,
-                "expiresInSeconds": expires.map { Int($0.seconds) }, "requestsPerSecond": rate,
-            ])
-            let bytes = try await node.send(.POST, "/access", wanted.bytes)
+            var wanted = TokenRequest()
+            wanted.may = scopes
+            wanted.name = name
+            wanted.kinds = kind.nonEmpty
+            wanted.keys = key.nonEmpty
+            wanted.tasks = task.nonEmpty
+            wanted.expiresInSeconds = expires.map { Int($0.seconds) }
+            wanted.requestsPerSecond = rate
+            let bytes = try await node.send(AccessAPI.create.request(wanted))
             if common.json { return Console.print(json: bytes) }
             let made: TokenDocument = try node.decode(from: bytes)
             // Print only the token to standard output, so that scripts can capture it.
@@ -85,7 +88,7 @@ struct TokensCommand: AsyncParsableCommand {
         @OptionGroup var common: CommonOptions
 
         func run(on node: NodeConnection) async throws {
-            let bytes = try await node.get("/access")
+            let bytes = try await node.send(AccessAPI.list.request())
             if common.json { return Console.print(json: bytes) }
             let page: TokenDocument.Page = try node.decode(from: bytes)
             var table = TextTable("ID", "NAME", "SCOPES", "KINDS", "KEYS", "EXPIRES")
@@ -98,7 +101,7 @@ struct TokensCommand: AsyncParsableCommand {
         }
     }
 
-    struct Revoke: AsyncParsableCommand {
+    struct Revoke: NodeCommand {
         static let configuration = CommandConfiguration(abstract: "Revoke an access token on all nodes.")
 
         @OptionGroup var common: CommonOptions
@@ -106,8 +109,8 @@ struct TokensCommand: AsyncParsableCommand {
         @Argument(help: "The token's ID or name, or jwt:SUBJECT for all JWTs issued until now for a user.")
         var token: String
 
-        func run() async throws {
-            try await common.delete("/access/" + ActorKey.percentEncoded(token))
+        func run(on node: NodeConnection) async throws {
+            try await common.send(AccessAPI.revoke.request(with: ["name": token]), to: node)
         }
     }
 }

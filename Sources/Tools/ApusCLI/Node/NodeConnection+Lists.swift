@@ -6,13 +6,13 @@ import NIOHTTP1
 
 extension NodeConnection {
     func fetchNodes() async throws(OperatorFailure) -> [NodesDocument.Node] {
-        try decode(NodesDocument.self, from: await get("/cluster/nodes")).nodes
+        try await fetch(ClusterAPI.nodes.request()).nodes
     }
 
     /// Returns a connection to each cluster member that is up. For a single node, it returns only this
     /// connection.
     package func members() async throws -> [NodeConnection] {
-        let cluster: ClusterDocument = try decode(from: await get("/cluster"))
+        let cluster: ClusterDocument = try await fetch(ClusterAPI.describe.request())
         guard cluster.member else { return [self] }
         guard cluster.isOutdated != true else { throw OperatorFailure.ended(ClusterText.unknownState) }
         return try await fetchNodes().filter { $0.state == "up" }.compactMap { member in

@@ -58,19 +58,29 @@ package struct NodeConnection: NodeClient {
     /// Sends a GET request and returns the response body.
     package func get(_ path: String) async throws(OperatorFailure) -> [UInt8] { try await send(.GET, path) }
 
-    /// Sends a POST request with a JSON body, and returns the response body.
-    package func post(
-        _ path: String, _ document: some Encodable & Sendable
-    ) async throws(OperatorFailure) -> [UInt8] {
-        let body: [UInt8]
-        do { body = Array(try JSONEncoder().encode(document)) } catch {
-            throw .refused(.badRequest("cannot encode the request as JSON"))
-        }
-        return try await post(path, body: body)
+    package func send<Output>(_ request: AdminRequest<Output>) async throws(OperatorFailure) -> [UInt8] {
+        try await send(request, within: Self.responseTimeout)
     }
 
-    package func post(_ path: String, body: [UInt8]) async throws(OperatorFailure) -> [UInt8] {
-        try await send(.POST, path, body)
+    func send<Output>(
+        _ request: AdminRequest<Output>, within time: Duration
+    ) async throws(OperatorFailure) -> [UInt8] {
+        try await send(HTTPMethod(rawValue: request.method), request.target, request.body, within: time)
+    }
+
+    package func fetch<Output: Decodable>(
+        _ request: AdminRequest<Output>
+    ) async throws(OperatorFailure) -> Output {
+        try decode(from: await send(request))
+    }
+
+    /// Sends an idempotent administrative request with retries, and returns the decoded and raw response.
+    func fetchWithRetries<Output: Decodable>(
+        _ request: AdminRequest<Output>, within time: Duration = responseTimeout
+    ) async throws(OperatorFailure) -> (output: Output, json: [UInt8]) {
+        let method = HTTPMethod(rawValue: request.method)
+        let json: [UInt8] = try await sendWithRetries(method, request.target, request.body, within: time)
+        return (try decode(from: json), json)
     }
 
     package static let responseTimeout = Duration.seconds(30)
@@ -105,7 +115,7 @@ package struct NodeConnection: NodeClient {
         _ method: HTTPMethod, _ path: String, _ body: [UInt8] = [], key: String? = nil,
         within time: Duration = responseTimeout
     ) async throws(OperatorFailure) -> [UInt8] {
-        var failure = OperatorFailure.refused(ActorError(.routeNotFound, "no route matches this path"))
+        var failure = OperatorFailure.refused(.noRoute)
         for form in PathForm.all(method: method.rawValue, path: path) {
             guard try await passes(form.probes, within: time) else {
                 failure = .ended(
