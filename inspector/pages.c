@@ -240,6 +240,9 @@ static const unsigned char problems_js[] = {
 static const unsigned char route_js[] = {
 #embed "pages/inspector/route.js"
 };
+static const unsigned char run_fields_js[] = {
+#embed "pages/inspector/run-fields.js"
+};
 static const unsigned char schema_form_js[] = {
 #embed "pages/inspector/schema-form.js"
 };
@@ -361,6 +364,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/problem-list.js", SCRIPT, problem_list_js),
     PAGE("/inspector/problems.js", SCRIPT, problems_js),
     PAGE("/inspector/route.js", SCRIPT, route_js),
+    PAGE("/inspector/run-fields.js", SCRIPT, run_fields_js),
     PAGE("/inspector/schema-form.js", SCRIPT, schema_form_js),
     PAGE("/inspector/sentence.js", SCRIPT, sentence_js),
     PAGE("/inspector/session.js", SCRIPT, session_js),

@@ -77,6 +77,8 @@ extension RunDocument {
         (since, startedAt) = ((parking?.parkedAt ?? run.statusChangedAt).instant, run.startedAt.instant)
         reason = parking?.reason ?? (run.status.isSuspended ? run.detail.nonEmpty : nil)
         waitingFor = reason == nil ? run.detail.nonEmpty : nil
+        if waitingFor != nil { activity = run.activity.map { ActivityDocument($0) } }
+        activities = diagnosis.activities.nonEmpty?.map { ActivityDocument($0.activity, at: $0.path) }
         explanation = RunExplanation.text(run, parking, next: next)
         (step, error, failure) = (facts.step.nonEmpty, facts.error?.document(), run.failure?.document())
         (waits, awaits) = (diagnosis.waits.nonEmpty, diagnosis.awaitedRuns.nonEmpty)
@@ -117,6 +119,7 @@ extension RunRecord {
             CommandDocument {
                 ($0.at, $0.command) = (record.time.instant, record.command)
                 ($0.by, $0.outcome) = (record.requester.nonEmpty, record.outcome)
+                $0.rewoundTo = record.rewindTarget
             }
         }
     }

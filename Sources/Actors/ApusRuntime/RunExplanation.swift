@@ -56,7 +56,8 @@ enum RunExplanation {
         case .waiting:
             var text = "The run has been waiting for \(run.detail) since \(since)"
             if let next { text += " (wakes at \(formatTime(next)))" }
-            return text + (run.detail.hasPrefix("a message") ? ". Send a message to continue the run." : ".")
+            guard case .message? = run.activity else { return text + "." }
+            return text + ". Send a message to continue the run."
         case .rollingBack:
             if let command = run.pendingCommand, run.failure?.isPostponedCommand == true {
                 return "The run has been compensating interrupted steps since \(since). "

@@ -168,31 +168,6 @@ extension Steering {
     }
 }
 
-/// The result of a management command.
-public struct SteeringOutcome: Codable, Hashable, Sendable {
-    /// Whether the command changed anything.
-    public var changed: Bool
-    /// A human-readable description of the change, or of the reason why nothing changed.
-    public var detail: String
-
-    /// Creates an outcome that reports whether the command changed anything.
-    public init(changed: Bool, detail: String) {
-        self.changed = changed
-        self.detail = detail
-    }
-
-    /// The JSON form: `{"changed": …, "detail": …}`.
-    public var document: Payload { Payload(encoding: self) }
-
-    /// Parses the JSON form. Returns `nil` if it is malformed.
-    public init?(_ document: Payload) {
-        guard let members = document.members, let changed = members["changed"]?.boolean,
-            let detail = members["detail"]?.string
-        else { return nil }
-        self.init(changed: changed, detail: detail)
-    }
-}
-
 extension Steering {
     /// The prefix of an actor's park reason while the actor is being restored. `restoredPrefix` replaces it
     /// after the last chunk is written.

@@ -17,6 +17,14 @@ const conditions = [
  */
 const outages = new WeakSet()
 
+/**
+ * Whether an actor did not meet a command's conditions. Nodes up to release 0.6 state that only in `detail`.
+ * @param {{ changed?: boolean, detail?: string, skipped?: boolean }} outcome
+ * @returns {boolean}
+ */
+export const isSkipped = ({ changed, detail = "", skipped }) =>
+  skipped ?? (!changed && detail.startsWith("skipped: "))
+
 /** Finds, counts and manages many actors through the HTTP API. */
 export class Search {
   #nodes
@@ -133,11 +141,11 @@ export class Search {
     do {
       const query = [...pairs, ...present({ after })]
       const page = await this.#send("POST", "/actors", query, { timeoutMs, signal }, { key, text })
-      for (const { kind, key: parts, changed, detail, error } of page.actors) {
+      for (const { kind, key: parts, error, ...outcome } of page.actors) {
         if (error) report.rejected.push({ kind, key: parts, error: ApusError.from(error) })
-        else if (changed) report.changed++
+        else if (outcome.changed) report.changed++
         else report.unchanged++
-        if (!changed && detail?.startsWith("skipped: ")) (report.skipped ??= []).push({ kind, key: parts })
+        if (isSkipped(outcome)) (report.skipped ??= []).push({ kind, key: parts })
       }
       after = page.more ? page.next : undefined
     } while (after !== undefined)

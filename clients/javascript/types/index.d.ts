@@ -456,6 +456,8 @@ export interface SteeringOutcome {
   changed: boolean
   /** A human-readable description of the outcome. */
   detail: string
+  /** True if the actor did not meet the command's conditions. Nodes up to release 0.6 omit it. */
+  skipped?: boolean
 }
 
 export interface ListenerOptions {
@@ -612,6 +614,17 @@ export interface DatabaseDescription {
   schema: { type: string; name: string; sql: string }[]
 }
 
+/** A running step or a wait. */
+export interface Activity {
+  /** For example `step`, `timer` or `message`. Later releases can add types. */
+  type: string
+  path?: string
+  attempt?: number
+  queues?: string[]
+  /** The actor that the run waits for, as `kind/key`. */
+  target?: string
+}
+
 /** The status and progress of a run. */
 export interface Run {
   status: "pending" | "running" | "sleeping" | "waiting" | "retrying" | "rollingBack" | "paused" | "stalled"
@@ -620,6 +633,8 @@ export interface Run {
   startedAt: string
   /** A human-readable description of the current wait. */
   waitingFor?: string
+  /** The step or wait that `waitingFor` describes. Nodes up to release 0.6 omit it. */
+  activity?: Activity
   /** One sentence that explains the run's status. */
   explanation?: string
   /** The reason why the run is blocked. */
@@ -634,6 +649,8 @@ export interface Run {
   error?: { type: string; message: string }
   /** Descriptions of all running steps and waits, if there are several. */
   waits?: string[]
+  /** The steps and waits that `waits` describes, in the same order. */
+  activities?: Activity[]
   /** The actors whose runs this run waits for, as `kind/key`. */
   awaits?: string[]
   /** The failed branches of unfinished joins and races. */
@@ -641,7 +658,7 @@ export interface Run {
   /** The run's result. */
   output?: any
   failure?: { type: string; message: string }
-  steering?: { at: string; command: string; by?: string; outcome: string }[]
+  steering?: { at: string; command: string; by?: string; outcome: string; rewoundTo?: string }[]
 }
 
 /** The snapshot that `observe` passes to its listener. */

@@ -5,6 +5,7 @@ import { json } from "./json-view.js"
 import { ask } from "./node.js"
 import { actorLink, factList } from "./parts.js"
 import { link } from "./route.js"
+import { awaitsChatSignal } from "./sentence.js"
 import { may } from "./session.js"
 import { View } from "./view.js"
 import { clock, count, isInternal } from "./words.js"
@@ -65,7 +66,7 @@ export class ActorFacts extends View {
         ["Location", this.#home],
         ["In memory", awake ? "yes" : "no (hibernated)"],
         ["Created", clock(createdAt, now)]])),
-      this.hasWorkflow && run?.explanation && !run.explanation.includes('"chat-signals"')
+      this.hasWorkflow && run?.explanation && !awaitsChatSignal(run)
         && h("section", h("h2", "Run status"), h("p", run.explanation)),
       run?.strikes && h("section", h("h2", "Traps and blocked threads"),
         h("ul", run.strikes.map(({ at, reason }) => h("li", `${clock(at, now)}: ${reason}`)))),

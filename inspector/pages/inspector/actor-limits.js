@@ -1,6 +1,7 @@
 import { h } from "./dom.js"
 import { actorLink } from "./parts.js"
 import { requestPath } from "./route.js"
+import { branchActivities, mainActivity } from "./run-fields.js"
 import { View } from "./view.js"
 import { clock, count, duration, instant, since } from "./words.js"
 
@@ -8,7 +9,7 @@ const holdersMax = 5
 
 /** Whether a step of the run waits for a limit, or for a worker of a task. @param {any} run */
 export const waitsForLimit = run =>
-  [run?.waitingFor, ...run?.waits ?? []].some(text => / (limit|task) "/.test(text))
+  [mainActivity(run), ...branchActivities(run)].some(({ type }) => type === "limit" || type === "worker")
 
 /** The limits that a run waits for, with their usage and holders. Property: `actor`, its description. */
 export class ActorLimits extends View {

@@ -1,3 +1,4 @@
+import { isSkipped } from "./apus/search.js"
 import { commands, statusesFor } from "./commands.js"
 import { announce, openDialog, person } from "./dialog.js"
 import { h } from "./dom.js"
@@ -80,8 +81,8 @@ export function openBulk(name, selected) {
 
 /** @typedef {{ kind: string, key: string[], ifRun?: string }} Target */
 
-/** @param {{ changed?: boolean, detail?: string }} result */
-const isSkipped = ({ changed, detail }) => !changed && Boolean(detail?.startsWith("skipped: "))
+/** @param {string} reason @returns {{ changed: boolean, detail: string, skipped: boolean }} */
+const skip = reason => ({ changed: false, detail: `skipped: ${reason}`, skipped: true })
 
 /**
  * Yields the outcomes of each batch. The owner skips a run that was restarted or no longer matches.
@@ -95,12 +96,12 @@ async function* apply(name, targets, filter, body) {
   // An owner that runs an earlier release checks only the status.
   const ifStatus = name === "restart" ? ["failed"] : statusesFor(name, new URLSearchParams())
   const input = { ...body, ifMatch: String(filter), ifStatus }
-  const gone = { changed: false, detail: "skipped: the actor no longer exists" }
+  const gone = skip("the actor no longer exists")
   /** @param {any} actor @param {string} [ifRun] */
   const perform = async (actor, ifRun) => {
     // Runs with the same error can differ. A restart would repeat the steps of a run without compensations.
     if (name === "restart" && !needsRestart(await actor.history())) {
-      return { changed: false, detail: "skipped: the run was not rolled back; recover it instead" }
+      return skip("the run was not rolled back; recover it instead")
     }
     return actor.call(`apus:${name}`, { ...input, ifRun })
   }

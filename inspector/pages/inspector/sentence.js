@@ -1,6 +1,7 @@
 // What a run waits for, since when, and who can end that.
 
 import { needsRestart } from "./problems.js"
+import { branchActivities, mainActivity } from "./run-fields.js"
 import { brief, clock, duration, instant, messageOf, several, since } from "./words.js"
 
 /**
@@ -62,9 +63,9 @@ const sayings = {
   pending: ({ ago }) => say(`Pending for ${ago}.`, "The run starts automatically.", ["pause"]),
 
   running: ({ run, ago }) => {
-    const [, step, attempt] = run.waitingFor?.match(/^step "(.*)", attempt (\d+)$/s) ?? []
-    if (!step) return say(`Running for ${ago}.`, "", ["pause"])
-    const which = Number(attempt) > 1 ? ` (attempt ${attempt})` : ""
+    const { type, path: step = "", attempt = 1 } = mainActivity(run)
+    if (type !== "step") return say(`Running for ${ago}.`, "", ["pause"])
+    const which = attempt > 1 ? ` (attempt ${attempt})` : ""
     return say(`Running step ${nameOf(step)}${which} for ${ago}.`,
       "The run continues when the step returns or times out.", ["pause", "cancel"])
   },
@@ -80,9 +81,8 @@ const sayings = {
     const what = run.waitingFor ?? "something"
     const limit = earliest(open.map(entry => entry.deadline))
     const otherwise = limit === Infinity ? "" : ` The wait times out at ${clock(limit, now)}.`
-    const [, kind, to] = what.match(/^(a message in|the answer of|room for a message to) (.*)$/s) ?? []
-    if (kind === "a message in") {
-      const queues = [...to.matchAll(/"([^"]*)"/g)].map(match => match[1])
+    const { type, queues = [], target: to } = mainActivity(run)
+    if (type === "message") {
       // Only the agent library sends to this queue.
       if (queues.includes("chat-signals")) {
         return queues.includes("prompts")
@@ -94,9 +94,9 @@ const sayings = {
         `Send a message to continue the run.${otherwise}`, [...queues.map(name => `send:${name}`), "cancel"])
     }
     const end = {
-      "the answer of": `The run continues when that actor responds.${otherwise}`,
-      "room for a message to": "That actor's queue is full. The run continues when it has room.",
-    }[kind] ?? `The run continues automatically.${otherwise}`
+      response: `The run continues when that actor responds.${otherwise}`,
+      queueSpace: "That actor's queue is full. The run continues when it has room.",
+    }[type] ?? `The run continues automatically.${otherwise}`
     return say(`Waiting for ${what} for ${ago}.`, end, ["cancel"], { to })
   },
 
@@ -166,6 +166,10 @@ function explainAnswer(entries, now) {
     : say("The agent is answering a prompt.", "The timeline shows its current step.", ["cancel"])
 }
 
+/** Whether an active run waits on the agent library's own queue. @param {any} run @returns {boolean} */
+export const awaitsChatSignal = run => run.waitingFor !== undefined
+  && [mainActivity(run), ...branchActivities(run)].some(({ queues }) => queues?.includes("chat-signals"))
+
 /** A step by its name, and in which iteration it is. @param {string} path */
 export function nameOf(path) {
   const parts = path.split("/")
@@ -182,11 +186,13 @@ export function glance(run) {
   if (reason) return brief(reason, 200)
   if (status === "sleeping") return "timer"
   if (status === "running") return waitingFor ?? ""
-  if (waitingFor?.includes('"chat-signals"')) {
-    if (waitingFor.includes('"prompts"')) return "waiting for a prompt"
-    const waits = String(run.waits ?? "")
-    if (waits.includes('/backoff"')) return "waiting to retry a model call"
-    return !run.open || waits.includes("/approval/") ? "waiting for a tool call" : "answering"
+  const { queues = [] } = mainActivity(run)
+  if (queues.includes("chat-signals")) {
+    if (queues.includes("prompts")) return "waiting for a prompt"
+    const paths = branchActivities(run).map(({ path = "" }) => path)
+    if (paths.some(path => path.endsWith("/backoff"))) return "waiting to retry a model call"
+    const awaitsApproval = paths.some(path => path.includes("/approval/"))
+    return !run.open || awaitsApproval ? "waiting for a tool call" : "answering"
   }
   return waitingFor ? `waiting for ${waitingFor}` : `took ${took(run)}`
 }

@@ -1,6 +1,7 @@
 // Derives when each operation started and ended. Only steps record their start. Any other operation starts
 // when the previous operation of its scope has ended, or when an operator rewinds the run to it.
 
+import { rewindTarget } from "./run-fields.js"
 import { hasEnded, isOpen } from "./statuses.js"
 import { isFork } from "./tree-statuses.js"
 import { instant } from "./words.js"
@@ -34,9 +35,10 @@ export function resolveTimes(root, run) {
   /** When the run was last rewound to each path. @type {Map<string, number | undefined>} */
   const rewinds = new Map()
   let cancelledAt
-  for (const { at, command, outcome } of run.steering ?? []) {
+  for (const record of run.steering ?? []) {
+    const { at, command } = record
     if ((instant(at) ?? 0) < (startedAt ?? 0)) continue
-    const [, path] = outcome.match(/ rewound to "(.*?)"(?:[;,] |$)/s) ?? []
+    const path = rewindTarget(record)
     if (path !== undefined) rewinds.set(path, instant(at))
     if (command === "cancel") cancelledAt ??= instant(at)
     else if (["rewind", "recover"].includes(command)) cancelledAt = undefined

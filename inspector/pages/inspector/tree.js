@@ -1,5 +1,6 @@
 // Builds the tree of a run's operations from its flat history, in which each entry has a path.
 
+import { mainActivity } from "./run-fields.js"
 import { resolveStatuses } from "./tree-statuses.js"
 import { resolveTimes } from "./tree-times.js"
 import { hasEnded, isOpen } from "./statuses.js"
@@ -97,11 +98,12 @@ function addOpen(root, open) {
  * @param {Tree} root
  * @param {any} run
  */
-function addCurrent(root, { waitingFor = "", since, status }) {
-  const [, path, attempt] = waitingFor.match(/^step "(.*)", attempt (\d+)$/s) ?? []
-  if (path !== undefined) {
+function addCurrent(root, run) {
+  const { waitingFor = "", since, status } = run
+  const { type, path = "", attempt } = mainActivity(run)
+  if (type === "step") {
     const segments = root.byPath.has(path) ? undefined : segmentsOfNewStep(root, path)
-    const open = { path, segments, kind: "step", status: "running", attempts: Number(attempt) }
+    const open = { path, segments, kind: "step", status: "running", attempts: attempt }
     return addOpen(root, { ...open, attemptStartedAt: since })
   }
   const operations = [...root.byPath.values()]

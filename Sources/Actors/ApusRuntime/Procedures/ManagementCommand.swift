@@ -38,8 +38,11 @@ struct ManagementCommand {
         do {
             try actor.admission.require(.runs, for: "the \(steering.name) command")
             actor.parts.retention.markUsed(actor)
-            guard let detail = try dispatch() else { return }
-            replyUnchanged(detail)
+            if let statusViolation {
+                replyUnchanged(statusViolation)
+            } else if let detail = try dispatch() {
+                replyUnchanged(SteeringOutcome(changed: false, detail: detail))
+            }
         } catch {
             actor.replyToRead(request, with: .failure(actor.turns.publicError(error, of: steering.name)))
         }
@@ -47,8 +50,8 @@ struct ManagementCommand {
 
     /// Replies to a command that had no effect. Another run's command is repeated after a crash, when a later
     /// command may have restarted this run, so its outcome is stored.
-    private func replyUnchanged(_ detail: String) {
-        let reply = ActorReply.output(SteeringOutcome(changed: false, detail: detail).document)
+    private func replyUnchanged(_ outcome: SteeringOutcome) {
+        let reply = ActorReply.output(outcome.document)
         guard request.isStoredCall else {
             actor.replyToRead(request, with: .success(reply))
             return
@@ -56,14 +59,17 @@ struct ManagementCommand {
         actor.record(confirmation(with: reply))
     }
 
+    /// The outcome if the run has none of the statuses in `ifStatus`, and otherwise nil.
+    private var statusViolation: SteeringOutcome? {
+        let status = parking?.statusName ?? actor.run.record.status.name
+        let matchesAsParked = unreadableError != nil && steering.ifStatus.contains("parked")
+        let matches = steering.ifStatus.isEmpty || steering.ifStatus.contains(status) || matchesAsParked
+        return matches ? nil : .skipped("the run is now \(status)")
+    }
+
     /// Executes the command. If nothing changed, returns the text for the caller to reply with. Returns nil
     /// if the command's handler is responsible for the reply.
     private func dispatch() throws -> String? {
-        let status = parking?.statusName ?? actor.run.record.status.name
-        let matchesAsParked = unreadableError != nil && steering.ifStatus.contains("parked")
-        guard steering.ifStatus.isEmpty || steering.ifStatus.contains(status) || matchesAsParked else {
-            return "skipped: the run is now \(status)"
-        }
         let commands = actor.run.commands(
             RunCommands.Request(
                 steering: steering, parent: request.parent, isFromRun: request.isStoredCall,

@@ -5,7 +5,9 @@ import ApusProtocol
 /// The filter is an allowlist, so members that are added to descriptions later stay hidden.
 enum FollowerView {
     private static let actorMembers = ["kind", "key", "createdAt", "awake", "state"]
-    private static let runMembers = ["status", "since", "startedAt", "waitingFor", "output", "failure"]
+    private static let runMembers = [
+        "status", "since", "startedAt", "waitingFor", "activity", "output", "failure",
+    ]
 
     /// Removes the members that the `follow` scope does not allow from a `describe` reply.
     static func filterReply(_ reply: ActorReply) -> ActorReply {

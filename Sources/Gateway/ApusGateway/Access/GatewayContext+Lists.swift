@@ -55,7 +55,7 @@ extension GatewayContext {
             guard case .output(let output) = try reply.get(), SteeringOutcome(output) != nil else {
                 throw .badRequest("this request ID was already used for a different request")
             }
-            return output.members(["changed", "detail"])
+            return output.members(["changed", "detail", "skipped"])
         } catch { return Payload(GatewayResponse(error).body).members(["error"]) }
     }
 }

@@ -35,6 +35,8 @@ package struct RunDocument: WireDocument {
     /// The reason why the run is blocked, or `nil` if it is not blocked.
     package var reason: String?
     package var waitingFor: String?
+    /// The step or wait that `waitingFor` describes.
+    package var activity: ActivityDocument?
     /// A one-sentence explanation of the current status.
     package var explanation: String?
     /// The name of the current or failed operation.
@@ -42,6 +44,8 @@ package struct RunDocument: WireDocument {
     /// The error that keeps the run from progressing.
     package var error: FailureDocument?
     package var waits: [String]?
+    /// The steps and waits that `waits` describes, in the same order.
+    package var activities: [ActivityDocument]?
     /// The addresses of the actors whose runs this run is waiting for.
     package var awaits: [String]?
     package var failedBranches: [FailureDocument]?
@@ -59,11 +63,24 @@ package struct RunDocument: WireDocument {
     package var hasFailed: Bool { status == .failed || status == .cancelled }
 }
 
+/// A running step or a wait. `type` is a string, because later releases can add types.
+package struct ActivityDocument: WireDocument {
+    package var type: String = ""
+    package var path: String?
+    package var attempt: UInt64?
+    package var queues: [String]?
+    /// The address of the actor that the run waits for.
+    package var target: String?
+    package init() {}
+}
+
 package struct CommandDocument: WireDocument {
     package var at: Instant = .zero
     package var command: String = ""
     package var by: String?
     package var outcome: String = ""
+    /// The path of the operation to which a rewind returned.
+    package var rewoundTo: String?
     package init() {}
 }
 

@@ -39,14 +39,3 @@ extension OperationDefinition {
         repetition: .needsIdentity, reply: .verbatim, label: "destroy", since: .v4
     ) { .delete(try CommandCondition($0, skipsKept: $0.flag("includeKept") != true)) }
 }
-
-extension SteeringOutcome {
-    package static let kept: SteeringOutcome = .skipped("the actor is kept")
-
-    package static func skipped(_ reason: String) -> Self {
-        Self(changed: false, detail: "skipped: " + reason)
-    }
-
-    /// Whether the command was not applied because the actor did not meet its conditions.
-    public var isSkipped: Bool { !changed && detail.hasPrefix("skipped: ") }
-}

@@ -1,8 +1,12 @@
 import Apus
+import ApusBase
 import ApusClient
-import ApusTesting
+import ApusGateway
+import ApusProtocol
 import Foundation
 import Testing
+
+@testable import ApusTesting
 
 private struct Outage: Error {}
 
@@ -70,6 +74,36 @@ private struct Jobs: Registry { let job = Job() }
             #expect(try await node.client.job.count(ActorFilter(error: "Outage")) == 1)
             try await node.advance(by: .hours(1))
         }
+    }
+
+    private func describeRun(_ key: String, on node: TestNode<Jobs>) async throws -> RunDocument? {
+        let request = ActorRequest(target: node.client.job(key).address, operation: .describe)
+        let reply = try await request.reply(from: node.restartableHost.submit)
+        guard case .document(let json) = reply else { return nil }
+        return try JSONDecoder().decode(ActorDocument.self, from: Data(json.bytes)).run
+    }
+
+    @Test("A description has fields for every wait, also after hibernation")
+    func descriptionHasActivities() async throws {
+        let node = try await startJob("race")
+        for key in ["parent", "stoppable"] { try await node.client.job(key).create() }
+        try await node.settle()
+        for _ in 0..<2 {
+            let waits = try await describeRun("race", on: node)?.activities ?? []
+            let places: [String] = waits.map { "\($0.type) \($0.path ?? "")" }
+            #expect(places.sorted() == ["message first/stop/button", "timer first/timer/deadline"])
+            #expect(try await describeRun("child", on: node)?.activity?.queues == ["stops"])
+            #expect(try await describeRun("parent", on: node)?.activity?.target == "job/child")
+            #expect(try await describeRun("stoppable", on: node)?.activity?.type == "retry")
+            try await node.advance(by: .minutes(10))
+        }
+    }
+
+    @Test("A description has the target of a rewind")
+    func descriptionHasRewindTarget() async throws {
+        let node = try await startJob("retries")
+        try await node.client.job("retries").steer(.rewind(step: "send"))
+        #expect(try await describeRun("retries", on: node)?.steering?.map(\.rewoundTo) == ["send"])
     }
 
     @Test("A branch that waits does not hide a branch that retries")

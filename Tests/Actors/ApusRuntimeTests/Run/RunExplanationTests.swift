@@ -19,8 +19,8 @@ struct RunExplanationTests {
             (.sleeping, "", "The run has been sleeping since A and wakes at B."),
             (.retrying, "try 2", "The run has been retrying since A; try 2 starts at B."),
             (
-                .waiting, "a message",
-                "The run has been waiting for a message since A (wakes at B). Send a message to "
+                .waiting, "a message in \"q\"",
+                "The run has been waiting for a message in \"q\" since A (wakes at B). Send a message to "
                     + "continue the run."
             ),
             (.paused, "prices", "The run has been paused since A and continues when you resume it: prices"),

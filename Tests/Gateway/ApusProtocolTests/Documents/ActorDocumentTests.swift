@@ -22,6 +22,8 @@ import Testing
             $0.error = FailureDocument()
             $0.failure = FailureDocument { $0.type = "f" }
             $0.waits = ["g"]
+            $0.activity = ActivityDocument { $0.queues = ["t"] }
+            $0.activities = [ActivityDocument()]
             $0.awaits = ["h"]
             $0.failedBranches = [FailureDocument()]
             $0.open = [.string("i")]

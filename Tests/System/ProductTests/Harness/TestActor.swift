@@ -21,7 +21,8 @@ struct TestActor {
     var hasEnded: Bool { Self.terminalStatuses.contains(status) }
     /// Whether the run is idle and waiting for a message on the `jobs` queue.
     var isWaitingForJob: Bool {
-        status == "waiting" && description?["run"]?["waitingFor"]?.string?.contains("\"jobs\"") == true
+        let queues: [JSONValue] = description?["run"]?["activity"]?["queues"]?.array ?? []
+        return status == "waiting" && queues.contains(.string("jobs"))
     }
     var runSummary: String { "\(key): \(description?["run"]?.description ?? "absent")" }
 

@@ -1,0 +1,53 @@
+/// The result of a management command.
+public struct SteeringOutcome: Codable, Hashable, Sendable {
+    /// Whether the command changed anything.
+    public var changed: Bool
+    /// A human-readable description of the change, or of the reason why nothing changed.
+    public var detail: String
+    /// Optional, because the JSON form omits the member unless the command was skipped.
+    private let skipped: Bool?
+
+    /// Nodes and clients up to release 0.6 identify a skipped command only by this prefix of `detail`.
+    private static let skippedPrefix: String = "skipped: "
+
+    package static let kept: SteeringOutcome = .skipped("the actor is kept")
+
+    package static func skipped(_ reason: String) -> Self {
+        Self(changed: false, detail: skippedPrefix + reason, skipped: true)
+    }
+
+    /// Creates an outcome that reports whether the command changed anything.
+    public init(changed: Bool, detail: String) {
+        self.init(changed: changed, detail: detail, skipped: nil)
+    }
+
+    private init(changed: Bool, detail: String, skipped: Bool?) {
+        let isMarkedByText: Bool = skipped == nil && !changed && detail.hasPrefix(Self.skippedPrefix)
+        self.changed = changed
+        self.detail = detail
+        self.skipped = isMarkedByText ? true : skipped
+    }
+
+    /// Parses the JSON form. Returns `nil` if it is malformed.
+    public init?(_ document: Payload) {
+        guard let members = document.members, let changed = members["changed"]?.boolean,
+            let detail = members["detail"]?.string
+        else { return nil }
+        self.init(changed: changed, detail: detail, skipped: members["skipped"]?.boolean)
+    }
+
+    /// Decodes the response of a node of any release.
+    public init(from decoder: any Decoder) throws {
+        let members = try decoder.container(keyedBy: CodingKeys.self)
+        self.init(
+            changed: try members.decode(Bool.self, forKey: .changed),
+            detail: try members.decode(String.self, forKey: .detail),
+            skipped: try members.decodeIfPresent(Bool.self, forKey: .skipped))
+    }
+
+    /// Whether the command was not applied because the actor did not meet its conditions.
+    public var isSkipped: Bool { skipped == true }
+
+    /// The JSON form: `{"changed": …, "detail": …}`, with `"skipped": true` for a skipped command.
+    public var document: Payload { Payload(encoding: self) }
+}
