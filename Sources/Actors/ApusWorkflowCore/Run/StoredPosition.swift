@@ -41,7 +41,7 @@ extension StoredPosition {
         unreachedWaits = operations.filter { $0.status == .waiting && history.isUnrecorded($0.path) }
         // Release 0.4 stored only a description of a sequential wait. It is outdated after a crash.
         if operations.isEmpty, record.status == .waiting, record.crashWakeCount == 0,
-            record.detail.hasPrefix("a message in")
+            case .message? = record.activity
         {
             unreachedWaits = [ActiveOperation(.next, at: HistoryPath([]), .waiting)]
         }
