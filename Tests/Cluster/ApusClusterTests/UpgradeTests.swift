@@ -71,9 +71,9 @@ struct UpgradeTests {
 
         await cluster.members[3]?.abandon()
         try await cluster.start(3)
-        try await cluster.waitForMap("version 6") { $0.formatVersion == .v6 }
-        #expect(cluster.markedVersions == [.v6, .v6, .v6])
-        #expect(cluster.hosts.values.allSatisfy { $0.store.formatVersion == .v6 })
+        try await cluster.waitForMap("version 7") { $0.formatVersion == .v7 }
+        #expect(cluster.markedVersions == [.v7, .v7, .v7])
+        #expect(cluster.hosts.values.allSatisfy { $0.store.formatVersion == .v7 })
         await cluster.stop()
     }
 

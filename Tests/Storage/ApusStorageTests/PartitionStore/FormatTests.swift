@@ -210,8 +210,8 @@ import Testing
 
     @Test("A newer identity file is rejected as a newer format")
     func newerIdentityFileIsRejectedAsNewerFormat() {
-        #expect(throws: StoreError.newerFormat(what: "the identity file", found: 7, newest: 6)) {
-            try IdentityFile.decode(Array("apus-store 7\nwhatever\n".utf8))
+        #expect(throws: StoreError.newerFormat(what: "the identity file", found: 8, newest: 7)) {
+            try IdentityFile.decode(Array("apus-store 8\nwhatever\n".utf8))
         }
     }
 
