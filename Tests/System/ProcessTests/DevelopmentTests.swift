@@ -57,6 +57,15 @@ extension ProcessTests {
                 try await node.logs(#"step "mail" of invoice/a failed on attempt 1; retrying"#)
                 try await node.logs(#"step "mail" of invoice/a failed: "#)
 
+                try await node.run(#"actors create invoice a --input "ada""#)
+                let unused = try await node.run(#"actors create invoice a --input "bob""#, exitCode: 1)
+                #expect(unused.contains("the input was not used"))
+                try await node.run("actors park invoice a")
+                #expect(try await node.run("actors delete invoice a").contains("without calling onDestroy"))
+                #expect(
+                    try await node.run("actors delete invoice a --yes").contains("without calling onDestroy"))
+                try await node.logs("invoice/a is deleted without calling onDestroy")
+
                 _ = try await client.send(.GET, "/missing?access_token=secret", port: node.port)
                 try await node.logs("GET /missing 40")
                 #expect(!node.process.output.text.contains("secret"))

@@ -131,7 +131,8 @@ export const commands = {
   },
   destroy: {
     title: "Destroy",
-    says: "Deletes the actor with its state, history, messages and database. This cannot be undone.",
+    says: "Deletes the actor with its state, history, messages and database. This cannot be undone. "
+      + "If the actor is parked or quarantined, its onDestroy hook is not called.",
     fields: ["confirm"], isGrave: true,
     perform: (actor, { ifRun }) => actor.call("apus:delete", { ifRun, includeKept: true }).catch(error => {
       if (!error.is?.("cluster", "upgrade_pending")) throw error

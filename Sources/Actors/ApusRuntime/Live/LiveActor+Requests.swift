@@ -1,6 +1,7 @@
 import Apus
 import ApusActorCore
 import ApusProtocol
+import Logging
 
 /// Dispatches client requests and messages from other actors to the `ActorPart` that handles them.
 extension LiveActor {
@@ -29,16 +30,17 @@ extension LiveActor {
             parts.queues.intake.send(body, to: queue, options, waits: true, timeout, request, self)
         case .destroy:
             parts.actions.respond(to: request, .hook("onDestroy"), self) { now in
-                (.destroyed, try instance.destroy(now: now, caller: request.request.context))
+                (.destroyed, try destroyInstance(for: request, at: now))
             }
         case .delete(let condition):
             // Check again, because `onWake` may have just exempted the actor from retention.
             if condition.skipsKept, (try? parts.retention.isExempt(self)) != false {
                 return replyToRead(request, with: .success(.output(SteeringOutcome.kept.document)))
             }
-            let reply = ActorReply.output(SteeringOutcome(changed: true, detail: "deleted").document)
+            let detail = instance is ParkedInstance ? ParkedInstance.deletionDetail : "deleted"
+            let reply = ActorReply.output(SteeringOutcome(changed: true, detail: detail).document)
             parts.actions.respond(to: request, .hook("onDestroy"), self) { now in
-                (reply, try instance.destroy(now: now, caller: request.request.context))
+                (reply, try destroyInstance(for: request, at: now))
             }
         case .database(let use): parts.database.perform(use, request, self)
         case .blob(let use): BlobService.perform(use, request, self)
@@ -46,6 +48,11 @@ extension LiveActor {
         // The shard handles all other operations itself.
         default: request.reply(.failure(.internalError))
         }
+    }
+
+    private func destroyInstance(for request: ShardRequest, at now: Timestamp) throws -> TurnEffects {
+        if instance is ParkedInstance { logger.warning("\(address) is \(ParkedInstance.deletionDetail)") }
+        return try instance.destroy(now: now, caller: request.request.context)
     }
 
     /// Rejects a request because the actor is parked, which disables its user code. If possible, a call from

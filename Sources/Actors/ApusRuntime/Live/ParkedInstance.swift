@@ -8,6 +8,8 @@ final class ParkedInstance: ActorInstance {
     /// The placeholder that a new actor uses until its real instance is created.
     static let uncreated: ParkedInstance = ParkedInstance(state: [], refusal: .codeTrapped)
 
+    static let deletionDetail: String = "deleted without calling onDestroy, because its code cannot run"
+
     let encodedState: [UInt8]
     let unreadPaths: [String] = []
     /// The error for operations that need user code.

@@ -8,7 +8,8 @@ extension ActorsCommand {
             abstract: "Delete one actor, or all actors that match a filter, with all their data.",
             discussion: """
                 Without --yes, the command only shows what would be deleted. Each actor's onDestroy hook \
-                is called. Actors marked with `apus actors keep` are skipped unless you pass \
+                is called, unless its code cannot run, as when the actor is parked or quarantined. \
+                Actors marked with `apus actors keep` are skipped unless you pass \
                 --include-kept. A filter without --status also selects runs that have not finished.
                 """)
 
@@ -73,7 +74,7 @@ extension ActorsCommand {
 /// Deletes the selected actors or, in a preview, predicts the outcome for each actor.
 private struct ActorDeletion: Sendable {
     enum Outcome: Sendable {
-        case deleted(status: String)
+        case deleted(status: String, detail: String)
         case kept
         /// The actor has been deleted or modified since it was listed.
         case changed
@@ -97,7 +98,8 @@ private struct ActorDeletion: Sendable {
             let json = try await node.perform(.delete(condition), on: target.address, key: UUID().uuidString)
             let outcome: SteeringOutcome = try node.decode(from: json)
             return outcome.changed
-                ? .deleted(status: target.status ?? "unknown") : outcome == .kept ? .kept : .changed
+                ? .deleted(status: target.status ?? "unknown", detail: outcome.detail)
+                : outcome == .kept ? .kept : .changed
         } catch .refused(let error)
             where [.upgradePending, .methodNotAllowed, .routeNotFound].contains(error.typedCode)
         {
@@ -119,7 +121,9 @@ private struct ActorDeletion: Sendable {
         let listed = target.status ?? "unknown"
         let isSame =
             actor.run?.id == target.run && ActorFilter.statuses(equivalentTo: [listed]).contains(status)
-        return isSame ? .deleted(status: status) : .changed
+        let skipsHook = ["parked", "quarantined"].contains(status)
+        let detail = skipsHook ? "deleted without calling onDestroy" : "deleted"
+        return isSame ? .deleted(status: status, detail: detail) : .changed
     }
 
     func delete(_ batch: ArraySlice<ActorSelection.Target>, _ report: inout DeletionReport) async throws {
@@ -166,10 +170,10 @@ private struct DeletionReport {
         let address = target.address
         let detail: String
         switch outcome {
-        case .deleted(let status):
+        case .deleted(let status, let deletion):
             deletedTargets.append(target)
             deletedByStatus[status, default: 0] += 1
-            detail = isPreview ? "would be deleted (\(status))" : "deleted"
+            detail = isPreview ? "would be \(deletion) (\(status))" : deletion
         case .kept:
             detail = "skipped: the actor is kept; pass --include-kept to delete it"
         case .changed: detail = "skipped: the actor has changed since it was listed"

@@ -6,6 +6,8 @@ import NIOHTTP1
 
 /// The options of the commands that use an actor as a client does.
 struct CallArguments: ParsableArguments {
+    private static let fileBytesMax: Int = 16 << 20
+
     @OptionGroup var common: CommonOptions
     @OptionGroup var target: AddressArguments
 
@@ -13,17 +15,67 @@ struct CallArguments: ParsableArguments {
         help: ArgumentHelp("Repeating the command with this key has no further effect.", valueName: "key"))
     var idempotencyKey: String?
 
-    /// Parses the JSON value of an option.
-    static func json(_ text: String) throws -> Payload {
-        try Payload.parse(option: text) { "the value is \($0); write a string as '\"text\"'" }
+    /// Parses the JSON value of an option. `@FILE` reads it from a file, and `-` from standard input.
+    static func json(_ argument: String) throws -> Payload {
+        try Payload.parse(option: text(of: argument)) { "the value is \($0); write a string as '\"text\"'" }
+    }
+
+    private static func text(of argument: String) throws -> String {
+        guard argument == "-" || argument.hasPrefix("@") else { return argument }
+        let path = String(argument.dropFirst())
+        let file: FileHandle? = argument == "-" ? .standardInput : FileHandle(forReadingAtPath: path)
+        guard let file else { throw ValidationError("cannot open the file \"\(path)\"") }
+        var data = Data()
+        while let chunk = try file.read(upToCount: 1 << 16), !chunk.isEmpty {
+            data += chunk
+            guard data.count <= fileBytesMax else {
+                throw ValidationError("the value exceeds \(fileBytesMax) bytes; upload it as a blob")
+            }
+        }
+        guard let text = String(data: data, encoding: .utf8) else {
+            throw ValidationError("the value is not UTF-8")
+        }
+        return text
+    }
+
+    /// Throws if the last key part is a JSON object, array or string, which is probably a misplaced input.
+    func rejectInputInKey() throws {
+        guard let part = target.key.last, let first = part.first(where: { !$0.isWhitespace }),
+            "{[\"".contains(first)
+        else { return }
+        let isJSON: Bool = (try? Self.json(part)) != nil
+        guard isJSON else { return }
+        throw ValidationError(
+            """
+            the key part \(part) is JSON; pass an input with --input, or, if the JSON belongs to the key, \
+            write the actor as KIND/KEY with percent-encoded parts
+            """)
+    }
+
+    /// Warns if a pipe or a file provides data. The data can belong to a shell loop, so it is not consumed.
+    static func warnIfInputIsPiped() {
+        var status = stat()
+        guard fstat(STDIN_FILENO, &status) == 0 else { return }
+        let type = status.st_mode & S_IFMT
+        var request = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
+        _ = poll(&request, 1, 0)
+        let isFilledPipe: Bool = type == S_IFIFO && request.revents & Int16(POLLIN) != 0
+        let isFilledFile: Bool = type == S_IFREG && status.st_size > 0
+        guard isFilledPipe || isFilledFile else { return }
+        Console.printError("warning: standard input is not read; pass `--input -` to use it as the input")
     }
 
     /// Sends a request to a route of the actor, and prints the JSON response. Retries take effect once.
-    func send(_ method: HTTPMethod, to route: String, body: Payload?) async throws {
+    func send(
+        _ method: HTTPMethod, to route: String, body: Payload?,
+        check: @Sendable ([UInt8], NodeConnection) throws -> Void = { _, _ in }
+    ) async throws {
         let path = try target.address.requestPath + route
         let key = idempotencyKey ?? UUID().uuidString
         try await common.perform { node in
-            Console.print(json: try await node.sendWithRetries(method, path, body?.bytes ?? [], key: key))
+            let response = try await node.sendWithRetries(method, path, body?.bytes ?? [], key: key)
+            Console.print(json: response)
+            try check(response, node)
         }
     }
 }
@@ -47,11 +99,30 @@ extension ActorsCommand {
         @OptionGroup var call: CallArguments
 
         @Option(
-            parsing: .unconditional, help: ArgumentHelp("The actor's input.", valueName: "json"),
+            parsing: .unconditional,
+            help: ArgumentHelp("The actor's input: JSON, @FILE, or - for standard input.", valueName: "json"),
             transform: CallArguments.json)
         var input: Payload?
 
-        func run() async throws { try await call.send(.PUT, to: "", body: input) }
+        func validate() throws {
+            if input == nil { try call.rejectInputInKey() }
+        }
+
+        func run() async throws {
+            if input == nil { CallArguments.warnIfInputIsPiped() }
+            try await call.send(.PUT, to: "", body: input) { [input] response, node in
+                guard let input, input != .null else { return }
+                let actor: ActorDocument = try node.decode(from: response)
+                let given = try JSONDecoder().decode(JSONValue.self, from: Data(input.bytes))
+                let hasOtherInput: Bool = actor.input != nil && actor.input != given
+                guard hasOtherInput || actor.inputDiscarded == true else { return }
+                throw OperatorFailure.ended(
+                    """
+                    the input was not used, because the actor already exists; to replace its input, use \
+                    `apus runs restart` with --input
+                    """)
+            }
+        }
     }
 
     struct Call: AsyncParsableCommand {
@@ -63,11 +134,18 @@ extension ActorsCommand {
         var action: String
 
         @Option(
-            parsing: .unconditional, help: ArgumentHelp("The action's input.", valueName: "json"),
+            parsing: .unconditional,
+            help: ArgumentHelp(
+                "The action's input: JSON, @FILE, or - for standard input.", valueName: "json"),
             transform: CallArguments.json)
         var input: Payload?
 
+        func validate() throws {
+            if input == nil { try call.rejectInputInKey() }
+        }
+
         func run() async throws {
+            if input == nil { CallArguments.warnIfInputIsPiped() }
             try await call.send(.POST, to: "/actions/" + ActorKey.percentEncoded(action), body: input)
         }
     }
@@ -83,7 +161,8 @@ extension QueuesCommand {
         var queue: String
 
         @Option(
-            parsing: .unconditional, help: ArgumentHelp("The message.", valueName: "json"),
+            parsing: .unconditional,
+            help: ArgumentHelp("The message: JSON, @FILE, or - for standard input.", valueName: "json"),
             transform: CallArguments.json)
         var body: Payload
 
