@@ -74,12 +74,22 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
             return try await runByPosition(items, order: order, body)
         }
         let values = replay.items.usesIDs ? ItemIdentity.json(of: items, usesIDs: false) : identities
-        guard let order = replay.order(ofChanged: identities, values: values) else {
+        let hasIDs = replay.items.usesIDs && Item.self is any Identifiable.Type
+        let hasNewUUIDs = hasIDs && ItemIdentity.mayBeRegenerated(identities, since: replay.items)
+        let hasStableIDs = hasIDs && !hasNewUUIDs
+        guard let order = replay.order(ofChanged: identities, values: values, hasStableIDs: hasStableIDs)
+        else {
             throw reader.stallOnMismatch(
                 """
                 the items differ from those in the history, and a branch could continue with the wrong item; \
                 compute the items in a step or a turn
                 """)
+        }
+        if hasNewUUIDs {
+            let reason =
+                "all items of \"\(reader.name)\" have new UUIDs, and continue the branches by position"
+            let advice = "compute the items in a step or a turn"
+            reader.driver.reportFinding?(DeployFinding(reason, .undecided(reader.name), advice: advice))
         }
         return try await runByPosition(
             items, order: order, recording: ItemIdentity.identities(order.map { items[$0] }), body)

@@ -194,9 +194,20 @@ public struct MessageOfAnotherBranch: Error, Sendable, CustomStringConvertible {
     }
 }
 
-/// Unwinds the current execution of a run when its actor hibernates, its node stops, or it is parked. Every
-/// later operation throws it again, so user code cannot continue by catching it.
-package struct RunClosed: Error, Sendable {
+/// Ends the current execution of a workflow or a branch. It is not a failure.
+///
+/// An operation throws this error when its actor hibernates or moves, when its run is paused, stalled or
+/// cancelled, and when its branch is cancelled. Every later operation in that scope throws it again.
+///
+/// ```swift
+/// do {
+///     try await fulfil(&workflow)
+/// } catch where !(error is RunClosed) {
+///     logger.error("the order failed: \(error)")
+///     throw error
+/// }
+/// ```
+public struct RunClosed: Error, Sendable {
     package init() {}
 }
 

@@ -1,4 +1,5 @@
 import ApusWorkflowCore
+import Foundation
 
 /// Derives the JSON that identifies each item of a `forEach`.
 enum ItemIdentity {
@@ -11,6 +12,12 @@ enum ItemIdentity {
         guard 1...BranchRecord.countMax ~= items.count else { return nil }
         let ids: [[UInt8]] = Item.self is any Identifiable.Type ? json(of: items, usesIDs: true) : []
         return FanOutItems(json(of: items, usesIDs: false), ids: Set(ids).count == items.count ? ids : nil)
+    }
+
+    /// Whether a replay may have generated these IDs again, as for `var id = UUID()`: all are new UUIDs.
+    static func mayBeRegenerated(_ ids: [[UInt8]], since recorded: FanOutItems) -> Bool {
+        let areUUIDs: Bool = ids.allSatisfy { (try? PayloadCoding.decode(UUID.self, from: $0)) != nil }
+        return !ids.isEmpty && areUUIDs && recorded.matches(in: ids).isEmpty
     }
 
     static func json<Item>(of items: [Item], usesIDs: Bool) -> [[UInt8]] {

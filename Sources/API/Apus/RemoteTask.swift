@@ -69,14 +69,7 @@ package final class RemoteJob: Sendable {
         self.limit = limit
         queue = limit.map(task.queue.restricted) ?? task.queue
         self.progress = progress
-        encodeInput = {
-            let json: [UInt8] = try PayloadCoding.encode(input)
-            guard json.count <= JobRequest.inputBytesMax else {
-                let error: ActorError = .tooLarge("the input", limit: JobRequest.inputBytesMax)
-                throw Unretryable(error.message + "; pass large data as a blob")
-            }
-            return json
-        }
+        encodeInput = { try StepInput.encode(input) }
         hashInput = { json in
             // Sets and some dictionaries encode as arrays in an arbitrary order, which `ValueTree` sorts.
             guard json.contains(UInt8(ascii: "[")) else { return XXH64.hash(json) }
@@ -97,7 +90,8 @@ extension Workflow {
     ///   - name: Identifies the step in the history. It must be unique within its scope.
     ///   - formerly: The step's name before a rename.
     ///   - task: The task, with an optional priority and fairness key.
-    ///   - input: At most 512 KiB of JSON. The worker can read the blobs that it contains.
+    ///   - input: At most 512 KiB of JSON. The worker can read the blobs that it contains. All jobs of
+    ///     the same task receive the input of the first one.
     ///   - limit: A concurrency or rate limit. The step takes its slot before it waits for a worker.
     ///   - retry: The retry policy. The default retries indefinitely.
     ///   - timeout: The longest time for which an attempt may report no progress, or `nil` for no limit.

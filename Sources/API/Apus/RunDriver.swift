@@ -191,14 +191,17 @@ package final class StepRequest: Sendable {
     package let failsIfOversized: Bool
     /// The job, if workers run the attempts instead of `effect`.
     package let job: RemoteJob?
+    /// The declared input of a local step.
+    package let input: StepInput?
 
     init(
         name: String, scope: WorkflowCore.Node, retry: RetryPolicy, retryIf: (@Sendable (any Error) -> Bool)?,
         timeout: Duration?, ephemeral: Bool, effect: @escaping @Sendable () async throws -> RecordedValue,
         commit: (@Sendable (OperationResult, Timestamp) throws -> TurnEffects)?,
         rollback: (@Sendable (OperationResult?) async throws -> Void)? = nil, rollsBackFailure: Bool = false,
-        limit: StepLimit? = nil, formerName: String? = nil, job: RemoteJob? = nil
+        limit: StepLimit? = nil, formerName: String? = nil, job: RemoteJob? = nil, input: StepInput? = nil
     ) {
+        self.input = input
         self.job = job
         self.formerName = formerName
         failsIfOversized = commit != nil && OversizedTurn.shouldFail
@@ -238,6 +241,7 @@ package final class StepRequest: Sendable {
         isRollback = true
         formerName = nil
         job = nil
+        input = nil
         failsIfOversized = false
     }
 }

@@ -80,7 +80,7 @@ extension Workflow {
             rollback: rollback)
     }
 
-    private func failureCompensation<Value: Codable & Sendable>(
+    func failureCompensation<Value: Codable & Sendable>(
         _ rollback: @escaping @Sendable (Value?) async throws -> Void, of name: String
     ) -> @Sendable (OperationResult?) async throws -> Void {
         // Use the root scope, because the step's own scope may have ended before the compensation runs.

@@ -141,7 +141,9 @@ extension EntryDocument {
             outcome = entry.operation.isOutcomeUnknown ? "unknown" : nil
             (startedAt, attempts) = (start.instant, Int(clamping: count))
             failures = log.failures.nonEmpty?.map { $0.failure.document(of: $0) }
+            input = log.input.map(JSONValue.encoded)
             if let origin = log.origin, origin.worker != nil {
+                input = origin.input.map(JSONValue.encoded)
                 task = origin.task
                 worker = origin.worker
             }

@@ -13,6 +13,10 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         /// The code removed a step that has an interrupted attempt, and starts the new operation `successor`
         /// instead.
         case attemptRemoved(successor: String)
+        /// The code computes another input for a step than the recorded one.
+        case input
+        /// The current type of a step's input cannot decode the recorded input.
+        case undecodableInput(String)
         /// The code used one name twice in a scope.
         case nameReused
         /// The code uses a name that also belongs to a removed or renamed operation in the scope.
@@ -52,7 +56,7 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
     /// - Parameter isCodeUnchanged: whether the running code is known to have recorded the history.
     package func message(isCodeUnchanged: Bool) -> String {
         switch reason {
-        case .nameReused, .nameReserved, .limit, .attemptRemoved: mismatch
+        case .nameReused, .nameReserved, .limit, .attemptRemoved, .undecodableInput: mismatch
         case _ where isCodeUnchanged: "\(mismatch); no deploy has happened, so \(Self.determinismAdvice)"
         default: advice.map { "\(mismatch); after a rollback, deploy the later release; \($0)" } ?? mismatch
         }
@@ -61,6 +65,12 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
     /// The declaration that makes changed code match the history.
     package var advice: String? {
         let removal = #"replace it with `try await workflow.removed("…", was: …)`"#
+        if reason == .input {
+            return """
+                if you changed the input, guard the change with `workflow.version`; otherwise, \
+                \(Self.determinismAdvice)
+                """
+        }
         if case .unvisited = reason { return "if you removed an operation, \(removal)" }
         guard case .unexpected(let asked, _) = reason else { return nil }
         return """
@@ -97,6 +107,8 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
             """
         case .nameReserved:
             "the name \(place) also belongs to a removed or renamed operation; choose a new name"
+        case .input: "the input of the step \(place) differs from its recorded input"
+        case .undecodableInput(let problem): "the recorded input of \(place) cannot be decoded: \(problem)"
         case .limit(let what): "at \(place): \(what)"
         }
     }

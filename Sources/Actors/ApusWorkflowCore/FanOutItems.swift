@@ -61,7 +61,7 @@ package struct FanOutItems: Hashable, Sendable {
     }
 
     /// Maps each branch index to the index of its item in `items`. Omits branches whose item is missing.
-    func matches(in items: [[UInt8]]) -> [Int: Int] {
+    package func matches(in items: [[UInt8]]) -> [Int: Int] {
         var hasher = JSONHasher(coveredPaths: members)
         let found: [Identity] = items.map { hasher.identity(of: $0) }
         var order: [Int: Int] = [:]

@@ -5,8 +5,8 @@ package struct FanOutReplay: Sendable {
         /// on replay.
         case started(Set<Int>)
         /// The `forEach` has finished. `hasDistinctResults` is true if its branches' outcomes differ, so that
-        /// their order matters.
-        case finished(hasDistinctResults: Bool)
+        /// their order matters. `hasResults` is false if they all completed without a value.
+        case finished(hasResults: Bool, hasDistinctResults: Bool)
     }
 
     package let items: FanOutItems
@@ -17,14 +17,20 @@ package struct FanOutReplay: Sendable {
     /// - Parameters:
     ///   - identities: The JSON that identifies each current item.
     ///   - values: The complete JSON of each current item.
-    package func order(ofChanged identities: [[UInt8]], values: [[UInt8]]) -> [Int]? {
+    ///   - hasStableIDs: Whether the identities are IDs that a replay cannot have generated again. No other
+    ///     property can then identify an item (W161).
+    package func order(ofChanged identities: [[UInt8]], values: [[UInt8]], hasStableIDs: Bool) -> [Int]? {
         let positions = Array(identities.indices)
         let placement = items.placement(of: identities, values: values)
         switch progress {
-        case .finished(let hasDistinctResults):
+        case .finished(let hasResults, let hasDistinctResults):
+            if hasStableIDs, hasResults {
+                let known = Set(items.matches(in: identities).values)
+                guard positions.prefix(items.count).allSatisfy(known.contains) else { return nil }
+            }
             return hasDistinctResults && placement == .reordered ? nil : positions
         case .started(let branches):
-            if placement == .unchanged { return positions }
+            if placement == .unchanged, !hasStableIDs { return positions }
             let matches = items.matches(in: identities).filter { branches.contains($0.key) }
             guard matches.count == branches.count, branches.allSatisfy({ $0 < positions.count }) else {
                 return nil
@@ -49,7 +55,9 @@ extension WorkflowCore {
         else { return nil }
         if case .join(let branches)? = recordedOperation(at: fork), lastRollback(under: fork) == nil {
             let differ = branches.contains { $0.outcome != branches[0].outcome }
-            return FanOutReplay(items: fanOut, progress: .finished(hasDistinctResults: differ))
+            let hasResults = branches.contains { $0.outcome != .completed(value: Array("null".utf8)) }
+            return FanOutReplay(
+                items: fanOut, progress: .finished(hasResults: hasResults, hasDistinctResults: differ))
         }
         // After a crash, treat every branch as started, because an interrupted attempt may have no entry.
         let started =

@@ -7,8 +7,9 @@ package struct HistoryEntry: Hashable, Sendable {
     /// Each version added: 2, message priority and delivery count; 3, messages to other actors; 4,
     /// interrupted attempts; 5, branches and compensation; 6, results of failed steps; 7, code versions; 8,
     /// error values; 9, input digests; 10, message senders; 11, message origins; 12, fan-out items; 13,
-    /// checkpoints of remote steps; 14, condition waits, job origins, tracebacks and error descriptions.
-    package static let version: UInt8 = 14
+    /// checkpoints of remote steps; 14, condition waits, job origins, tracebacks and error descriptions;
+    /// 15, step inputs, and the error values of commit turns.
+    package static let version: UInt8 = 15
     /// How many failed attempts a step's entry keeps.
     package static let failuresMax = 20
 

@@ -89,8 +89,15 @@ package enum HistoryOperation: Hashable, Sendable {
         }
     }
 
+    private var needsVersion15: Bool {
+        guard case .step(let state, _, let log, _) = self else { return false }
+        if case .uncommitted(_, let failure) = state, failure.value != nil { return true }
+        return log.hasInput
+    }
+
     /// The oldest format version that can represent this operation.
     var version: UInt8 {
+        if needsVersion15 { return 15 }
         if hasErrorDescription { return 14 }
         return switch self {
         case .next(_, let taken?) where taken.contains(where: { $0.originalNumber != nil }): 11
@@ -247,7 +254,8 @@ package enum HistoryOperation: Hashable, Sendable {
             if version > 12 { writer.optional(remaining == 0 ? log.checkpoint : nil) { $0.blob($1) } }
             if version > 13 { writer.optional(record.job) { $1.write(to: &$0) } }
         }
-        if version > 13 { writer.optional(log.origin) { $1.write(to: &$0) } }
+        if version > 13 { writer.optional(log.origin) { $1.write(to: &$0, version) } }
+        if version > 14 { writer.optional(log.input) { $0.blob($1) } }
     }
 
     private static func readStep(
@@ -266,12 +274,17 @@ package enum HistoryOperation: Hashable, Sendable {
             if version > 13 { record.job = try reader.optional(FailedJob.init(from:)) }
             records.append(record)
         }
-        let origin: JobOrigin? = version > 13 ? try reader.optional(JobOrigin.init(from:)) : nil
+        var origin: JobOrigin?
+        if version > 13 {
+            origin = try reader.optional { reader throws(WireError) in try JobOrigin(from: &reader, version) }
+        }
+        var input: [UInt8]?
+        if version > 14 { input = try reader.optional { reader throws(WireError) in try reader.blob() } }
         let mayHaveJobs = kind == .step && origin != nil
         guard mayHaveJobs || records.allSatisfy({ $0.job == nil }) else {
             throw .invalid("a failed job has no origin")
         }
-        var state = try readStepState(&reader, version)
+        var state = try readStepState(kind, &reader, version)
         let failures = records.filter { $0.failure.type != leaseMarker }
         guard kind == .step else {
             return .rollback(
@@ -283,12 +296,12 @@ package enum HistoryOperation: Hashable, Sendable {
             let lease = AttemptLease(worker: last.failure.message, startedAt: last.startedAt, updatedAt: time)
             state = .leased(lease, interruptions: interruptions - min(1, interruptions))
         }
-        let log = AttemptLog(failures: failures, checkpoint: checkpoint, origin: origin)
+        let log = AttemptLog(failures: failures, checkpoint: checkpoint, origin: origin, input: input)
         return .step(state, attempts: attempts, log: log, startedAt: startedAt)
     }
 
     private static func readStepState(
-        _ reader: inout ByteReader, _ version: UInt8
+        _ kind: OperationKind, _ reader: inout ByteReader, _ version: UInt8
     ) throws(WireError) -> StepState {
         switch try reader.byte() {
         case 0: return .completed(value: try reader.blob())
@@ -307,6 +320,9 @@ package enum HistoryOperation: Hashable, Sendable {
         case 4 where version > 5:
             let value = try reader.blob()
             return .uncommitted(value: value, try FailureRecord.read(&reader))
+        case 6 where version > 14 && kind == .step:
+            let value = try reader.blob()
+            return .uncommitted(value: value, try FailureRecord.readWithValue(&reader))
         case let tag: throw .unknown(what: "step state", value: UInt64(tag))
         }
     }

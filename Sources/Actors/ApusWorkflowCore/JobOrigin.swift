@@ -5,30 +5,37 @@ import ApusBase
 package struct JobOrigin: Hashable, Sendable {
     package let task: String
     package let inputHash: UInt64
+    /// The JSON that every job of this task receives, until one succeeds. Requires format version 7.
+    package internal(set) var input: [UInt8]?
     /// Whether the step could not be retried. A command needs to know that without a replay.
     package let isSingleAttempt: Bool
     /// The worker of the step's latest attempt, or nil if a deploy has since made the step local.
     package internal(set) var worker: String?
 
-    package init(task: String, inputHash: UInt64, isSingleAttempt: Bool, worker: String?) {
+    package init(
+        task: String, inputHash: UInt64, input: [UInt8]? = nil, isSingleAttempt: Bool, worker: String?
+    ) {
         self.task = task
         self.inputHash = inputHash
+        self.input = input
         self.isSingleAttempt = isSingleAttempt
         self.worker = worker
     }
 
-    func write(to writer: inout ByteWriter) {
+    func write(to writer: inout ByteWriter, _ version: UInt8) {
         writer.string(task)
         writer.fixed(inputHash)
         writer.bool(isSingleAttempt)
         writer.optional(worker) { $0.string($1) }
+        if version > 14 { writer.optional(input) { $0.blob($1) } }
     }
 
-    init(from reader: inout ByteReader) throws(WireError) {
+    init(from reader: inout ByteReader, _ version: UInt8) throws(WireError) {
         task = try reader.string()
         inputHash = try reader.fixed()
         isSingleAttempt = try reader.bool()
         worker = try reader.optional { reader throws(WireError) in try reader.string() }
+        if version > 14 { input = try reader.optional { reader throws(WireError) in try reader.blob() } }
     }
 }
 

@@ -17,7 +17,7 @@ package enum StepState: Hashable, Sendable {
     indirect case failed(FailureRecord, timedOut: Bool)
     /// The step's body succeeded, but the turn that commits its result threw. If the failure's
     /// `isCommitPending` is true, a replay retries the turn. Otherwise, the step has failed, and its result
-    /// is kept for compensation.
+    /// is kept for a compensation or a recovery.
     indirect case uncommitted(value: [UInt8], FailureRecord)
 
     func write(to writer: inout ByteWriter, _ version: UInt8) {
@@ -39,9 +39,9 @@ package enum StepState: Hashable, Sendable {
             failure.writeWithValue(to: &writer)
             writer.bool(timedOut)
         case .uncommitted(let value, let failure):
-            writer.byte(4)
+            writer.byte(failure.value == nil ? 4 : 6)
             writer.blob(value)
-            failure.write(to: &writer)
+            failure.writeWithValue(to: &writer)
         }
     }
 }

@@ -72,11 +72,11 @@ extension HistoryOperation {
         }
     }
 
-    /// The size of the recorded result or messages, which a replay must load and decode.
+    /// The size of the recorded input, result or messages, which a replay must load and decode.
     package var resultBytes: Int {
         switch self {
-        case .step(.completed(let value), _, _, _), .turn(.completed(let value)),
-            .call(_, _, .answered(let value)):
+        case .step(.completed(let value), _, let log, _): value.count + (log.input?.count ?? 0)
+        case .turn(.completed(let value)), .call(_, _, .answered(let value)):
             value.count
         case .next(_, let taken?): taken.reduce(0) { $0 + $1.body.count }
         default: 0

@@ -10,6 +10,8 @@ package struct RunRecovery: Hashable, Sendable {
     package var reclaimedMessages: Set<UInt64> = []
     /// The operations that are executed again.
     package var reopenedPaths: [HistoryPath] = []
+    /// The steps among `reopenedPaths` that keep their results, and repeat only their commit turns.
+    package var reopenedCommits: Set<HistoryPath> = []
     /// Whether the recovery only retries failed compensations, instead of resuming the run.
     package var isRollback = false
 
@@ -38,7 +40,7 @@ package struct RunRecovery: Hashable, Sendable {
 package enum RecoveryRejection: Error, Hashable, Sendable, CustomStringConvertible {
     /// The steps at these paths were already compensated.
     case undone([HistoryPath])
-    /// The step's body succeeded and only its commit turn failed, so a retry would repeat its side effects.
+    /// The step's body succeeded and only its commit turn failed, but its result was not kept.
     case effectSucceeded(HistoryPath)
     /// The branch at this path requeued the message with this number, and another part of the run has since
     /// received it.
@@ -54,12 +56,12 @@ package enum RecoveryRejection: Error, Hashable, Sendable, CustomStringConvertib
         case .effectSucceeded(let step):
             """
             the effect of step "\(step)" succeeded and only its commit turn failed; another attempt would \
-            repeat the effect
+            repeat the effect; if that is safe, use `rewind` to that step
             """
         case .messageTaken(let number, let branch):
             """
             branch "\(branch)" had received message \(number), which now belongs to another part of the \
-            run
+            run; use `restart`, or `rewind` to the start of the join or race
             """
         }
     }
@@ -89,6 +91,18 @@ extension WorkflowCore {
         if let rollback = try retryRollbacks(search) { return rollback }
         for scope in search.resumedBranches { try reclaimMessages(in: scope, &search, isQueued) }
         return search.recovery
+    }
+
+    /// Returns the latest step, turn or call that failed, whether or not the code caught the failure.
+    package func lastFailedOperation(isFailure: ([UInt8]) -> Bool) -> HistoryPath? {
+        let failed = entries.last { entry in
+            switch entry.operation {
+            case .step(.failed, _, _, _), .step(.uncommitted, _, _, _), .turn(.failed): true
+            case .call(_, _, .answered(let reply)): isFailure(reply)
+            default: false
+            }
+        }
+        return failed?.path
     }
 
     /// Returns the changes that reset the consecutive crash counts of a quarantined run's steps.
@@ -124,14 +138,23 @@ extension WorkflowCore {
             return try reopen(lastIn: first ?? last, &search, isFailure)
         }
         switch entry.operation {
-        case .step(.failed(let failure, _), _, let log, _):
+        case .step(.failed(let failure, _), let attempts, let log, _):
             // If the step's error differs from that of its last failed attempt, the body succeeded and the
             // commit turn failed.
-            guard log.lastFailure == failure.withoutValue else { throw .effectSucceeded(entry.path) }
+            guard attempts == 0 || log.lastFailure == failure.withoutValue else {
+                throw .effectSucceeded(entry.path)
+            }
             search.recovery.retry(entry, at: search.time, log)
             search.recovery.reopenedPaths.append(entry.path)
             deleteAll(under: last, &search)
-        case .step(.uncommitted, _, _, _): throw .effectSucceeded(entry.path)
+        case .step(.uncommitted(let value, let failure), let attempts, let log, let startedAt):
+            let pending = FailureRecord(type: FailureRecord.commitPending, message: failure.message)
+            var reopened = entry
+            reopened.operation = .step(
+                .uncommitted(value: value, pending), attempts: attempts, log: log, startedAt: startedAt)
+            search.recovery.changedEntries.append(reopened)
+            search.recovery.reopenedPaths.append(entry.path)
+            search.recovery.reopenedCommits.insert(entry.path)
         case .turn(.failed): search.recovery.reopen(entry)
         case .call(_, _, .answered(let reply)):
             guard isFailure(reply) else { return false }

@@ -191,6 +191,39 @@ struct ChangedWorkflowTests {
         #expect(try await fanOut(pairs[0], { $0.0 }, pairs[1], { $0.0 }) == "aba baa")
     }
 
+    @Test("W161: a started branch never continues with another ID")
+    func fanOutKeepsIDs() async throws {
+        struct Payee<ID: Hashable & Sendable>: Identifiable { var id: ID, share: Int }
+        func change<ID: Hashable & Sendable>(_ old: [ID], to new: [ID]) async throws -> String {
+            try await fanOut(
+                zip(old, 1...).map { Payee(id: $0, share: $1) }, { "\($0.share)" },
+                zip(new, 1...).map { Payee(id: $0, share: $1) }, { "\($0.share)" })
+        }
+        #expect(try await change(["a", "b", "c"], to: ["x", "b", "c"]) == "1 stalled")
+        #expect(try await change([1, 2, 3], to: [4, 5, 6]) == "1 stalled")
+        #expect(try await change(["a", "b", "c"], to: ["a", "b", "x"]) == "123 123")
+        let ids: [UUID] = [UUID(), UUID(), UUID()]
+        #expect(try await change(ids, to: [UUID()] + ids.dropFirst()) == "1 stalled")
+    }
+
+    @Test("W161: a finished fan-out gives no result to another ID", arguments: [false, true])
+    func finishedFanOutKeepsIDs(hasResults: Bool) async throws {
+        struct Payee: Identifiable { var id: String }
+        func body(_ id: String) -> ClosureActor.Body {
+            { workflow in
+                let _: [String?] = try await workflow.forEach("all", over: [Payee(id: id)]) { _, payee in
+                    hasResults ? payee.id : nil
+                }
+                _ = try await workflow.next("wait", from: \.go)
+            }
+        }
+        let node = try await Node.running(body("bob"))
+        try await node.settle()
+        try await node.changeWorkflow(to: body("dan"))
+        try await node.job.send(true, to: \.go)
+        #expect(try await node.settledSnapshot().run?.status == (hasResults ? "stalled" : "completed"))
+    }
+
     @Test("A fan-out over the state survives appended items, and any values after its end")
     func fanOutSurvivesAppendedItems() async throws {
         let node = try await Node.running { workflow in
@@ -271,6 +304,7 @@ struct ChangedWorkflowTests {
                     guard workflow.key.parts == ["a"] else { return }
                     let code = UUID().uuidString
                     try await workflow.step(place == "name" ? "name-\(code)" : "first") {}
+                    try await workflow.step("input", input: place == "input" ? code : "") { _ in }
                     try await workflow.turn("turn") { $0.state.notes = [place == "turn" ? code : ""] }
                     try await workflow.send("send", code, to: \.mail, of: \ClosureRegistry<Int>.job, "b")
                 }

@@ -83,7 +83,7 @@ import Testing
 
     @Test("The examples have no findings, and a missing folder is an error")
     func foldersAreRead() throws {
-        #expect(try WorkflowSource.unrecordedCaptures(in: "Examples/HelpDesk") == [])
-        #expect(throws: (any Error).self) { try WorkflowSource.unrecordedCaptures(in: "Missing") }
+        #expect(try WorkflowSource.unrecordedCaptures(inFolder: "Examples/HelpDesk") == [])
+        #expect(throws: (any Error).self) { try WorkflowSource.unrecordedCaptures(inFolder: "Missing") }
     }
 }

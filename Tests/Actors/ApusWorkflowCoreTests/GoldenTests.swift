@@ -132,6 +132,36 @@ struct GoldenTests {
         }
     }
 
+    @Test("Inputs and the error value of a commit turn are encoded as version 15")
+    func inputsUseVersion15() throws {
+        let origin = JobOrigin(task: "t", inputHash: 0, input: [0x38], isSingleAttempt: true, worker: nil)
+        let failure = FailureRecord(type: "E", message: "", value: ErrorValue(type: "M", json: [0x39]))
+        let emptyHash = [UInt8](repeating: 0, count: 8)
+        let cases: [(StepState, AttemptLog, [UInt8])] = [
+            (.started, AttemptLog(failures: [], input: [0x37]), [0, 1, 1, 0x37, 3]),
+            (
+                .started, AttemptLog(failures: [], origin: origin),
+                [1, 1, 0x74] + emptyHash + [1, 0, 1, 1, 0x38, 0, 3]
+            ),
+            (
+                .uncommitted(value: [0x37], failure), AttemptLog(),
+                [0, 0, 6, 1, 0x37, 1, 0x45, 0, 1, 0x4D, 1, 0x39]
+            ),
+        ]
+        for (state, log, tail) in cases {
+            let entry = HistoryEntry(
+                sequence: 2, path: Self.path, recordedAt: 5,
+                operation: .step(state, attempts: 1, log: log, startedAt: 9))
+            let header: [UInt8] = [15] + Self.headerBytes.dropFirst() + emptyHash
+            let bytes: [UInt8] = header + [1, 1, 9, 0] + tail
+            #expect(entry.encoded() == bytes)
+            #expect(try HistoryEntry.decode(bytes) == entry)
+            for count in bytes.indices {
+                #expect(throws: WireError.self) { try HistoryEntry.decode(Array(bytes[..<count])) }
+            }
+        }
+    }
+
     @Test("W16: an error with a value is encoded as version 8")
     func errorValueUsesVersion8() throws {
         let value = ErrorValue(type: "M.E", json: [0x37])
@@ -302,8 +332,8 @@ struct GoldenTests {
 
     @Test("Unknown versions and tags are rejected")
     func unknownVersionsAndTagsAreRejected() {
-        #expect(throws: WireError.version(what: "history entry", found: 15, newest: 14)) {
-            try HistoryEntry.decode([15] + Self.headerBytes.dropFirst() + [6, 1])
+        #expect(throws: WireError.version(what: "history entry", found: 16, newest: 15)) {
+            try HistoryEntry.decode([16] + Self.headerBytes.dropFirst() + [6, 1])
         }
         #expect(throws: WireError.unknown(what: "operation", value: 16)) {
             try HistoryEntry.decode(Self.entryHeader(.race) + [16, 1])

@@ -36,7 +36,11 @@ extension FuzzTarget {
         var job = attempt
         job.job = FailedJob(task: "t", worker: "w", traceback: "line 1")
         let origin = JobOrigin(task: "t", inputHash: 9, isSingleAttempt: false, worker: "w")
+        let kept = JobOrigin(task: "t", inputHash: 9, input: [0x31], isSingleAttempt: false, worker: nil)
         let operations: [HistoryOperation] = [
+            .step(
+                .started, attempts: 1, log: AttemptLog(failures: [], origin: kept, input: [0x32]),
+                startedAt: 5),
             .step(.started, attempts: 2, log: AttemptLog(failures: [job], origin: origin), startedAt: 5),
             .next(deadline: nil, taken: [signed, taken]),
             .step(.started, attempts: 1, log: AttemptLog(), startedAt: 5),

@@ -45,6 +45,7 @@ export function details(operation, now, begin) {
       ["Path", kind !== "wait" && h("code", path)],
     ]),
     messages.map(({ id, queue, body }) => [h("h3", `Message ${count(id)} from “${queue}”`), json(body)]),
+    entry.input !== undefined && [h("h3", "Input"), json(entry.input)],
     entry.value !== undefined && [h("h3", "Output"), json(entry.value)],
     branches.length > 0 && [h("h3", "Branches"), h("ul", branches.map(({ status, name, failure }) =>
       h("li", icon(status), ` ${name}`, failure && `: ${messageOf(failure)}`)))],

@@ -1,14 +1,8 @@
 import Foundation
 
-/// Checks the source of workflows for mistakes that a replay cannot see, because it skips completed steps.
+/// Searches the source of workflows for a few mistakes. Deprecated: pass values to steps as `input:`.
 public enum WorkflowSource {
     /// Finds values that steps capture, but that a replay changes or loses.
-    ///
-    /// ```swift
-    /// @Test func stepsCaptureRecordedValues() throws {
-    ///     for mistake in try WorkflowSource.unrecordedCaptures() { Issue.record("\(mistake)") }
-    /// }
-    /// ```
     ///
     /// The check reads each function that has an `inout Workflow` parameter. It reports a constant that comes
     /// from `UUID()`, the clock or a random number, and a property of a local object that one step changes
@@ -18,8 +12,15 @@ public enum WorkflowSource {
     ///   - caller: A file in the package.
     /// - Returns: The file, line and remedy of each mistake.
     /// - Throws: An error if the folder or one of its Swift files cannot be read.
+    @available(*, deprecated, message: "the scan misses most mistakes; pass values to steps as `input:`")
     public static func unrecordedCaptures(
         in folder: String = "Sources", caller: String = #filePath
+    ) throws -> [String] {
+        try unrecordedCaptures(inFolder: folder, caller: caller)
+    }
+
+    package static func unrecordedCaptures(
+        inFolder folder: String, caller: String = #filePath
     ) throws -> [String] {
         let base = folder.hasPrefix("/") ? URL(filePath: "/") : RegistrySchema.packageRoot(of: caller)
         let root = base.appending(path: folder)

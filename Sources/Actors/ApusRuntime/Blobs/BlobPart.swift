@@ -219,6 +219,8 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
         }
     }
 
+    func hasBlobs(heldBy holder: String) -> Bool { !pendingRecords { $0.holder == holder }.isEmpty }
+
     // MARK: Items
 
     private func publish(_ record: BlobRecord, _ host: any PartHost) -> [TurnOperation] {

@@ -77,7 +77,10 @@ extension RunCore {
     package mutating func endLease(_ ticket: Ticket, isSuccess: Bool) {
         guard var step = steps[ticket], step.attemptState == .leased else { return }
         step.endAttempt()
-        if isSuccess { step.log.checkpoint = nil }
+        if isSuccess {
+            step.log.checkpoint = nil
+            step.log.origin?.input = nil
+        }
         steps[ticket] = step
         waits[ticket] = nil
     }

@@ -37,14 +37,20 @@ extension RunCore {
     /// history entry, if any. See `proceed` for `isHeld` and `needsPermit`.
     package mutating func open(
         _ node: Node, in scope: Node, retry: RetryPolicy, isRollback: Bool,
-        compensatesFailure: Bool = false, isRenamed: Bool = false, recorded: HistoryOperation?, isHeld: Bool,
-        needsPermit: Bool = false, at time: Timestamp
+        compensatesFailure: Bool = false, isRenamed: Bool = false, input: [UInt8]? = nil,
+        recorded: HistoryOperation?, isHeld: Bool, needsPermit: Bool = false, at time: Timestamp
     ) -> (ticket: Ticket, decision: StepDecision?) {
         let ticket = newTicket(at: scope)
         var step = StepProgress(
             at: node, in: scope, retry, isRollback: isRollback, compensatesFailure: compensatesFailure,
             recorded: recorded)
         step.isRenamed = isRenamed
+        // A recorded input stays as it is, unless the code no longer declares one.
+        if let input {
+            step.log.input = step.log.input ?? input
+        } else if step.log.input != nil {
+            step.log.input = nil
+        }
         let isPlainFirstAttempt = step.attempts == 0 && !step.recordsStart
         steps[ticket] = step
         // Fast path for the common case: a new step that can start immediately.
@@ -112,7 +118,7 @@ extension RunCore {
         }
         if step.recordsStart {
             // Record the start first, so that a crash cannot hide an attempt that must not be repeated, must
-            // be compensated, or belongs to a renamed step.
+            // be compensated, has an input, or belongs to a renamed step.
             step.startedAt = time.rawValue
             step.attemptState = .committing
             steps[ticket] = step

@@ -53,6 +53,7 @@ package struct StepProgress: Hashable, Sendable {
             .rollback(let state, let attempts, let log, let startedAt):
             self.attempts = attempts
             self.log = log
+            if isRemote { self.log.input = nil }
             self.startedAt = startedAt
             restore(state)
         default: break
@@ -99,7 +100,9 @@ package struct StepProgress: Hashable, Sendable {
     package var isSingleAttempt: Bool { retry.retries == 0 }
 
     /// Whether the start of the next attempt must be committed before the step's body runs.
-    var recordsStart: Bool { isSingleAttempt || (attempts == 0 && (compensatesFailure || isRenamed)) }
+    var recordsStart: Bool {
+        isSingleAttempt || (attempts == 0 && (compensatesFailure || isRenamed || log.input != nil))
+    }
 
     /// Returns the history operation for this step in the given state.
     func operation(_ state: StepState, attempts: UInt64? = nil) -> HistoryOperation {

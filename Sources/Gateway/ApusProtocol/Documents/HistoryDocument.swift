@@ -28,6 +28,8 @@ package struct EntryDocument: WireDocument {
     package var to: String?
     package var status: String = ""
     package var iteration: UInt64?
+    /// The recorded input of a local step, or of a remote step that has not succeeded.
+    package var input: JSONValue?
     package var value: JSONValue?
     package var retryAt: Instant?
     package var failure: FailureDocument?

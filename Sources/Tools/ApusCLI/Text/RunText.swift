@@ -98,6 +98,7 @@ package struct RunText: Sendable {
                 .init(entry.attempts.map(String.init) ?? "", (entry.attempts ?? 1) > 1 ? .yellow : nil),
                 .init(Phrases.timeOfDay(entry.at), .faint), .init(Self.result(entry, now)),
             ])
+            if let input = entry.input { table.addNote(indent + "  input \(Phrases.preview(input))", .faint) }
             if let task = entry.task, let worker = entry.worker {
                 table.addNote(indent + "  task \(task), worker \(worker)", .faint)
             }

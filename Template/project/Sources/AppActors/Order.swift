@@ -14,8 +14,10 @@ struct Order: DurableActor {
         }
 
         // Call your payment service here. Once the step's result is recorded, the step never runs again.
-        try await workflow.step("charge") {
-            "receipt \(Int.random(in: 1_000...9_999))"
+        // Pass the values that it needs as `input:`, so that they are recorded too.
+        try await workflow.step("charge", input: workflow.key.description) { order in
+            print("charging order \(order)")
+            return "receipt \(Int.random(in: 1_000...9_999))"
         } commit: { turn, receipt in
             turn.state.status = "paid, \(receipt)"
         }

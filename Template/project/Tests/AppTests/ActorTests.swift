@@ -29,11 +29,6 @@ import Testing
     #expect(status.hasPrefix("paid"))
 }
 
-/// Reads the workflows' source, because a replay cannot see the values that a step captures.
-@Test func stepsCaptureRecordedValues() throws {
-    for mistake in try WorkflowSource.unrecordedCaptures() { Issue.record("\(mistake)") }
-}
-
 /// Compares the actors' types with apus-schema.json, and updates that file after a safe change. Commit it.
 @Test func changesAreCompatibleWithStoredData() async throws {
     let changes: [String] = try await RegistrySchema.breakingChanges(in: Actors())

@@ -36,11 +36,21 @@ struct TwinStepTests {
         }
     }
 
-    @Test("W120: a deploy that also removes the retries does not accept the result for the old input")
+    @Test("W120: before format version 7, a changed input restarts both twins", arguments: stages, [0, 3])
+    func changedInputRestartsOlderJobs(stage: Stage, retries: Int) async throws {
+        guard stage != .runningAgain || retries > 0 else { return }
+        var code = TwinCode(isRemote: false, retries: retries, isInRace: false)
+        let local = try await observe(code, .changeInput, at: stage, hibernates: true, format: .v6)
+        code.isRemote = true
+        #expect(try await observe(code, .changeInput, at: stage, hibernates: true, format: .v6) == local)
+    }
+
+    @Test("W120: before format version 7, removing the retries does not accept the old input's result")
     func removedRetriesKeepNoOldInput() async throws {
         let code = TwinCode(isRemote: true, retries: 3, isInRace: false)
         let attempts = TwinAttempts()
         let status: String = try await runLive(code.script(attempts)) { node in
+            node.store.formatVersion = .v6
             let run = TwinRun(node, code: code, attempts: attempts)
             try await reach(.running, in: run)
             try await run.deploy { code in
@@ -54,10 +64,11 @@ struct TwinStepTests {
     }
 
     private func observe(
-        _ code: TwinCode, _ event: Event, at stage: Stage, hibernates: Bool
+        _ code: TwinCode, _ event: Event, at stage: Stage, hibernates: Bool, format: FormatVersion = .current
     ) async throws -> [String] {
         let attempts = TwinAttempts()
         return try await runLive(code.script(attempts)) { node in
+            node.store.formatVersion = format
             node.configure { $0.idleOverride = .seconds(1) }
             node.crash()
             let run = TwinRun(node, code: code, attempts: attempts)
@@ -109,8 +120,8 @@ struct TwinStepTests {
         case .restoreCluster: try await run.restore(node.store.reopened())
         case .restoreActor: try await restoreActor(of: run)
         case .changeTask: try await run.deploy { $0.task = "render-2" }
-        // A step's only job keeps its input, so it also ends like a local step that is not disturbed.
-        case .changeInput where stage == .running && run.code.retries == 0 && !run.code.isRemote: break
+        // A job keeps its input, so it also ends like a local step that is not disturbed.
+        case .changeInput where keepsInput(run, at: stage) && !run.code.isRemote: break
         case .changeInput: try await run.deploy { $0.input = "large" }
         case .makeLocal: try await run.deploy { $0.isRemote = false }
         case .removeStep: try await run.deploy { $0.removesStep = true }
@@ -122,6 +133,11 @@ struct TwinStepTests {
             _ = try await node.call("lab", "a", "add", "0")
             try await run.send(.resume)
         }
+    }
+
+    private func keepsInput(_ run: TwinRun, at stage: Stage) -> Bool {
+        guard run.node.store.formatVersion >= .v7 else { return stage == .running && run.code.retries == 0 }
+        return [.running, .failed, .runningAgain].contains(stage)
     }
 
     /// Saves the actor, starts another attempt, and returns to the saved image.

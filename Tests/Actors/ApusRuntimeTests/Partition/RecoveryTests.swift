@@ -127,17 +127,65 @@ struct RecoveryTests {
 
     @Test("W81: recovery does not retry a step whose failure the code has caught")
     func caughtFailureIsNotRetried() async throws {
-        let effects = try await inAllModes(expecting: ["failed", "done", "given up"]) { workflow, log in
-            _ = try await workflow.attempt("try") { try await Self.charge("charge", log, &$0) }
-            try await workflow.step("apologise") { log.record("apologise") }
-            throw Oops("given up")
+        @Sendable func script(givesUp: Bool) -> LabActor.Script {
+            { workflow, log in
+                _ = try await workflow.attempt("try") { try await Self.charge("charge", log, &$0) }
+                try await workflow.step("apologise") { log.record("apologise") }
+                if givesUp { throw Oops("given up") }
+            }
+        }
+        let effects: [String] = try await runLive(script(givesUp: true)) { node in
+            try await node.create()
+            #expect(try await node.settledStatus() == "failed")
+            #expect(try await node.recover() == "actor.not_recoverable")
+            try node.deploy(Lab(node.effects, script(givesUp: false)))
+            #expect(try await node.manage("lab", "a", .recover) == "done")
+            #expect(try await node.settledStatus() == "completed")
+            #expect(try await node.document().text.contains("no operation is retried"))
+            return node.effects.entries.map(\.name)
+        }
+        #expect(effects == ["charge", "charge", "apologise", "fixed"])
+    }
+
+    @Test("W18 W81: recovery repeats only a commit turn that threw")
+    func recoveryRepeatsOnlyCommit() async throws {
+        struct Rejected: Error, Codable { var code: Int }
+        let effects = try await inAllModes(expecting: Self.expectedOutcomes + ["charge", "7"]) {
+            workflow, log in
+            do {
+                try await workflow.step("charge") {
+                    log.record("charge")
+                    return 7
+                } commit: { turn, amount in
+                    turn.state.count += amount
+                    guard log.distinctNames.contains("fixed") else { throw Rejected(code: 3) }
+                }
+            } catch let failure as StepFailure {
+                #expect(failure.error(as: Rejected.self)?.code == 3)
+                throw failure
+            }
+        } _: { node in
+            try await recover(node) + [node.call("lab", "a", "count")]
+        }
+        #expect(effects.count { $0.name == "charge" } == 1)
+    }
+
+    @Test(
+        "W81: recovery does not commit a result that was compensated or lost its blob",
+        arguments: [false, true])
+    func recoveryRejectsStaleResult(storesBlob: Bool) async throws {
+        let seen: [String] = try await runLive { workflow, log in
+            let rollback: @Sendable () async throws -> Void = {}
+            try await workflow.step(
+                "make", input: storesBlob,
+                { storesBlob, attempt in
+                    if storesBlob { _ = try await attempt.blobs.store("hi".utf8, name: "a") }
+                }, commit: { _ in try log.requireFixed() }, rollback: storesBlob ? nil : rollback)
         } _: { node in
             try await node.create()
-            let before = try await node.settledStatus()
-            let done = try await node.recover()
-            return [before, done, try await node.settle("lab", "a").failure]
+            return [try await node.settledStatus(), try await node.recover()]
         }
-        #expect(effects.map(\.name) == ["charge", "charge", "apologise", "fixed"])
+        #expect(seen == ["failed", "actor.not_recoverable"])
     }
 
     @Test("W50 W81: recovery rejects a rolled-back run, but retries a failed compensation")

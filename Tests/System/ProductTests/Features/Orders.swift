@@ -55,7 +55,7 @@ struct Orders: Feature {
         _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
     ) async throws -> Int {
         guard case .place(let id, let payment) = operation else { return 0 }
-        try await workflow.step("reserve", timeout: nil) {
+        try await workflow.step("reserve", input: id, timeout: nil) { id in
             try await services.call("reserve", id, compensation: .ifCompleted)
         } rollback: {
             try await services.compensate("reserve", id)
@@ -98,7 +98,7 @@ struct Orders: Feature {
     private static func charge(
         _ id: Int, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
     ) async throws {
-        try await workflow.step("charge", timeout: nil, rollbackOnFailure: true) {
+        try await workflow.step("charge", input: id, timeout: nil, rollbackOnFailure: true) { id in
             try await services.call("charge", id, compensation: .always)
         } rollback: {
             try await services.compensate("charge", id)

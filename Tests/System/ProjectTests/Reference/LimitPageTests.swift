@@ -117,7 +117,7 @@ struct LimitPageTests {
                 "ActorOptions.retainedIterations"),
             Limit("Failed attempts whose errors are kept, per step", HistoryEntry.failuresMax),
             Limit("Consecutive process crashes in a step before quarantine", RunCore.stepCrashesMax),
-            Limit("Input of a remote step", bytes: JobRequest.inputBytesMax),
+            Limit("Input of a step", bytes: JobRequest.inputBytesMax),
             Limit("Checkpoint of a remote step", bytes: JobRequest.checkpointBytesMax),
             Limit(
                 "Lease of a silent worker", HostSettings().leasePeriod, "--job-lease-seconds"),

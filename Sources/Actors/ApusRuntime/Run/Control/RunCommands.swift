@@ -170,7 +170,7 @@ struct RunCommands {
     /// - Returns: nil if the run needs no recovery.
     func recover() throws -> (operations: [TurnOperation], detail: String)? {
         guard var recovery = try planRecovery() else { return nil }
-        let detail = Self.describe(recovery)
+        let detail = try recovery.reopenedPaths.isEmpty ? describeReplay() : Self.describe(recovery)
         // Only a run that has ended has dead-lettered its messages and closed its streams.
         if status == .failed {
             if !recovery.isRollback { recovery = reset.recallingDeadLetters(for: recovery) }
@@ -199,16 +199,34 @@ struct RunCommands {
     private func planRetry(at time: UInt64) throws -> RunRecovery {
         do throws(RecoveryRejection) {
             return try shared.core.history.recovery(
-                at: time,
-                isFailure: { reply in
-                    // An undecodable reply is not known to be a failure, so its call is not repeated.
-                    guard case .failure? = try? ReplyRecord.decode(reply) else { return false }
-                    return true
-                },
-                isQueued: host.queues.mailbox.containsMessage)
+                at: time, isFailure: Self.isFailure, isQueued: host.queues.mailbox.containsMessage)
         } catch {
             throw ActorError.notRecoverable(error.description)
         }
+    }
+
+    private static func isFailure(_ reply: [UInt8]) -> Bool {
+        // An undecodable reply is not known to be a failure, so its call is not repeated.
+        guard case .failure? = try? ReplyRecord.decode(reply) else { return false }
+        return true
+    }
+
+    /// Describes a recovery that has no operation to retry, and so helps only if the code has changed.
+    /// - Throws: If the same code would handle the same recorded failure again.
+    private func describeReplay() throws(ActorError) -> String {
+        guard status == .failed else {
+            return "the run will replay its history, and stalls again unless the cause is fixed"
+        }
+        let remedy = "use `restart`, or `rewind` to the first operation that must run again"
+        if host.isCodeUnchanged, let path = shared.core.history.lastFailedOperation(isFailure: Self.isFailure)
+        {
+            throw .notRecoverable(
+                "nothing can be retried, because the workflow caught the failure of \"\(path)\"; \(remedy)")
+        }
+        return """
+            no operation is retried: the run will replay its history, which helps only if its code was \
+            fixed; otherwise \(remedy)
+            """
     }
 
     // MARK: Rewinding and restarting
@@ -353,7 +371,10 @@ struct RunCommands {
         let paths = recovery.reopenedPaths
         let quoted = list(paths, upTo: listedRetriesMax)
         if recovery.isRollback { return "the rollback of \(quoted) will be retried" }
-        return paths.isEmpty ? "the run will replay its history" : "the run will retry \(quoted)"
+        let commits = paths.filter(recovery.reopenedCommits.contains)
+        if commits.count == paths.count { return "the run will retry only the commit of \(quoted)" }
+        let exception = commits.isEmpty ? "" : ", but only the commit of \(list(commits))"
+        return "the run will retry \(quoted)\(exception)"
     }
 
     /// Lists the work that a rewind repeats, as clauses to append to the response.

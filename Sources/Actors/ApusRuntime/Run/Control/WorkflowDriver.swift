@@ -49,7 +49,9 @@ final class WorkflowDriver: RunDriver {
     var gatesSteps: Bool { audit != nil || run.outbox.isClosed }
 
     @concurrent func waitUntilAllowed(_ request: StepRequest) async throws {
-        try await audit?.check(request.name, in: request.scope)
+        try await audit?.check(request.name, in: request.scope) {
+            [request.input?.json ?? Array("null".utf8)]
+        }
         if run.outbox.isClosed, request.commit != nil || run.outbox.gatesAllSteps {
             try await run.outbox.waitUntilOpen(request.name, in: request.scope)
         }

@@ -33,7 +33,8 @@ struct RemoteSteps {
     /// Fails the step without a retry if its input cannot be encoded.
     func open(_ step: StepExecution, as remoteJob: RemoteJob) {
         do {
-            step.jobInput = JobInput(try host.runUserCode(.value, remoteJob.encodeInput))
+            let json = try keptOrigin(of: step)?.input ?? host.runUserCode(.value, remoteJob.encodeInput)
+            step.jobInput = JobInput(json)
         } catch {
             let failure = FailureRecord(type: "InvalidInput", message: "\(error)")
             steps.perform(.fail(failure, timedOut: false), of: step)
@@ -57,12 +58,20 @@ struct RemoteSteps {
         return task != step.request.job?.task
     }
 
+    /// Returns the step's previous job if it has stored its input and has the task that the code requests.
+    private func keptOrigin(of step: StepExecution) -> JobOrigin? {
+        guard let origin = shared.core.steps[step.ticket]?.log.origin, origin.input != nil else { return nil }
+        return origin.task == step.request.job?.task ? origin : nil
+    }
+
     private func inputHash(of step: StepExecution) -> UInt64? {
+        if let kept = keptOrigin(of: step) { return kept.inputHash }
         guard let job = step.request.job, let input = step.jobInput else { return nil }
         return host.runUserCode(.value) { job.hashInput(input.json.bytes) }
     }
 
-    /// Whether a running job has another task or input than the code now requests (W120).
+    /// Whether a running job has another task or input than the code now requests (W120). The input can
+    /// differ only if the job began before format version 7, and so has not stored it.
     ///
     /// An input can also change without a deploy, if the workflow reads the actor's state. A local attempt
     /// would then continue until the end of the epoch, so only the first replay of an epoch compares inputs.
@@ -81,6 +90,9 @@ struct RemoteSteps {
     /// Deletes a step's checkpoint and its blobs with the next record.
     private func discardCheckpoint(of step: StepExecution) {
         guard shared.core.steps[step.ticket]?.log.checkpoint != nil else { return }
+        let path = recorder.path(of: step.node)
+        host.logger.warning(
+            "step \"\(path)\" of \(host.address) discards its checkpoint, because its task or input changed")
         let entry = shared.core.discardCheckpoint(step.ticket, at: host.now)
         if let entry { host.addToCommit([recorder.put(entry, at: step.node)]) }
         step.checkpoint = nil
@@ -212,7 +224,9 @@ struct RemoteSteps {
         guard host.formatVersion >= .v6, let task = step.request.job?.task, let hash = inputHash(of: step)
         else { return nil }
         let isSingleAttempt = step.request.retry.retries == 0
-        return JobOrigin(task: task, inputHash: hash, isSingleAttempt: isSingleAttempt, worker: worker)
+        let input: [UInt8]? = host.formatVersion >= .v7 ? step.jobInput?.json.bytes : nil
+        return JobOrigin(
+            task: task, inputHash: hash, input: input, isSingleAttempt: isSingleAttempt, worker: worker)
     }
 
     /// Returns the data that a worker needs to run a leased attempt.

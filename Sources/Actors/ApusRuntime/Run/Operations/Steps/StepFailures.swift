@@ -101,10 +101,10 @@ struct StepFailures {
         }
         var failure = failure
         var state = StepState.failed(failure, timedOut: timedOut)
-        if let result, step.request.rollback != nil {
-            // Keep the result for the compensation. Such an entry cannot store the error's value, so drop
-            // that now, and a replay throws an identical error.
-            failure.value = nil
+        if let result, step.request.rollback != nil || canRepeatCommit(of: step) {
+            // Keep the result for the compensation or a recovery. Before format version 7, such an entry
+            // cannot store the error's value, so drop that now, and a replay throws an identical error.
+            if host.formatVersion < .v7 { failure.value = nil }
             state = .uncommitted(value: result.bytes, failure)
         }
         guard let progress = shared.core.steps[step.ticket] else { return }
@@ -122,6 +122,12 @@ struct StepFailures {
         host.record(hook, also: [recorder.put(entry, at: step.node)] + compensation) {
             step.call.resume(.failure(error))
         }
+    }
+
+    /// Whether a recovery could commit the step's result. A failure discards its stream output and blobs.
+    private func canRepeatCommit(of step: StepExecution) -> Bool {
+        let hasBlobs: Bool = step.blobHolder.map(host.blobs.hasBlobs(heldBy:)) ?? false
+        return host.formatVersion >= .v7 && step.streamWriter == nil && !hasBlobs
     }
 
     /// Identifies a failed step or compensation to `onFailure`.

@@ -27,6 +27,7 @@ struct StepRunner {
     private var scheduler: RunScheduler { RunScheduler(host, shared) }
     private var stopGate: StopGate { StopGate(host, shared) }
     private var outbox: OutboxGate { OutboxGate(host, shared) }
+    private var inputs: StepInputs { StepInputs(context: context) }
     var failures: StepFailures { StepFailures(context: context) }
     var permits: StepPermits { StepPermits(context: context) }
     var jobs: RemoteSteps { RemoteSteps(context: context) }
@@ -59,6 +60,9 @@ struct StepRunner {
         if isAbandoned { return }
         do {
             if let former = request.formerName { try reserve(former, for: request) }
+            if let input = request.input {
+                try inputs.check(input, ofStep: name(of: request), in: request.scope)
+            }
             let (node, recorded) = try recorder.visit(name(of: request), kind: .step, in: request.scope)
             replayOrOpen(request, at: node, recorded: recorded, resuming: continuation)
         } catch {
@@ -134,7 +138,7 @@ struct StepRunner {
         let (ticket, decision) = shared.core.open(
             node, in: request.scope, retry: request.retry, isRollback: request.isRollback,
             compensatesFailure: request.compensatesFailure, isRenamed: request.formerName != nil,
-            recorded: recorded, isHeld: isHeld,
+            input: inputs.json(of: request), recorded: recorded, isHeld: isHeld,
             needsPermit: permits.areNeeded(for: request, isHeld: isHeld), at: host.now)
         let step = register(request, at: node, ticket: ticket, resuming: continuation)
         if case .step(_, let attempts, _, _) = recorded, attempts > 0 {

@@ -1,0 +1,136 @@
+import ApusWorkflowCore
+
+/// Step overloads that record an input (W160).
+extension Workflow {
+    /// Performs a side effect with a recorded input, retries it on failure, and records its result.
+    ///
+    /// ```swift
+    /// let receipt = try await workflow.step("charge", input: order.total) { total, attempt in
+    ///     try await payments.charge(total, idempotencyKey: attempt.idempotencyKey)
+    /// }
+    /// ```
+    ///
+    /// The input is committed before the first attempt. If a replay computes another input, the run stalls.
+    /// - Parameters:
+    ///   - name: Identifies the step in the history. It must be unique within its scope.
+    ///   - formerly: The step's name before a rename.
+    ///   - input: The value that every attempt receives. It can have up to 512 KiB of JSON.
+    ///   - limit: A concurrency or rate limit for which each attempt and the compensation wait.
+    ///   - retry: The retry policy. The default retries indefinitely.
+    ///   - retryIf: Receives the error of an attempt. Return `false` to fail the step immediately.
+    ///   - timeout: The time limit of one attempt, or `nil` for no limit.
+    ///   - effect: The side effect.
+    ///   - commit: A turn that commits together with the result, exactly once.
+    ///   - rollback: Reverses the effect if the run fails later.
+    /// - Throws: ``StepFailure`` when no retries remain, or if the input cannot be stored.
+    @discardableResult
+    public mutating func step<Input: Codable & Sendable, Value: Codable & Sendable>(
+        _ name: String, formerly: String? = nil, input: Input, limit: StepLimit? = nil,
+        retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = .seconds(30),
+        _ effect: @escaping @Sendable (Input, StepAttempt) async throws -> Value,
+        commit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil,
+        rollback: (@Sendable (Value) async throws -> Void)? = nil
+    ) async throws -> Value {
+        let input = StepInput(input)
+        let body: @Sendable () async throws -> Value = {
+            try await effect(input.value(as: Input.self), .requiredCurrent)
+        }
+        let result = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
+                effect: Self.erasedBody(body), commit: commit.map { erasedCommit($0, of: name) },
+                rollback: compensation(rollback, of: name), limit: limit, formerName: formerly, input: input))
+        return try recordReader(for: name).value(of: result, as: Value.self)
+    }
+
+    /// Performs a step whose effect receives only its recorded input.
+    @discardableResult
+    public mutating func step<Input: Codable & Sendable, Value: Codable & Sendable>(
+        _ name: String, formerly: String? = nil, input: Input, limit: StepLimit? = nil,
+        retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = .seconds(30),
+        _ effect: @escaping @Sendable (Input) async throws -> Value,
+        commit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil,
+        rollback: (@Sendable (Value) async throws -> Void)? = nil
+    ) async throws -> Value {
+        try await step(
+            name, formerly: formerly, input: input, limit: limit, retry: retry, retryIf: retryIf,
+            timeout: timeout, { input, _ in try await effect(input) }, commit: commit, rollback: rollback)
+    }
+
+    /// Performs a step without a result. Its effect receives the recorded input and the ``StepAttempt``.
+    public mutating func step<Input: Codable & Sendable>(
+        _ name: String, formerly: String? = nil, input: Input, limit: StepLimit? = nil,
+        retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = .seconds(30), rollbackOnFailure: Bool = false,
+        _ effect: @escaping @Sendable (Input, StepAttempt) async throws -> Void,
+        commit: (@Sendable (inout Turn<Definition>) throws -> Void)? = nil,
+        rollback: (@Sendable () async throws -> Void)? = nil
+    ) async throws -> VoidOrNotCodable {
+        let input = StepInput(input)
+        let body: @Sendable () async throws -> Void = {
+            try await effect(input.value(as: Input.self), .requiredCurrent)
+        }
+        _ = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
+                effect: Self.erasedBody(body), commit: commit.map { erasedCommit($0) },
+                rollback: Self.compensation(rollback), rollsBackFailure: rollbackOnFailure, limit: limit,
+                formerName: formerly, input: input))
+    }
+
+    /// Performs a step without a result. Its effect receives only the recorded input.
+    public mutating func step<Input: Codable & Sendable>(
+        _ name: String, formerly: String? = nil, input: Input, limit: StepLimit? = nil,
+        retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = .seconds(30), rollbackOnFailure: Bool = false,
+        _ effect: @escaping @Sendable (Input) async throws -> Void,
+        commit: (@Sendable (inout Turn<Definition>) throws -> Void)? = nil,
+        rollback: (@Sendable () async throws -> Void)? = nil
+    ) async throws -> VoidOrNotCodable {
+        try await step(
+            name, formerly: formerly, input: input, limit: limit, retry: retry, retryIf: retryIf,
+            timeout: timeout, rollbackOnFailure: rollbackOnFailure, { input, _ in try await effect(input) },
+            commit: commit, rollback: rollback)
+    }
+
+    /// Performs a step with a recorded input. `rollback` receives nil if the step produced no result.
+    @discardableResult
+    public mutating func step<Input: Codable & Sendable, Value: Codable & Sendable>(
+        _ name: String, formerly: String? = nil, input: Input, limit: StepLimit? = nil,
+        retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = .seconds(30), rollbackOnFailure: Bool,
+        _ effect: @escaping @Sendable (Input, StepAttempt) async throws -> Value,
+        commit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil,
+        rollback: @escaping @Sendable (Value?) async throws -> Void
+    ) async throws -> Value {
+        let input = StepInput(input)
+        let body: @Sendable () async throws -> Value = {
+            try await effect(input.value(as: Input.self), .requiredCurrent)
+        }
+        let result = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
+                effect: Self.erasedBody(body), commit: commit.map { erasedCommit($0, of: name) },
+                rollback: failureCompensation(rollback, of: name), rollsBackFailure: rollbackOnFailure,
+                limit: limit, formerName: formerly, input: input))
+        return try recordReader(for: name).value(of: result, as: Value.self)
+    }
+
+    /// Performs a step with `rollbackOnFailure` whose effect receives only its recorded input.
+    @discardableResult
+    public mutating func step<Input: Codable & Sendable, Value: Codable & Sendable>(
+        _ name: String, formerly: String? = nil, input: Input, limit: StepLimit? = nil,
+        retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = .seconds(30), rollbackOnFailure: Bool,
+        _ effect: @escaping @Sendable (Input) async throws -> Value,
+        commit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil,
+        rollback: @escaping @Sendable (Value?) async throws -> Void
+    ) async throws -> Value {
+        try await step(
+            name, formerly: formerly, input: input, limit: limit, retry: retry, retryIf: retryIf,
+            timeout: timeout, rollbackOnFailure: rollbackOnFailure, { input, _ in try await effect(input) },
+            commit: commit, rollback: rollback)
+    }
+}

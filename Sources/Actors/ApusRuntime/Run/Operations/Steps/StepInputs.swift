@@ -1,0 +1,41 @@
+import Apus
+import ApusBase
+import ApusWorkflowCore
+
+/// Compares the inputs of local steps with their history (W160).
+struct StepInputs {
+    let context: StepContext
+
+    private var host: any RunHost { context.host }
+    private var shared: SharedRunState { context.shared }
+    private var recorder: RunRecorder { RunRecorder(host, shared) }
+
+    /// Returns the JSON to record. Before format version 7, a step runs without recording its input.
+    func json(of request: StepRequest) -> [UInt8]? {
+        guard let input = request.input, host.formatVersion >= .v7 else { return nil }
+        return input.json
+    }
+
+    /// Stalls the run if a step has recorded another input. Call this before visiting the step, because a
+    /// rollback or a deploy check ends at the visit of an unfinished step.
+    func check(_ input: StepInput, ofStep name: String, in scope: WorkflowCore.Node) throws(RunClosed) {
+        try recorder.requireOpen(scope)
+        // The visit reports a name that is used twice.
+        guard !shared.core.history.isVisited(.name(name), in: scope),
+            let node = shared.core.history.node(named: name, in: scope),
+            case .step(_, _, let log, _) = shared.core.history.recordedOperation(at: node),
+            let recorded = log.input
+        else { return }
+        let reason: Divergence.Reason
+        do {
+            let isSame: Bool = try host.runUserCode(.value) { try input.matches(recorded) }
+            if isSame { return }
+            reason = .input
+        } catch {
+            reason = .undecodableInput(PayloadCoding.explain(error))
+        }
+        // The epoch can end while the user's decoder runs.
+        try recorder.requireOpen(scope)
+        throw recorder.stall(Divergence(path: recorder.path(of: node), reason: reason))
+    }
+}
