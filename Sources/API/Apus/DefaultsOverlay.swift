@@ -84,11 +84,17 @@ extension Dictionary: AnyDictionary {}
 private protocol AnySet {}
 extension Set: AnySet {}
 
-/// Adds the coding path to Foundation's error for an out-of-range number, which lacks one.
-private func withCodingPath<Value: Decodable>(
-    _ type: Value.Type, _ path: @autoclosure () -> [any CodingKey], _ decode: () throws -> Value
+/// Decodes a value that bypasses the overlay, if necessary from a number's text. Adds the coding path to
+/// Foundation's error for an out-of-range number, which lacks one.
+private func decodeScalar<Value: Decodable>(
+    _ type: Value.Type, _ path: @autoclosure () -> [any CodingKey], value: @autoclosure () throws -> Value,
+    text: @autoclosure () throws -> String
 ) throws -> Value {
-    do { return try decode() } catch let error as DecodingError { throw error } catch {
+    do {
+        return try value()
+    } catch let error as DecodingError {
+        return try NumberText.recover(from: error, text: text)
+    } catch {
         throw DecodingError.typeMismatch(type, .init(codingPath: path(), debugDescription: "\(error)"))
     }
 }
@@ -146,7 +152,9 @@ private struct OverlayFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
             return try PayloadCoding.decode(type, from: standard)
         }
         guard !OverlayDecoding.bypassesOverlay(type) else {
-            return try withCodingPath(type, codingPath + [key]) { try base.decode(type, forKey: key) }
+            return try decodeScalar(
+                type, codingPath + [key], value: base.decode(type, forKey: key),
+                text: base.decode(String.self, forKey: key))
         }
         let inner = defaults.compactMap { $0[key].flatMap { Defaults(json: $0) } }
         return try OverlayDecoding.decode(
@@ -201,7 +209,8 @@ private struct OverlayElements: UnkeyedDecodingContainer {
     mutating func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
         guard !OverlayDecoding.bypassesOverlay(type) else {
             let place = IndexKey(intValue: currentIndex)
-            let value = try withCodingPath(type, codingPath + [place]) { try base.decode(type) }
+            let value = try decodeScalar(
+                type, codingPath + [place], value: base.decode(type), text: base.decode(String.self))
             lastTrace?.value = value
             return value
         }
@@ -234,7 +243,8 @@ private struct OverlayValue: SingleValueDecodingContainer {
 
     func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
         guard !OverlayDecoding.bypassesOverlay(type) else {
-            return try withCodingPath(type, codingPath) { try base.decode(type) }
+            return try decodeScalar(
+                type, codingPath, value: base.decode(type), text: base.decode(String.self))
         }
         return try OverlayDecoding.decode(
             type, from: decoder.base, inherited: decoder.defaults, trace: decoder.trace)

@@ -82,7 +82,8 @@ package struct DeployFinding: Hashable, Sendable {
     ) -> [DeployFinding] {
         let json = state?.withCurrentNames(stored) ?? stored
         do {
-            return try compare(json, with: type, subject: subject, state: state, isResult: isResult)
+            let check = { try compare(json, with: type, subject: subject, state: state, isResult: isResult) }
+            return try state == nil ? NumberText.accepting(check) : check()
         } catch {
             return [Self("\(subject) cannot be decoded as \(type): \(PayloadCoding.explain(error))")]
         }

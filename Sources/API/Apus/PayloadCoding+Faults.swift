@@ -8,7 +8,7 @@ extension PayloadCoding {
         _ type: Value.Type, from bytes: [UInt8]
     ) throws(ActorError) -> Value {
         do {
-            return try decodeWithPaths(type, from: bytes, isInput: true)
+            return try NumberText.accepting { try decodeWithPaths(type, from: bytes, isInput: true) }
         } catch {
             throw validationError(error, in: bytes)
         }
@@ -74,6 +74,8 @@ extension PayloadCoding {
         }
         let name = "\(type)"
         if type is any BinaryFloatingPoint.Type || name == "Decimal" {
+            let quotedDigits = found.flatMap { NumberText.plainDigits($0.filter { $0 != "\"" }) }
+            if found?.first == "\"", quotedDigits != nil { return "a number that a \(name) can hold" }
             let isNumber = found.flatMap { Double($0) } != nil
             return isNumber ? "a number that is neither too large nor too small for a \(name)" : "a number"
         }

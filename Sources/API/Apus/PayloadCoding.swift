@@ -16,11 +16,13 @@ package enum PayloadCoding {
     private static let decoder = {
         let decoder = JSONDecoder()
         decoder.dateDecodingStrategy = .custom(DateCoding.read)
+        decoder.dataDecodingStrategy = .custom(Base64Text.read)
         return decoder
     }()
     private static let inputDecoder: JSONDecoder = {
         let decoder = JSONDecoder()
         decoder.dateDecodingStrategy = .custom(DateCoding.readInput)
+        decoder.dataDecodingStrategy = .custom(Base64Text.read)
         return decoder
     }()
 
@@ -138,6 +140,12 @@ package enum PayloadCoding {
         do { return try decoder.decode(type, from: data) } catch DecodingError.keyNotFound {
             // Retry with default values, in case the field was added to the type after the JSON was written.
             return try decoder.decode(DefaultsOverlay<Value>.self, from: data).value
+        } catch DecodingError.typeMismatch(let wanted, let context) where NumberText.isConverting {
+            // The optional makes a top-level `Decimal` pass through a container of the overlay.
+            guard let value = try decoder.decode(DefaultsOverlay<Value?>.self, from: data).value else {
+                throw DecodingError.typeMismatch(wanted, context)
+            }
+            return value
         }
     }
 
@@ -153,6 +161,10 @@ package enum PayloadCoding {
         }
         let (wasDate, isDate) = (DateMarker.asText(stored) != stored, DateMarker.asText(new) != new)
         guard stored.first == UInt8(ascii: "\"") else { return wasDate == isDate && isSame(Decimal.self) }
+        if NumberText.isConverting, let digits = NumberText.plainDigits(String(decoding: new, as: UTF8.self))
+        {
+            return (try? decode(String.self, from: stored)).flatMap(NumberText.plainDigits) == digits
+        }
         return isSame(String.self) || isSame(UUID.self) || isDate && isSame(Date.self)
     }
 

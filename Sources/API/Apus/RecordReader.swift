@@ -24,7 +24,9 @@ struct RecordReader: Sendable {
     func read<Value: Decodable>(
         _ type: Value.Type, from bytes: [UInt8], message: TakenMessage? = nil
     ) throws -> Value {
-        let value = try read(type, message: message) { try PayloadCoding.decodeWithPaths(type, from: bytes) }
+        let value = try read(type, message: message) {
+            try NumberText.accepting { try PayloadCoding.decodeWithPaths(type, from: bytes) }
+        }
         guard driver.reportFinding != nil, let type = type as? any Codable.Type else { return value }
         // Users cannot remove the properties of the agents' own types.
         check(bytes, as: type, isResult: message == nil && !String(reflecting: type).hasPrefix("ApusAgents."))

@@ -17,8 +17,8 @@ public struct UnreadMessages<Definition: DurableActor>: Sendable {
     ) throws -> [Body] {
         let name = try DeclarationTable<Definition.Queues>.shared.name(queue)
         let found = messages.filter { $0.queue == name && !takenNumbers.contains($0.number) }
-        let bodies = try found.sorted { $0.number < $1.number }.map {
-            try PayloadCoding.decode(Body.self, from: $0.body)
+        let bodies = try found.sorted { $0.number < $1.number }.map { message in
+            try NumberText.accepting { try PayloadCoding.decode(Body.self, from: message.body) }
         }
         takenNumbers.formUnion(found.map(\.number))
         return bodies

@@ -35,7 +35,11 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
     public var input: Definition.Input? {
         get throws {
             guard let input = driver.input else { return nil }
-            do { return try PayloadCoding.decode(Definition.Input.self, from: input) } catch {
+            do {
+                return try NumberText.accepting {
+                    try PayloadCoding.decode(Definition.Input.self, from: input)
+                }
+            } catch {
                 throw driver.stall("the actor's input", expectedType: Definition.Input.self, error, in: scope)
             }
         }

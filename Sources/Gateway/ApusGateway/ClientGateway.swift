@@ -197,7 +197,7 @@ package final class ClientGateway: Sendable {
             let handler = WebSocketConnectionHandler(
                 gateway: context, inbox: inbox, activity: activityBound.value, decoder: decoder,
                 credentials: ClientAuth(from: channel.remoteAddress, token: token),
-                isCBOR: subprotocol == ClientWire.subprotocolCBOR)
+                subprotocol: subprotocol)
             try channel.pipeline.syncOperations.addHandlers(ByteToMessageHandler(decoder), handler)
         }
         let gate = UpgradeGate(

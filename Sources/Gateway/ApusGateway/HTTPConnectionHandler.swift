@@ -185,7 +185,10 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             respond(GatewayResponse(.buffersFull))
         case .answering, .streaming, .finishing(lingers: false):
             if !input.resize(to: activity.unfinishedBytes, .input, in: gateway.buffers) { apply(.abort) }
-        case .receiving, .finishing, .draining, .closed: break
+        case .receiving(let exchange):
+            let isDue = exchange.progress?.recordInput(now: context.eventLoop.now)
+            if isDue == true, context.channel.isWritable { sendContinue() }
+        case .finishing, .draining, .closed: break
         }
     }
 
@@ -195,7 +198,10 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         state.beginRequest(exchange)
         input = BufferReservation()
         if let rejection = admission(exchange).admitHead() { return respond(rejection) }
-        guard exchange.expectsContinue else { return }
+        if exchange.expectsContinue { sendContinue() }
+    }
+
+    private func sendContinue() {
         let head = HTTPResponseHead(version: .http1_1, status: .continue)
         context?.writeAndFlush(wrapOutboundOut(.head(head)), promise: nil)
     }

@@ -25,6 +25,8 @@ final class HTTPExchange {
     let heartbeatMillis: Int?
     let trace: TraceContext?
     let expectsContinue: Bool
+    /// Present if the client has asked for interim responses while its body arrives.
+    var progress: TransferProgress?
     /// Whether the request has the method and `Accept` header of a browser's `EventSource`.
     let isEventSource: Bool
     /// The client's credentials. The token comes from the `Authorization` header or, for clients such as
@@ -95,6 +97,7 @@ final class HTTPExchange {
         credentials.setToken(Self.accessToken(head, headers))
         self.credentials = credentials
         expectsContinue = !isHTTP10 && headers.expect?.lowercased() == "100-continue"
+        progress = !isHTTP10 && headers.connection == TransferProgress.connectionOption ? .init() : nil
         isEventSource = head.method == .GET && headers.accept == "text/event-stream"
         declaredBytes = headers.contentLength.flatMap { Int($0) }
         isMultipart = headers.contentType?.starts(withLowercase: "multipart/") ?? false

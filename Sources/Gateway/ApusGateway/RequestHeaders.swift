@@ -5,6 +5,7 @@ import NIOHTTP1
 struct RequestHeaders {
     private(set) var accept: String?
     private(set) var authorization: String?
+    private(set) var connection: String?
     private(set) var contentLength: String?
     private(set) var contentType: String?
     private(set) var expect: String?
@@ -26,6 +27,7 @@ struct RequestHeaders {
             switch Name(text: name) {
             case "accept": accept = accept ?? value
             case "authorization": authorization = authorization ?? value
+            case "connection": connection = connection ?? value
             case "content-length": contentLength = contentLength ?? value
             case "content-type": contentType = contentType ?? value
             case "expect": expect = expect ?? value

@@ -6,11 +6,13 @@ import { escapedPath, probePaths } from "./node-urls.js"
 /** @typedef {import("../types/index.js").Limits} Limits */
 /** @typedef {{ id: string, name?: string, contentType?: string, offset: number, size?: number }} Part */
 
-/** A multiple of the node's chunk size that fits a WebSocket message after base64 encoding. */
-const partBytes = 512 << 10
-
 /** Stores blobs in one actor, and reads the blobs of any actor. Each part is a request that can be resent. */
 export class Blobs {
+  /**
+   * The node's chunk size. At 100 kbit/s, a part takes half of the default timeout.
+   * @protected
+   */
+  partBytes = 256 << 10
   #actor
   #client
 
@@ -32,6 +34,7 @@ export class Blobs {
     const id = Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => (byte + 256).toString(16).slice(1))
       .join("")
     const description = { id, name: name ?? source?.name, contentType: contentType ?? source?.type }
+    const { partBytes } = this
     const part = new Uint8Array(partBytes)
     let [offset, filled, hasSent] = [0, 0, false]
     const send = async (/** @type {number | undefined} */ size) => {

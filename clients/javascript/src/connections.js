@@ -284,10 +284,19 @@ export class Connections {
     this.error = clientError("token_failed", `the token function failed: ${reason}`)
   }
 
+  /**
+   * A change of the network silences all links, and trying each in turn would take too long.
+   * @param {Link} silent
+   */
+  probeOthers(silent) {
+    for (const link of this.links) if (link !== silent && !link.isSuspect) link.probe()
+  }
+
   /** @param {Link} link */
   silence(link) {
-    const { heartbeat, impatience, probe } = this.world.settings
-    if (link.requests > 0) return this.places.hasChoice ? probe : impatience
+    const { heartbeat, impatience, probe, progress } = this.world.settings
+    if (link.requests > 0 && this.places.hasChoice) return probe
+    if (link.requests > 0) return link.showsProgress ? progress : impatience
     return this.places.hasChoice ? impatience : heartbeat
   }
 

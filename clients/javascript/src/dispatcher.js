@@ -247,7 +247,8 @@ export class Dispatcher {
     for (const exchange of orphans) this.#leave(exchange)
     const { lossesMax } = this.#world.settings
     this.#placeAll(orphans.filter(exchange => {
-      if (!exchange.mayEndNode || ++exchange.losses < lossesMax) return true
+      // The network has probably ended a suspect link, so its loss does not count against the request.
+      if (!exchange.mayEndNode || link.isSuspect || ++exchange.losses < lossesMax) return true
       this.#fail(exchange, new ApusError("request", "outcome_unknown", `the connection was lost ${lossesMax} `
         + "times before a response arrived; the request may have been executed"))
       return false

@@ -16,6 +16,8 @@ const pauseMs = 30_000
  * reports the node's errors, and works with older nodes and with proxies that pass only WebSockets.
  */
 export class JobBlobs extends Blobs {
+  /** The largest multiple of the chunk size that fits a WebSocket message as base64. @protected */
+  partBytes = 512 << 10
   #host
   #job
   #pausedUntil = -Infinity

@@ -5,6 +5,10 @@ import { TokenRenewal } from "./token-renewal.js"
 const version = 2
 /** From this one on a node tells where actors live. */
 export const versionOfMaps = 2
+/** With this subprotocol, a node acknowledges a partial message, and sends a large frame in pieces. */
+const progressProtocol = "apus.v1.json.progress"
+/** Far above the largest frame of a node. */
+const frameLengthMax = 1 << 28
 
 /**
  * What a connection tells its owner.
@@ -12,6 +16,7 @@ export const versionOfMaps = 2
  * @property {(link: Link, version: number) => void} greeted the node has said welcome
  * @property {(link: Link, frame: any) => void} heard
  * @property {(link: Link) => void} lost it has ended, or could not be made
+ * @property {(silent: Link) => void} probeOthers checks whether the other links are silent too
  * @property {(link: Link, cause: unknown) => void} tokenFailed the token function has thrown
  * @property {(link: Link) => number} silence how long it may say nothing, in milliseconds
  * @property {(link: Link) => boolean} dropIfSpare ends it if nobody would miss it
@@ -41,12 +46,16 @@ export class Link {
   exchanges = new Map()
   /** How many of them wait for a reply. */
   requests = 0
+  /** Whether the network may have changed, and nothing has arrived since then. */
+  isSuspect = false
 
   /** @type {any} */
   #socket
   #owner
   #clock
   #heardAt
+  /** The received pieces of an incomplete frame. */
+  #pieces = ""
   /** When it was asked for a word that has not come. @type {number | undefined} */
   #askedAt
   #cancelTimer = () => {}
@@ -72,7 +81,7 @@ export class Link {
     if (renewsToken && getToken) this.#renewal = new TokenRenewal(frame => this.send(frame), clock, getToken)
     this.#cancelTimer = clock.after(settings.connect, () => this.#end())
     try {
-      this.#socket = new WebSocket(place.url.socket, ["apus.v1.json"])
+      this.#socket = new WebSocket(place.url.socket, ["apus.v1.json", progressProtocol])
     } catch {
       // A page with TLS may not connect without.
       this.#cancelTimer()
@@ -115,6 +124,11 @@ export class Link {
     return this.phase === "open" && this.isTrusted && !this.isUnfit
   }
 
+  /** Whether a large transfer causes messages, so that silence means a dead link. @returns {boolean} */
+  get showsProgress() {
+    return this.#socket?.protocol === progressProtocol
+  }
+
   /** @param {string} frame */
   send(frame) {
     this.#socket.send(frame)
@@ -142,8 +156,17 @@ export class Link {
   #received(data) {
     this.#heardAt = this.#clock.now()
     this.#askedAt = undefined
+    this.isSuspect = false
+    let text = String(data)
+    if (text[0] === "+") {
+      this.#pieces += text.slice(1)
+      if (this.#pieces.length > frameLengthMax) this.#end()
+      return
+    }
+    if (text[0] === ".") text = this.#pieces + text.slice(1)
+    this.#pieces = ""
     let frame
-    try { frame = parse(/** @type {string} */ (data)) } catch { return this.#end() }
+    try { frame = parse(text) } catch { return this.#end() }
     if (typeof frame?.type !== "string") return this.#end()
     if (this.phase !== "connecting") {
       if (frame.id === 0 && frame.type !== "pong") return this.#renewal?.received(frame)
@@ -164,7 +187,10 @@ export class Link {
     const limit = this.#owner.silence(this)
     const rest = (this.#askedAt ?? this.#heardAt) + limit - this.#clock.now()
     if (rest <= 0) {
-      if (this.#askedAt !== undefined) return this.#end()
+      if (this.#askedAt !== undefined) {
+        if (!this.isSuspect) this.#owner.probeOthers(this)
+        return this.#end()
+      }
       this.#ask()
     }
     this.#cancelTimer = this.#clock.after(rest <= 0 ? limit : rest, () => this.watch())
@@ -174,6 +200,7 @@ export class Link {
   probe() {
     if (this.phase !== "open" && this.phase !== "leaving") return
     this.#cancelTimer()
+    this.isSuspect = true
     this.#ask()
     const asked = this.#askedAt
     this.#cancelTimer = this.#clock.after(this.settings.probe, () => {

@@ -23,6 +23,8 @@ export const settings = {
   heartbeat: 25_000,
   /** The same while somebody waits for a reply. */
   impatience: 10_000,
+  /** Replaces `impatience` for a request, if the node shows the progress of large transfers. */
+  progress: 4_000,
   /** The same if there is another node to go to, and after the machine may have slept. */
   probe: 2_000,
   /** How long a connection may be lost before people hear of it. */

@@ -1,8 +1,9 @@
-"""A proxy for HTTP and WebSockets that can replace its node with a fixed response."""
+"""A proxy for HTTP and WebSockets that can be slow or silent, or replace its node with a fixed response."""
 
 import select
 import socket
 import threading
+import time
 from contextlib import suppress
 from socketserver import BaseRequestHandler, ThreadingTCPServer
 
@@ -20,6 +21,11 @@ class Relay(ThreadingTCPServer):
         self.rules: dict[bytes, tuple[int, bytes]] = {}
         self.rejections: int = 0
         self.forwarded_bytes: int = 0
+        self.bytes_per_second: float | None = None
+        self.connections: list[socket.socket] = []
+        # These connections stay open, and lose all data.
+        self.silenced: set[socket.socket] = set()
+        self.silenced_requests: int = 0
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
 
     def __exit__(self, *exception: object) -> None:
@@ -31,6 +37,7 @@ class _Connection(BaseRequestHandler):
     server: Relay
 
     def handle(self) -> None:
+        self.server.connections.append(self.request)
         with suppress(OSError):
             if outage := self.server.outage:
                 self.request.recv(1 << 16)
@@ -42,9 +49,15 @@ class _Connection(BaseRequestHandler):
     def _forward(self, node: socket.socket) -> None:
         while not self.server.outage:
             for source in select.select([node, self.request], [], [], 0.05)[0]:
-                data = source.recv(1 << 16)
+                rate = self.server.bytes_per_second
+                data = source.recv(1 << 10 if rate else 1 << 16)
                 if not data or self.server.outage:
                     return
+                if self.request in self.server.silenced:
+                    self.server.silenced_requests += data.startswith(b"POST")
+                    continue
+                if rate:
+                    time.sleep(len(data) / rate)
                 for text, response in self.server.rules.items():
                     if text in data:
                         self._reject(*response)

@@ -108,7 +108,7 @@ def test_a_value_of_any_generated_type_returns_equal(example: Example) -> None:
         (numpy.array([[0.5, 1]], dtype="float32"), "[[0.5,1.0]]"),
         ([numpy.bool_(True), numpy.uint64(2**64 - 1), numpy.float64(0.1)], "[true,18446744073709551615,0.1]"),
         ({numpy.int64(1): {"b", "a"}, Color.RED: date(2026, 7, 1)}, '{"1":["a","b"],"red":"2026-07-01"}'),
-        ([b"\xff\xfe", Decimal("19.90")], '["//4=",19.90]'),
+        ([b"\xff\xfe"], '["//4="]'),
     ],
 )
 def test_a_value_has_the_same_json_inside_a_model(value: object, expected: str) -> None:
@@ -120,23 +120,32 @@ def test_a_value_has_the_same_json_inside_a_model(value: object, expected: str) 
     "value",
     [
         float("inf"),
-        Decimal("NaN"),
-        Decimal("7" * 40),
-        Decimal("1e-129"),
-        datetime(2026, 1, 1),
         numpy.array([1, numpy.nan]),
         numpy.datetime64(1, "ns"),
-        {1: 1, "1": 2},
-        {"\u00e9": 1, "e\u0301": 2},
         ["\ud800"],
         pydantic.SecretStr("a"),
-        object(),
     ],
 )
 def test_a_rejected_value_names_its_field(value: object) -> None:
     for holder in ({"content": value}, Box(content=value)):
         with pytest.raises((TypeError, ValueError), match=r"the value\.content"):
             encode(holder)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        Decimal("NaN"),
+        Decimal("7" * 40),
+        Decimal("1e-129"),
+        datetime(2026, 1, 1),
+        {Color.RED: 1, "red": 2},
+        object(),
+    ],
+)
+def test_a_rejected_plain_value_names_its_field(value: object) -> None:
+    with pytest.raises((TypeError, ValueError), match=r"the value\.content"):
+        encode({"content": value})
 
 
 def test_a_model_keeps_the_json_forms_that_it_has_chosen() -> None:

@@ -97,6 +97,11 @@ def values_node(folder: Path, services: Process) -> Iterator[Node]:
         yield node
 
 
+@pytest.fixture(autouse=True)
+def patient_downloads(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("apus._declared_types.DOWNLOAD_SECONDS", 60)
+
+
 @pytest.fixture(scope="module")
 def values_client(values_node: Node) -> Iterator[apus.Client]:
     with apus.Client(values_node.url, token=TOKEN, timeout=120) as client:
@@ -213,6 +218,11 @@ def test_generated_types_reject_what_a_node_would_misread(
         ({"single": 1e-60}, '"single".*too small'),
         ({"amount": 1e300}, '"amount".*too large'),
         ({"integer": 2**63}, '"integer"'),
+        ({"integer": "1.5"}, '"integer"'),
+        ({"amount": "7" * 40}, '"amount".*can hold'),
+        ({"amount": "1e-129"}, '"amount".*can hold'),
+        ({"amount": "NaN"}, '"amount"'),
+        ({"byNumber": {1: 1, "1": 2}}, '"1"'),
     ],
 )
 def test_the_node_names_a_field_that_it_rejects(
@@ -245,6 +255,7 @@ def model_with(**values: Any) -> Any:
     return pydantic.create_model("Fields", **fields)(**values)
 
 
+@pytest.mark.filterwarnings("ignore:Fields.text")
 @seeded(40)
 @given(text=st.sampled_from([b"test", b"dGVzdA=="]) | TEXTS.map(str.encode) | DECIMALS | st.datetimes())
 def test_a_string_receives_the_text_of_pydantic(values_client: apus.Client, text: object) -> None:
@@ -264,26 +275,34 @@ def test_a_string_receives_the_base64_that_a_model_has_chosen(values_client: apu
     assert echoed == {"text": "-_8=", "data": "+/8="}
 
 
-@pytest.mark.parametrize("value", [pydantic.SecretStr("a"), b"\xff"])
-def test_a_lossy_value_is_rejected_only_if_swift_reads_it(values_client: apus.Client, value: object) -> None:
+def test_bytes_for_a_string_are_deprecated(values_client: apus.Client) -> None:
     actor = values_client.actor("echo", "text")
-    assert actor.call("echo", model_with(password=value)) == {}
-    with pytest.raises((TypeError, ValueError), match=r"the value\.text"):
-        actor.call("echo", model_with(text=value))
+    with (
+        pytest.warns(FutureWarning, match=r"Fields\.text.*Utf8Bytes"),
+        pytest.raises(ValueError, match="utf-8"),
+    ):
+        actor.call("echo", model_with(text=b"\xff"))
 
 
-def test_a_naive_time_is_a_date_only_where_local_time_is_utc(values_client: apus.Client) -> None:
+def test_the_decimal_of_a_model_reaches_every_numeric_type(values_client: apus.Client) -> None:
+    model = model_with(integer=Decimal("40.00"), double=Decimal("0.1"), single=Decimal("5E+1"))
+    assert values_client.actor("echo", "text").call("echo", model) == {
+        "integer": 40,
+        "double": 0.1,
+        "single": 50,
+    }
+
+
+@pytest.mark.parametrize("zone", ["UTC0", "JST-9"])
+def test_a_naive_time_is_utc_on_every_machine(values_client: apus.Client, zone: str) -> None:
     actor = values_client.actor("echo", "text")
-    model = model_with(date=datetime(2026, 7, 1, 9))
     try:
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setenv("TZ", "UTC0")
+        with pytest.MonkeyPatch.context() as patch, pytest.warns(UserWarning, match=r"Fields\.date"):
+            patch.setenv("TZ", zone)
             time.tzset()
-            assert actor.call("echo", model) == {"date": "2026-07-01T09:00:00Z"}
-            patch.setenv("TZ", "JST-9")
-            time.tzset()
-            with pytest.raises(ValueError, match="no time zone"):
-                actor.call("echo", model)
+            assert actor.call("echo", model_with(date=datetime(2026, 7, 1, 9))) == {
+                "date": "2026-07-01T09:00:00Z"
+            }
     finally:
         time.tzset()
 
@@ -298,6 +317,7 @@ def repeat_page(job: apus.Job, page: Page) -> Page:
     return Page(text=page.text + page.data, data=page.text)
 
 
+@pytest.mark.filterwarnings("ignore:Page.text")
 @pytest.mark.parametrize("process", [False, True])
 def test_a_job_tells_strings_from_data(values_node: Node, values_client: apus.Client, process: bool) -> None:
     worker = apus.Worker(values_node.url, token=TOKEN)

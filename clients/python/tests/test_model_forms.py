@@ -5,13 +5,13 @@ import dataclasses
 import json
 from datetime import UTC, datetime
 from decimal import Decimal
-from typing import Annotated, Any, Self, TypedDict
+from typing import Annotated, Any, Self
 
 import pydantic
 import pytest
 
+import apus
 from apus._codec import check_type, decode, decode_checkpoint, encode, encode_checkpoint, parse
-from apus._job import success
 
 CONTENT: bytes = b"\xfb\xff\0\1"
 
@@ -47,10 +47,8 @@ def test_a_model_sends_its_own_form(model: Any, value: object, text: str) -> Non
     ("model", "text", "value"),
     [
         (model_of(Annotated[bytes, pydantic.BeforeValidator(from_base64)]), "+/8AAQ==", CONTENT),
-        (model_of(list[Annotated[bytes, pydantic.AfterValidator(from_base64)]]), ["+/8AAQ=="], [CONTENT]),
         (model_of(Annotated[bytes, pydantic.BeforeValidator(bytes.fromhex)]), "fbff0001", CONTENT),
         (model_of(Annotated[bytes, pydantic.AfterValidator(lambda value: value)]), "+/8AAQ==", CONTENT),
-        (model_of(Annotated[bytes, pydantic.AfterValidator(lambda value: value[:2])]), "YWJj", b"ab"),
         (model_of(bytes, val_json_bytes="base64"), "-_8AAQ==", CONTENT),
         (model_of(bytes, val_json_bytes="utf8"), "test", b"test"),
     ],
@@ -79,10 +77,47 @@ def test_decorated_conversions_apply_once() -> None:
     assert json.loads(encode(file)) == members
 
 
-def test_text_that_is_not_base64_is_read_as_bytes_and_sent_back_as_text() -> None:
-    model = decode({"item": "page 2"}, model_of(bytes))
-    assert model.item == b"page 2"
-    assert json.loads(encode(model)) == {"item": "page 2"}
+def test_the_content_never_selects_the_encoding() -> None:
+    with pytest.raises(apus.UnexpectedResponseError, match="Utf8Bytes"):
+        decode({"item": "page 2"}, model_of(bytes))
+    for text in ("page", "page 2"):
+        assert decode({"item": text}, model_of(bytes | str)).item == text
+        model = decode({"item": text}, model_of(apus.Utf8Bytes))
+        assert model.item == text.encode()
+        assert json.loads(encode(model)) == {"item": text}
+
+
+def test_a_validator_that_may_decode_twice_causes_a_warning() -> None:
+    model = model_of(Annotated[bytes, pydantic.AfterValidator(lambda value: value[:2])])
+    with pytest.warns(UserWarning, match=r"Model\.item"):
+        assert decode({"item": "YWJj"}, model).item == b"ab"
+
+
+def test_bytes_that_a_serializer_only_copies_are_base64() -> None:
+    class File(pydantic.BaseModel):
+        data: bytes
+
+        @pydantic.model_serializer
+        def renamed(self) -> dict[str, Any]:
+            return {"copied": self.data, "encoded": base64.b64encode(self.data)}
+
+    assert json.loads(encode(File(data=b"good"))) == {"copied": "Z29vZA==", "encoded": "Z29vZA=="}
+
+
+def test_overridden_methods_apply_and_the_class_stays_unchanged() -> None:
+    class File(pydantic.BaseModel):
+        data: bytes
+        note: str | None = None
+
+        def __init__(self, **members: Any) -> None:
+            super().__init__(**members)
+
+        def model_dump(self, **options: Any) -> Any:
+            return super().model_dump(exclude_none=True, **options)
+
+    assert encode(File(data=CONTENT)) == b'{"data":"+/8AAQ=="}'
+    assert decode({"data": "+/8AAQ=="}, File).data == CONTENT
+    assert File(data=b"page").model_dump(mode="json") == {"data": "page"}
 
 
 @pytest.mark.parametrize(
@@ -101,12 +136,6 @@ def test_a_checkpoint_keeps_bytes_that_are_not_text(config: dict[str, str]) -> N
     model = model_of(list[bytes], **config)
     saved = model(item=[b"page", CONTENT])
     assert decode_checkpoint(parse(encode_checkpoint(saved)), model) == saved
-
-
-def test_a_typed_task_sends_a_decimal_in_the_declared_form() -> None:
-    output = model_of(Decimal)(item="19.90")
-    assert success(output, TypedDict("Output", {"item": str | None})) == b'"output":{"item":"19.90"}'
-    assert success(output, TypedDict("Output", {"item": Decimal})) == b'"output":{"item":19.90}'
 
 
 def test_a_class_with_the_methods_of_a_model_is_a_result_type() -> None:

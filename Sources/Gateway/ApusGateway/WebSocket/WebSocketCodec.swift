@@ -20,6 +20,7 @@ struct WebSocketCodec {
 
     /// Whether the client uses CBOR, which is converted to and from JSON here.
     private let isCBOR: Bool
+    private let sendsPieces: Bool
     private let messageBytesMax: Int
     private var assembler: MessageAssembler
     /// The fragments of the message that is being read.
@@ -27,8 +28,9 @@ struct WebSocketCodec {
     private var output: ByteBuffer = ByteBuffer()
     private var outputFrames: Int = 0
 
-    init(isCBOR: Bool, messageBytesMax: Int) {
-        self.isCBOR = isCBOR
+    init(subprotocol: String, messageBytesMax: Int) {
+        isCBOR = subprotocol == ClientWire.subprotocolCBOR
+        sendsPieces = subprotocol == TransferProgress.subprotocol
         self.messageBytesMax = messageBytesMax
         assembler = MessageAssembler(bytesMax: messageBytesMax, expectsMask: true, isBinary: isCBOR)
     }
@@ -89,6 +91,7 @@ struct WebSocketCodec {
         var json: [UInt8] = []
         json.reserveCapacity(256)
         frame.sanitized.encode(into: &json)
+        if sendsPieces, json.count > TransferProgress.pieceBytesMax { return appendPieces(of: json) }
         guard isCBOR else { return append(opcode: 1, json) }
         var cbor: [UInt8] = []
         cbor.reserveCapacity(json.count)
@@ -100,6 +103,15 @@ struct WebSocketCodec {
     mutating func append(opcode: UInt8, _ payload: [UInt8]) -> Int {
         let before: Int = output.readableBytes
         WebSocketBytes.append(opcode: opcode, payload, to: &output)
+        outputFrames += 1
+        return output.readableBytes - before
+    }
+
+    private mutating func appendPieces(of json: [UInt8]) -> Int {
+        let before: Int = output.readableBytes
+        for piece in TransferProgress.pieces(of: json) {
+            WebSocketBytes.append(opcode: 1, piece, to: &output)
+        }
         outputFrames += 1
         return output.readableBytes - before
     }

@@ -21,6 +21,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     var session: ClientSession
     var requestState: WebSocketRequests.State = WebSocketRequests.State()
     private var codec: WebSocketCodec
+    private var progress: TransferProgress?
     /// Covers the incomplete message and the frames that `state` holds.
     var input: BufferReservation = BufferReservation()
     /// Covers the output that the socket has not accepted.
@@ -32,7 +33,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
 
     init(
         gateway: GatewayContext, inbox: LoopWorkQueue, activity: ActivityHandler,
-        decoder: BoundaryFrameDecoder, credentials: ClientAuth, isCBOR: Bool
+        decoder: BoundaryFrameDecoder, credentials: ClientAuth, subprotocol: String
     ) {
         self.credentials = credentials
         self.gateway = gateway
@@ -41,7 +42,8 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         self.decoder = decoder
         let limits = gateway.configuration.session
         session = ClientSession(limits: limits, node: gateway.configuration.nodeName)
-        codec = WebSocketCodec(isCBOR: isCBOR, messageBytesMax: limits.messageBytesMax)
+        progress = subprotocol == TransferProgress.subprotocol ? TransferProgress() : nil
+        codec = WebSocketCodec(subprotocol: subprotocol, messageBytesMax: limits.messageBytesMax)
     }
 
     var requests: WebSocketRequests { WebSocketRequests(connection: self) }
@@ -110,8 +112,15 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     func channelReadComplete(context: ChannelHandlerContext) {
         state.isReading = false
         reserveInput()
+        if progress != nil { acknowledgePartialInput() }
         flush()
         context.fireChannelReadComplete()
+    }
+
+    private func acknowledgePartialInput() {
+        guard state.isOpen, currentActivity() == .partialMessage, !session.outbound.isFull else { return }
+        let isDue = progress?.recordInput(now: inbox.loop.now)
+        if isDue == true { append(.pong(id: 0)) }
     }
 
     func reserveInput() {

@@ -119,9 +119,11 @@ final class WebSocketUpgrader: HTTPServerProtocolUpgrader, Sendable {
     /// Returns the supported subprotocol that the client offers, preferring JSON, or `nil` if there is no
     /// match. If the client offers none, returns JSON.
     private static func selectSubprotocol(_ headers: HTTPHeaders) -> String? {
-        let spoken: [String] = [ClientWire.subprotocol, ClientWire.subprotocolCBOR]
+        let spoken: [String] = [
+            TransferProgress.subprotocol, ClientWire.subprotocol, ClientWire.subprotocolCBOR,
+        ]
         let offered = headers[canonicalForm: "sec-websocket-protocol"]
-        return offered.isEmpty ? spoken.first : spoken.first { offered.contains($0[...]) }
+        return offered.isEmpty ? ClientWire.subprotocol : spoken.first { offered.contains($0[...]) }
     }
 
     func buildUpgradeResponse(

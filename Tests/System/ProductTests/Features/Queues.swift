@@ -72,9 +72,8 @@ struct Queues: Feature {
             deadlineByMessage[id] = due
             return
         }
-        guard try await actor.enqueue("jobs", Call(Self.self, operation).json, options: options) else {
-            return
-        }
+        let body = try #"{"amount":"19.90",\#(Call(Self.self, operation).json.dropFirst())"#
+        guard try await actor.enqueue("jobs", body, options: options) else { return }
         sentIDs.insert(operation.id)
         // Expect the message to be processed, unless the actor is parked and its run may have ended. The
         // `parked` status hides whether the run has ended.

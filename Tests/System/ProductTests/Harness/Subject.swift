@@ -117,6 +117,8 @@ struct Call: Codable, Sendable {
     var operation: String
     /// Makes the call larger without changing its meaning.
     var padding: String?
+    /// Has no meaning, but every reader of a message must accept it as text.
+    var amount: Decimal?
 
     init<F: Feature>(_ feature: F.Type, _ operation: F.Operation, padding: String? = nil) throws {
         self.feature = feature.name

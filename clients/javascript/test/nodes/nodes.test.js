@@ -47,7 +47,7 @@ test("blobs are stored and read through the client, and with chunked HTTP throug
   /** @type {number[]} */
   const progress = []
   const blob = await blobs.store(bytes, { name: "a.bin", onProgress: count => progress.push(count) })
-  assert.deepEqual(progress, [524_288, 1_048_576, 1_100_000])
+  assert.deepEqual(progress, [262_144, 524_288, 786_432, 1_048_576, 1_100_000])
   assert.ok(bytes.equals(await bodyOf(await fetch(await blobs.url(blob)))))
   const range = blobs.read(blob, { start: 262_140, end: 262_150 })
   assert.deepEqual(await bodyOf(new Response(range)), bytes.subarray(262_140, 262_150))

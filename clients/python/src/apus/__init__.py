@@ -8,6 +8,7 @@ from ._actor import AsyncActor
 from ._blobs import AsyncBlobs, AsyncBlobTransfers
 from ._blocking import Actor, Blobs, BlobTransfers, Client, Stream
 from ._client import AsyncClient
+from ._codec import Utf8Bytes
 from ._documents import ActorInfo, Blob, CommandResult, Event, Run, StreamEvent
 from ._errors import (
     AccessError,
@@ -63,5 +64,6 @@ __all__ = [
     "UnreachableError",
     "Unretryable",
     "UserError",
+    "Utf8Bytes",
     "Worker",
 ]

@@ -1,10 +1,10 @@
-"""Converts the values of one request, with their Swift types if a Pydantic model needs them."""
+"""Converts the values of one request."""
 
 from dataclasses import replace
 from typing import Any, Generic
 
-from ._codec import Encoded, Result, check_type, decode, encode_forms, reads_model_bytes
-from ._codec.schema import NOT_LOADED, UNKNOWN, Location, SchemaNeeded, schema_at
+from ._codec import Result, check_type, decode, prepare, reads_model_bytes
+from ._codec.schema import UNKNOWN, Location, schema_at
 from ._session import Request, Session
 
 _JSON: Location = ("application/json", "schema")
@@ -17,14 +17,15 @@ def _operation(request: Request) -> Location:
 
 
 def with_body(session: Session, request: Request, value: object) -> Request:
-    def make_body() -> Encoded:
-        location = (*_operation(request), "requestBody", "content", *_JSON)
-        return encode_forms(value, schema=schema_at(session.types, location))
-
-    try:
-        return replace(request, body=encode_forms(value, schema=NOT_LOADED).content)
-    except SchemaNeeded:
-        return replace(request, needs_types=True, make_body=make_body)
+    encoded = prepare(value)
+    if not encoded.has_model_bytes:
+        return replace(request, body=encoded.content)
+    location = (*_operation(request), "requestBody", "content", *_JSON)
+    return replace(
+        request,
+        needs_types=True,
+        make_body=lambda: encoded.as_declared(schema_at(session.types.document, location)),
+    )
 
 
 class Reader(Generic[Result]):
@@ -42,11 +43,11 @@ class Reader(Generic[Result]):
         if not self._needs_types:
             return decode(value, self._returns)
         content = (*_operation(self.request), "responses", "200", "content")
-        schema = schema_at(self._session.types, (*content, "text/event-stream", "x-event-data"))
+        schema = schema_at(self._session.types.document, (*content, "text/event-stream", "x-event-data"))
         if schema is UNKNOWN:
-            schema = schema_at(self._session.types, (*content, *_JSON)).member(name)
+            schema = schema_at(self._session.types.document, (*content, *_JSON)).member(name)
         return decode(value, self._returns, schema)
 
     def value_at(self, value: Any, location: Location) -> Result:
-        schema = schema_at(self._session.types, location) if self._needs_types else UNKNOWN
+        schema = schema_at(self._session.types.document, location) if self._needs_types else UNKNOWN
         return decode(value, self._returns, schema)

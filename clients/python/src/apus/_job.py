@@ -7,8 +7,8 @@ import math
 import os
 import threading
 import traceback
-from collections.abc import Callable, Coroutine
-from contextlib import suppress
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from types import NoneType
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
@@ -17,6 +17,7 @@ from ._address import Address
 from ._blobs import AsyncBlobTransfers
 from ._blocking import BlobTransfers, complete
 from ._codec import (
+    Encoded,
     Result,
     check_members,
     check_type,
@@ -24,11 +25,10 @@ from ._codec import (
     decode_input,
     encode,
     encode_checkpoint,
-    encode_forms,
-    has_decimal_for_text,
+    prepare,
     reads_model_bytes,
 )
-from ._codec.schema import NOT_LOADED, UNKNOWN, Location, Schema, SchemaNeeded
+from ._codec.schema import UNKNOWN, Location, Schema
 from ._errors import ApusError
 from ._hosting import flush_output
 
@@ -117,11 +117,8 @@ class AsyncJob(_JobFacts, Generic[Progress]):
 
     async def emit(self, value: Progress, *, checkpoint: object = None) -> None:
         """Appends a value to the step's progress stream. With a checkpoint, waits until both are stored."""
-        try:
-            content = _encode_within(value, VALUE_BYTES_MAX, "value", NOT_LOADED)
-        except SchemaNeeded:
-            content = _encode_within(value, VALUE_BYTES_MAX, "value", await self._schema(self._stream))
-        await self._report(content, checkpoint)
+        content = await self._as_declared(prepare(value), self._stream)
+        await self._report(_within(content, VALUE_BYTES_MAX, "value"), checkpoint)
 
     async def heartbeat(self, *, checkpoint: object = None) -> None:
         """Restarts the step's timeout. With a checkpoint, waits until the checkpoint is stored."""
@@ -132,6 +129,9 @@ class AsyncJob(_JobFacts, Generic[Progress]):
         if checkpoint is not None:
             saved = _within(encode_checkpoint(checkpoint), CHECKPOINT_BYTES_MAX, "checkpoint")
         await self._perform("report", {"value": value, "checkpoint": saved})
+
+    async def _as_declared(self, value: Encoded, location: Location) -> bytes:
+        return value.as_declared(await self._schema(location)) if value.has_model_bytes else value.content
 
     async def _schema(self, location: Location) -> Schema:
         schema: Schema = await self._perform("schema", {"location": location})
@@ -222,9 +222,10 @@ class Handler:
         return await job._schema(("x-tasks", job.task, "input")) if self._needs_input_schema else UNKNOWN
 
     async def _outcome(self, output: object, job: AsyncJob) -> Outcome:
-        with suppress(SchemaNeeded):
-            return success(output, self._declared_output, NOT_LOADED)
-        return success(output, self._declared_output, await job._schema(("x-tasks", job.task, "output")))
+        with _unretryable():
+            check_members(output, self._declared_output, "the output")
+            content = await job._as_declared(prepare(output, "the output"), ("x-tasks", job.task, "output"))
+            return _output_member(content)
 
     def run(self, job: Job, assignment: Assignment) -> Outcome:
         process = os.getpid()
@@ -249,10 +250,20 @@ class Handler:
             return failure(error, job)
 
 
-def success(output: object, declared: Any = Any, schema: Schema = UNKNOWN) -> Outcome:
-    try:
+def success(output: object, declared: Any = Any) -> Outcome:
+    with _unretryable():
         check_members(output, declared, "the output")
-        return b'"output":' + _encode_within(output, OUTPUT_BYTES_MAX, "output", schema, declared)
+        return _output_member(encode(output, "the output"))
+
+
+def _output_member(content: bytes) -> Outcome:
+    return b'"output":' + _within(content, OUTPUT_BYTES_MAX, "output")
+
+
+@contextmanager
+def _unretryable() -> Iterator[None]:
+    try:
+        yield
     except (TypeError, ValueError) as error:
         raise Unretryable(str(error)) from error
 
@@ -293,14 +304,6 @@ def _exit_status(error: BaseException) -> int:
         return 1
     code = error.code or 0
     return code if isinstance(code, int) else 1
-
-
-def _encode_within(value: object, limit: int, name: str, schema: Schema, declared: Any = Any) -> bytes:
-    forms = encode_forms(value, f"the {name}", schema)
-    content = forms.content
-    if forms.with_text_decimals and has_decimal_for_text(value, declared):
-        content = forms.with_text_decimals
-    return _within(content, limit, name)
 
 
 def _within(content: bytes, limit: int, name: str) -> bytes:

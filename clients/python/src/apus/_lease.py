@@ -174,15 +174,12 @@ class Lease:
             self._check_running()
 
     async def _schema(self, location: Location) -> Schema:
-        """Waits through any outage, because a finished result must not be lost."""
-        while True:
-            try:
-                await self._session.load_types(self._actor, None)
-                return schema_at(self._session.types, location)
-            except ApusError as error:
-                logger.warning("%s waits for a node: %s", self, error)
-            await asyncio.sleep(1)
-            self._check_running()
+        await self._session.load_types(self._actor)
+        if not self._session.types.document:
+            # An outage must not decide the encoding, so try again when the node responds.
+            await self._send("beat")
+            await self._session.load_types(self._actor)
+        return schema_at(self._session.types.document, location)
 
     async def _send_blob(self, members: dict[str, Any]) -> Any:
         return await self._send("blob", encode_with_bytes(members)[1:-1])

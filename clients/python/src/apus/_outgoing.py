@@ -3,6 +3,7 @@
 Creating an `httpx.Request` would take a third of a worker's CPU time, so only `httpx` itself receives one.
 """
 
+import math
 import re
 from dataclasses import dataclass
 from functools import lru_cache
@@ -38,8 +39,10 @@ class Outgoing:
     # The names are in title case.
     headers: dict[bytes, bytes]
     body: bytes | None
-    # The time limit for the arrival of the response's head.
+    # The longest time without progress.
     seconds: float
+    # The monotonic time at which the request ends despite progress.
+    deadline: float = math.inf
     # Whether the caller reads the body while it arrives.
     is_stream: bool = False
 

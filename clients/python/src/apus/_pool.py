@@ -9,13 +9,16 @@ import select
 import ssl
 import time
 from collections import deque
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Iterable
 from dataclasses import dataclass
+from typing import SupportsIndex
 
 import httpx
 
 from ._outgoing import Node, Outgoing
+from ._progress import Progress, ProgressTimeout, current_progress
 from ._proxies import port_of
+from ._sockets import AsyncBackend, setting
 from ._transport import ProcessLocal, Transport
 
 IDLE_CONNECTIONS_MAX: int = 256
@@ -36,13 +39,19 @@ class PooledTransport(Transport):
     async def open(self, request: Outgoing) -> httpx.Response:
         server = await self._server(request.node)
         if server.is_direct and not request.is_stream:
-            return await server.exchange(request)
-        server.adapter = server.adapter or self._adapter(httpx.AsyncHTTPTransport, request.node.url)
+            return await server.exchange(request, self._retired_at)
+        if server.adapter is None:
+            server.adapter = self._adapter(httpx.AsyncHTTPTransport, request.node.url)
+            server.adapter._pool._network_backend = AsyncBackend(lambda: self._retired_at)
+        progress = Progress(
+            request.seconds + CONNECT_REPORT_SECONDS, request.deadline + CONNECT_REPORT_SECONDS
+        )
         # `httpx` would apply a read timeout to the body too, whose limits `chunks` sets.
         timeout = httpx.Timeout(None, connect=request.seconds)
         try:
-            async with asyncio.timeout(request.seconds + CONNECT_REPORT_SECONDS):
-                return await server.adapter.handle_async_request(request.for_httpx(timeout))
+            async with ProgressTimeout(progress):
+                with setting(current_progress, progress):
+                    return await server.adapter.handle_async_request(request.for_httpx(timeout))
         except TimeoutError as error:
             raise httpx.ReadTimeout("timed out") from error
         except ssl.SSLError as error:
@@ -113,9 +122,18 @@ class _LoopServers:
                 await server.close()
 
 
+class _Reader(asyncio.StreamReader):
+    progress: Progress | None = None
+
+    def feed_data(self, data: Iterable[SupportsIndex]) -> None:
+        if self.progress:
+            self.progress.record()
+        super().feed_data(data)
+
+
 @dataclass(eq=False)
 class _Connection:
-    reader: asyncio.StreamReader
+    reader: _Reader
     writer: asyncio.StreamWriter
     idle_since: float = 0
 
@@ -147,13 +165,16 @@ class _Server:
         self._open: set[_Connection] = set()
         self._is_closed: bool = False
 
-    async def exchange(self, request: Outgoing) -> httpx.Response:
+    async def exchange(self, request: Outgoing, retired_at: float) -> httpx.Response:
         message = request.encoded()
-        connection = self._take()
+        connection = self._take(max(retired_at, time.monotonic() - IDLE_SECONDS))
+        progress = Progress(request.seconds, request.deadline)
         is_reusable = False
         try:
-            async with asyncio.timeout(request.seconds):
+            async with ProgressTimeout(progress):
                 connection = connection or await self._connect(request.node.url)
+                connection.reader.progress = progress
+                progress.socket = connection.writer.get_extra_info("socket")
                 response, is_reusable = await _exchange(connection, message)
                 return response
         except TimeoutError as error:
@@ -175,8 +196,8 @@ class _Server:
         if self.adapter:
             await self.adapter.aclose()
 
-    def _take(self) -> _Connection | None:
-        while self._idle and time.monotonic() - self._idle[0].idle_since > IDLE_SECONDS:
+    def _take(self, used_after: float) -> _Connection | None:
+        while self._idle and self._idle[0].idle_since < used_after:
             self._abort(self._idle.popleft())
         while self._idle:
             connection = self._idle.pop()
@@ -190,8 +211,12 @@ class _Server:
         self._open.discard(connection)
 
     async def _connect(self, url: httpx.URL) -> _Connection:
-        reader, writer = await asyncio.open_connection(url.raw_host.decode(), port_of(url), ssl=self._tls)
-        connection = _Connection(reader, writer)
+        loop = asyncio.get_running_loop()
+        reader = _Reader()
+        transport, protocol = await loop.create_connection(
+            lambda: asyncio.StreamReaderProtocol(reader), url.raw_host.decode(), port_of(url), ssl=self._tls
+        )
+        connection = _Connection(reader, asyncio.StreamWriter(transport, protocol, reader, loop))
         self._open.add(connection)
         return connection
 

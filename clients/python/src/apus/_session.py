@@ -1,6 +1,5 @@
 """Sends requests, and retries each with one idempotency key until it has an outcome or times out."""
 
-import logging
 import math
 import random
 import re
@@ -16,11 +15,10 @@ from typing import Any, TypeAlias
 import httpx
 
 from ._address import Address
-from ._codec import Encoded, parse
+from ._codec import parse
+from ._declared_types import DeclaredTypes
 from ._errors import (
     ApusError,
-    InvalidRequestError,
-    NotFoundError,
     RequestTimeoutError,
     UnexpectedResponseError,
     UnreachableError,
@@ -38,7 +36,8 @@ from ._transport import Transport, UnusableProxyError
 Headers: TypeAlias = Mapping[str, str] | Callable[[], Mapping[str, str]]
 
 MAP_TIMEOUT_SECONDS: float = 2
-# An unanswered attempt is repeated at another node, in case its node is frozen. The limit doubles each time.
+# An attempt without progress for this time is repeated on a new connection, if possible at another node.
+# The limit doubles each time, so that a slow query can finish.
 FIRST_ATTEMPT_SECONDS: float = 5
 LONGEST_ATTEMPT_SECONDS: float = 60
 # A node ends a wait after this time, within the first attempt's limit. The response shows that it is alive.
@@ -49,12 +48,12 @@ SINGLE_NODE_KEEP_ALIVE_MILLISECONDS: int = 5_000
 MISSED_KEEP_ALIVES_MAX: int = 3
 # Older nodes ignore the request, and send a comment every 20 seconds.
 STREAM_SILENCE_SECONDS: float = 45
+# While a larger body arrives, the node sends interim responses, which show that the link works.
+SMALL_BODY_BYTES: int = 4 << 10
 CUT_OFF_CHECK_SECONDS: float = 3
 # The node receives no deadline for a timeout of at least this length, which could overflow its integer.
 UNLIMITED_SECONDS: float = 1e9
 LONGEST_RETRY_AFTER_SECONDS: float = 3_600
-# A deploy can change the types of the program, so they are read again after this time.
-TYPES_SECONDS: float = 30
 # A fixed value of these headers would give a request the body, the reply or the position of another.
 _RESERVED_HEADERS: frozenset[str] = frozenset(
     {"content-length", "idempotency-key", "last-event-id", "range", "transfer-encoding"}
@@ -79,12 +78,10 @@ class Request:
     last_event_id: str | None = None
     # The bytes of a blob to download. The reply's document is then their content.
     byte_range: range | None = None
-    # Another form of the same value, which is sent if the node cannot decode `body`.
-    fallback_body: bytes | None = None
     # Whether the body or the reply needs `Session.types`.
     needs_types: bool = False
-    # Creates both bodies after the types are loaded.
-    make_body: Callable[[], Encoded] | None = None
+    # Creates the body after the types are loaded.
+    make_body: Callable[[], bytes] | None = None
     # Whether the request belongs to a job. Its URL has worked, so a response of a proxy means an outage.
     is_job: bool = False
     # Whether the body or the response is a part of a job's blob.
@@ -140,9 +137,7 @@ class Session:
         # For each node, the time of the next health check and the result of the last one.
         self._check_at: dict[str, float] = {}
         self._is_cut_off: dict[str, bool] = {}
-        # The program's OpenAPI document. It is empty until a value needs it.
-        self.types: dict[str, Any] = {}
-        self._types_expire_at: float = -math.inf
+        self.types: DeclaredTypes = DeclaredTypes(transport.sleep)
 
     async def close(self) -> None:
         self._is_closed = True
@@ -166,36 +161,14 @@ class Session:
             self.router.node_failed(url, time.monotonic())
         return is_cut_off
 
-    async def load_types(self, address: Address | None, timeout: float | None) -> None:
-        now = time.monotonic()
-        if now < self._types_expire_at:
-            return
-        try:
-            reply = await self._send(Request("GET", "/api/openapi.json", address, timeout=timeout), now)
-            self.types = reply.document or self.types
-        except (NotFoundError, UnexpectedResponseError) as error:
-            logging.getLogger("apus").warning(
-                "cannot read /api/openapi.json, so the bytes of models may be taken for Data: %s", error
-            )
-        self._types_expire_at = time.monotonic() + TYPES_SECONDS
+    async def load_types(self, address: Address | None, deadline: float = math.inf) -> None:
+        async def download(end: float) -> Any:
+            with suppress(ApusError, httpx.RequestError, _ProxyError):
+                url = await self._route(address, end)
+                return (await self._exchange(url, Request("GET", "/api/openapi.json"), end)).document
 
-    async def send(self, request: Request) -> Reply:
-        started = time.monotonic()
-        if request.needs_types:
-            await self.load_types(request.address, request.timeout)
-        if request.make_body:
-            forms = request.make_body()
-            request = replace(request, body=forms.content, fallback_body=forms.with_text_decimals)
-        try:
-            return await self._send(request, started)
-        except InvalidRequestError as rejection:
-            if request.fallback_body is None or rejection.code != "validation_error":
-                raise
-            try:
-                return await self._send(replace(request, body=request.fallback_body), started)
-            except InvalidRequestError as other:
-                # Either form can have been the intended one, so the traceback shows both errors.
-                raise rejection from other
+        # Half of the time remains for the request itself.
+        await self.types.load(download, (time.monotonic() + deadline) / 2)
 
     async def send_once(self, request: Request) -> Reply | None:
         """Makes one attempt, and returns `None` after any failure."""
@@ -205,7 +178,8 @@ class Session:
             return await self._attempt(url, request, deadline, FIRST_ATTEMPT_SECONDS)
         return None
 
-    async def _send(self, request: Request, started: float) -> Reply:
+    async def send(self, request: Request) -> Reply:
+        started = time.monotonic()
         timeout = self._timeout if request.timeout is None else request.timeout
         attempt_seconds, pause = FIRST_ATTEMPT_SECONDS, 0.025
         was_sent = False
@@ -215,6 +189,12 @@ class Session:
             deadline = started + (
                 self._timeout if timeout == math.inf and not self._has_connected else timeout
             )
+            if request.needs_types:
+                await self.load_types(request.address, deadline)
+            if request.make_body:
+                # Repeated attempts keep their body, unless it was made without the types.
+                remake = None if self.types.document else request.make_body
+                request = replace(request, body=request.make_body(), make_body=remake)
             url = await self._route(request.address, deadline)
             delay = random.uniform(pause, 2 * pause)
             try:
@@ -232,11 +212,13 @@ class Session:
                 if needs_backoff(error):
                     delay += max(1, self._seconds_until_retry(url))
                 elif needs_failover(error):
+                    self.types.request_failed()
                     self.router.node_failed(url, time.monotonic())
                 else:
                     raise
             except (httpx.RequestError, _ProxyError) as error:
                 problem = error
+                self.types.request_failed()
                 was_sent |= not isinstance(
                     error, httpx.ConnectError | httpx.ConnectTimeout | httpx.ProxyError
                 )
@@ -325,21 +307,25 @@ class Session:
     async def _exchange(
         self, url: str, request: Request, deadline: float, silence: float = math.inf
     ) -> Reply:
-        """Sends one HTTP request. It times out at `deadline`, or after `silence` seconds without a reply."""
+        """Sends one HTTP request. It times out at `deadline`, or after `silence` seconds without progress."""
         self._check_open()
         left = max(deadline - time.monotonic(), 0.001)
         is_long_download = bool(request.byte_range) and not request.is_job_blob
-        response = await self.transport.open(
-            Outgoing(
-                request.method,
-                url,
-                request.path,
-                self._headers(request, left),
-                request.body,
-                seconds=max(min(left, silence), 0.001),
-                is_stream=request.is_stream or is_long_download,
-            )
+        outgoing = Outgoing(
+            request.method,
+            url,
+            request.path,
+            self._headers(request, left),
+            request.body,
+            seconds=max(min(left, silence), 0.001),
+            deadline=time.monotonic() + left,
+            is_stream=request.is_stream or is_long_download,
         )
+        try:
+            response = await self.transport.open(outgoing)
+        except (httpx.ReadTimeout, httpx.WriteTimeout):
+            self.transport.retire_idle_connections()
+            raise
         self._has_connected = True
         if response.is_error:
             self._retry_at[url] = time.monotonic() + _retry_after(response)
@@ -365,6 +351,7 @@ class Session:
             async for chunk in self.transport.chunks(response, silence, deadline):
                 chunks.append(chunk)
         except httpx.ReadTimeout:
+            self.transport.retire_idle_connections()
             # A slow download continues after the bytes that have arrived.
             if not is_range or not chunks:
                 raise
@@ -379,6 +366,7 @@ class Session:
         own = {
             "Accept-Encoding": "identity",
             "Authorization": token and f"Bearer {token}",
+            "Connection": len(request.body or b"") > SMALL_BODY_BYTES and "apus-progress",
             "Content-Type": request.body
             and ("application/octet-stream" if request.is_job_blob else "application/json"),
             "Idempotency-Key": request.idempotency_key,

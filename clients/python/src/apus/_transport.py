@@ -4,6 +4,7 @@ All other modules are written once, as coroutines. `BlockingTransport` never sus
 client runs them to completion without an event loop.
 """
 
+import math
 import os
 import ssl
 import time
@@ -16,8 +17,9 @@ import httpx
 
 from ._environment import without_strict_checks
 from ._outgoing import Outgoing
+from ._progress import Progress, current_progress
 from ._proxies import Proxies
-from ._sockets import DeadlineBackend, current_deadline, pause, setting
+from ._sockets import DeadlineBackend, pause, setting
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")
@@ -55,6 +57,12 @@ class Transport(ABC):
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._chosen_tls: ssl.SSLContext | None = tls
         self.proxies: Proxies = Proxies()
+        # A connection that has been idle since before this time is not used again.
+        self._retired_at: float = -math.inf
+
+    def retire_idle_connections(self) -> None:
+        """A change of the network silences all connections, and trying each would take too long."""
+        self._retired_at = time.monotonic()
 
     @abstractmethod
     async def open(self, request: Outgoing) -> httpx.Response:
@@ -102,9 +110,9 @@ class BlockingTransport(Transport):
         if origin not in adapters:
             adapter = self._adapter(httpx.HTTPTransport, request.node.url)
             # `httpx` has no parameter for this option of `httpcore`.
-            adapter._pool._network_backend = DeadlineBackend()
+            adapter._pool._network_backend = DeadlineBackend(lambda: self._retired_at)
             adapters.setdefault(origin, adapter)
-        with setting(current_deadline, time.monotonic() + request.seconds):
+        with setting(current_progress, Progress(request.seconds, request.deadline)):
             return adapters[origin].handle_request(request.for_httpx(httpx.Timeout(request.seconds)))
 
     async def chunks(
@@ -112,7 +120,7 @@ class BlockingTransport(Transport):
     ) -> AsyncGenerator[bytes, None]:
         chunks = response.iter_bytes()
         while True:
-            with setting(current_deadline, min(deadline, time.monotonic() + silence)):
+            with setting(current_progress, Progress(silence, deadline)):
                 chunk = next(chunks, None)
             if chunk is None:
                 return

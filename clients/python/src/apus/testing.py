@@ -9,8 +9,8 @@ from typing import Any
 from ._address import Address
 from ._blobs import PART_BYTES
 from ._blocking import BlobTransfers
-from ._codec import encode_checkpoint, encode_forms, parse
-from ._codec.schema import UNREAD
+from ._codec import encode, encode_checkpoint, parse
+from ._codec.schema import UNKNOWN
 from ._errors import NotFoundError
 from ._job import Assignment, AsyncJob, Handler, Job, lease_lost, success
 
@@ -63,7 +63,7 @@ class FakeStep:
     def _assignment(self, input: object) -> Assignment:
         document = {"input": input, "checkpoint": self.checkpoint, "attempt": self.attempts}
         document |= {"step": "test", "idempotencyKey": self._idempotency_key}
-        content = encode_forms(document, schema=UNREAD).content
+        content = encode(document)
         return Assignment("test", Address("test", ("test",)), parse(content))
 
     def _cancel_if_due(self) -> None:
@@ -74,7 +74,7 @@ class FakeStep:
         if self._cancelled.is_set():
             raise lease_lost()
         if operation == "schema":
-            return UNREAD
+            return UNKNOWN
         if operation == "blob":
             return await self._transfer(operation, members)
         if members["value"] is not None:
@@ -99,5 +99,5 @@ class FakeStep:
 
 def _checked(output: Any) -> Any:
     """Rejects an output that a worker could not send."""
-    success(output, schema=UNREAD)
+    success(output)
     return output

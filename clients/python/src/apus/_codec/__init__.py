@@ -5,16 +5,17 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .._errors import unexpected_response
-from .checks import check_members, check_type, has_decimal_for_text
-from .models import is_reading_checkpoint, reads_model_bytes, swift_strings
-from .reading import read
+from .checks import check_members, check_type, reads_model_bytes
+from .core_schemas import Utf8Bytes
+from .reading import is_reading_checkpoint, read
 from .scalars import parse
 from .schema import UNKNOWN, Schema
-from .writing import Encoded, encode, encode_checkpoint, encode_forms
+from .writing import Encoded, encode, encode_checkpoint, prepare
 
 __all__ = [
     "Encoded",
     "Result",
+    "Utf8Bytes",
     "check_members",
     "check_type",
     "decode",
@@ -22,10 +23,9 @@ __all__ = [
     "decode_input",
     "encode",
     "encode_checkpoint",
-    "encode_forms",
     "encode_with_bytes",
-    "has_decimal_for_text",
     "parse",
+    "prepare",
     "reads_model_bytes",
 ]
 
@@ -49,24 +49,14 @@ def encode_with_bytes(members: Mapping[str, object]) -> bytes:
 
 def decode(value: Any, returns: type[Result] | None, schema: Schema = UNKNOWN) -> Result:
     try:
-        return cast(Result, _read_as_declared(value, returns or Any, "the result", schema))
+        return cast(Result, read(value, returns or Any, "the result", schema))
     except (TypeError, ValueError) as error:
         raise unexpected_response(f"the request succeeded, but {error}") from error
 
 
 def decode_input(value: Any, target: Any, schema: Schema = UNKNOWN) -> Any:
     """Converts a job's input. Raises `TypeError` or `ValueError` if it does not match the type."""
-    return _read_as_declared(value, target, "the input", schema)
-
-
-def _read_as_declared(value: Any, target: Any, place: str, schema: Schema) -> Any:
-    if schema is UNKNOWN:
-        return read(value, target, place)
-    token = swift_strings.set(frozenset(map(id, schema.strings(value))))
-    try:
-        return read(value, target, place)
-    finally:
-        swift_strings.reset(token)
+    return read(value, target, "the input", schema)
 
 
 def decode_checkpoint(value: Any, target: type[Result]) -> Result | None:

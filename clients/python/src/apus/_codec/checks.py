@@ -1,18 +1,27 @@
 """Finds mistakes before a request is sent, which would otherwise appear after it has executed, or never."""
 
 import dataclasses
+import sys
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime
-from decimal import Decimal
 from enum import Enum
 from types import NoneType
 from typing import Any, Literal
 
-from .hints import COLLECTIONS, MAPPINGS, Hint, has_default, member_types, plain_spelling, resolve
-from .models import dump_model, is_model
+from .core_schemas import is_model, schema_of
+from .hints import (
+    COLLECTIONS,
+    MAPPINGS,
+    Hint,
+    dataclass_members,
+    has_default,
+    member_types,
+    plain_spelling,
+    resolve,
+)
+from .model_writing import dump_model
 from .scalars import SCALARS, remote_date
-from .writing import dataclass_members
 
 _PLAIN_TYPES: tuple[Any, ...] = (Any, None, NoneType, bool, int, float, str)
 
@@ -86,10 +95,20 @@ def check_members(value: Any, declared: Any, place: str) -> None:
                 _check_names(part.value, member_types(part.hint.whole), part.place)
 
 
-def has_decimal_for_text(value: Any, declared: Any) -> bool:
-    """Whether the value has a `Decimal` where its generated type has a `str`."""
-    parts = _parts(value, declared, "the value")
-    return any(isinstance(part.value, Decimal) and part.hint.origin is str for part in parts)
+def reads_model_bytes(target: Any, visited: list[Any] | None = None) -> bool:
+    """Whether a type contains a model with plain `bytes`, which can be a `String` in Swift."""
+    visited = visited or []
+    if target is None or "pydantic" not in sys.modules or target in visited:
+        return False
+    visited.append(target)
+    hint = resolve(target)
+    if is_model(hint.origin):
+        return not all(scope.decodes_bytes for scope in schema_of(hint.whole).plain_bytes.values())
+    parts = [] if hint.origin is Literal else list(hint.arguments)
+    if hint.is_typed_dict or hint.is_named_tuple or dataclasses.is_dataclass(hint.origin):
+        with suppress(NameError):
+            parts += member_types(hint.whole).values()
+    return any(reads_model_bytes(part, visited) for part in parts)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -101,7 +120,7 @@ class _Part:
 
 def _parts(value: Any, declared: Any, place: str) -> Iterator[_Part]:
     """Pairs a value and its nested values with their declared types. Skips those that need no attention."""
-    if value is None or (declared in _PLAIN_TYPES and not isinstance(value, Decimal)):
+    if value is None or declared in _PLAIN_TYPES:
         return
     hint = resolve(declared)
     yield _Part(value, hint, place)

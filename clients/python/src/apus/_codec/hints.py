@@ -2,7 +2,7 @@
 
 import dataclasses
 from collections import OrderedDict, abc, defaultdict, deque
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from types import NoneType, UnionType
 from typing import (
     Annotated,
@@ -38,27 +38,27 @@ class Hint:
     # The additions of `Annotated`.
     metadata: tuple[Any, ...]
 
-    @property
+    @cached_property
     def is_union(self) -> bool:
         return self.origin in (Union, UnionType)
 
-    @property
+    @cached_property
     def is_optional(self) -> bool:
         return self.origin is NoneType or (
             self.is_union and any(resolve(each).is_optional for each in self.arguments)
         )
 
-    @property
+    @cached_property
     def alternatives(self) -> list[Any]:
         """The members of a union, except `None`."""
         return [each for each in self.arguments if each is not NoneType]
 
-    @property
+    @cached_property
     def is_typed_dict(self) -> bool:
         # Unlike `typing.is_typeddict`, this test also recognizes the class of `typing_extensions`.
         return hasattr(self.origin, "__required_keys__")
 
-    @property
+    @cached_property
     def is_named_tuple(self) -> bool:
         return self.is_subclass(tuple) and hasattr(self.origin, "_fields")
 
@@ -78,19 +78,33 @@ class Hint:
         return [self.arguments[0] if self.arguments else Any] * count
 
 
-def resolve(target: Any, metadata: tuple[Any, ...] = ()) -> Hint:
+HINTS_MAX: int = 4096
+# The key is the type's `id`, because unions with different orders are equal. Each entry keeps its type alive.
+_hints: dict[int, tuple[Any, Hint]] = {}
+
+
+def resolve(target: Any) -> Hint:
+    entry = _hints.get(id(target))
+    if entry is None:
+        if len(_hints) >= HINTS_MAX:
+            _hints.clear()
+        entry = _hints[id(target)] = (target, _resolve(target, ()))
+    return entry[1]
+
+
+def _resolve(target: Any, metadata: tuple[Any, ...]) -> Hint:
     origin = get_origin(target) or target
     arguments = get_args(target)
     if origin is Annotated:
-        return resolve(arguments[0], (*arguments[1:], *metadata))
+        return _resolve(arguments[0], (*arguments[1:], *metadata))
     is_qualifier = origin in (Required, NotRequired, Final) or getattr(origin, "_name", None) == "ReadOnly"
     if is_qualifier and arguments:
-        return resolve(arguments[0], metadata)
+        return _resolve(arguments[0], metadata)
     if isinstance(target, NewType):
-        return resolve(target.__supertype__, metadata)
+        return _resolve(target.__supertype__, metadata)
     if type(origin).__name__ == "TypeAliasType":
         bindings = dict(zip(origin.__type_params__, arguments, strict=False))
-        return resolve(_substitute(origin.__value__, bindings), metadata)
+        return _resolve(_substitute(origin.__value__, bindings), metadata)
     if target is object or isinstance(target, TypeVar):
         return Hint(Any, Any, (), metadata)
     if target is None:
@@ -109,6 +123,10 @@ def member_types(target: Any) -> dict[str, Any]:
 
 def json_name(field: dataclasses.Field[Any]) -> str:
     return str(field.metadata.get("json", field.name))
+
+
+def dataclass_members(value: Any) -> dict[str, Any]:
+    return {json_name(field): getattr(value, field.name) for field in dataclasses.fields(value)}
 
 
 def has_default(field: dataclasses.Field[Any]) -> bool:

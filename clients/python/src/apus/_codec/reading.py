@@ -4,16 +4,21 @@ import dataclasses
 import json
 from collections import OrderedDict
 from contextlib import suppress
+from contextvars import ContextVar
 from enum import Enum
 from typing import Any, Literal
 from uuid import UUID
 
+from .core_schemas import is_model, schema_of
 from .hints import COLLECTIONS, MAPPINGS, Hint, has_default, json_name, member_types, resolve
-from .models import is_model, read_model
-from .scalars import SCALARS, Pairs, mismatch, parse, read_scalar
+from .model_reading import ALIAS, reader_of
+from .scalars import EXACT_FORM, SCALARS, Pairs, mismatch, parse, read_scalar
+from .schema import UNKNOWN, Schema
+
+is_reading_checkpoint: ContextVar[bool] = ContextVar("is_reading_checkpoint", default=False)
 
 
-def read(value: Any, target: Any, place: str) -> Any:
+def read(value: Any, target: Any, place: str, swift: Schema = UNKNOWN) -> Any:
     """Raises a `TypeError` or a `ValueError` that names the place of a mismatch."""
     if target is Any or type(value) is target:
         return value
@@ -21,9 +26,9 @@ def read(value: Any, target: Any, place: str) -> Any:
     if hint.origin is Any:
         return value
     if hint.is_union:
-        return _read_union(value, hint, place)
+        return _read_union(value, hint, place, swift)
     if is_model(hint.origin):
-        return read_model(value, hint.whole, place)
+        return _read_model(value, hint.whole, swift)
     if hasattr(hint.origin, "model_validate_json"):
         return hint.origin.model_validate_json(json.dumps(value))
     if hint.origin in SCALARS:
@@ -39,17 +44,20 @@ def read(value: Any, target: Any, place: str) -> Any:
             except ValueError:
                 raise ValueError(mismatch(value, target, place)) from None
         case dict() if dataclasses.is_dataclass(hint.origin):
-            return _read_dataclass(value, hint, place)
+            return _read_dataclass(value, hint, place, swift)
         case dict() | list() if hint.origin in MAPPINGS:
-            return _read_mapping(value, hint, place)
+            return _read_mapping(value, hint, place, swift)
         case dict() if hint.is_typed_dict:
             # Members may be missing or extra, as in a state from an earlier release.
             types = member_types(hint.whole)
-            return {name: read(item, types.get(name, Any), f"{place}.{name}") for name, item in value.items()}
+            return {
+                name: read(item, types.get(name, Any), f"{place}.{name}", swift.member(name))
+                for name, item in value.items()
+            }
         case dict() if hint.is_subclass(dict):
             return value
         case list() if hint.origin in COLLECTIONS or hint.is_named_tuple:
-            return _read_items(value, hint, place)
+            return _read_items(value, hint, place, swift)
         case float() if hint.origin is float:
             return value
         case _ if type(value) is int and hint.origin is float:
@@ -59,19 +67,30 @@ def read(value: Any, target: Any, place: str) -> Any:
     raise TypeError(mismatch(value, target, place))
 
 
-def _read_union(value: Any, hint: Hint, place: str) -> Any:
+def _read_model(value: Any, target: Any, swift: Schema) -> Any:
+    schema = schema_of(target)
+    texts = schema.text_leaves(swift, ALIAS)
+    if is_reading_checkpoint.get():
+        if isinstance(value, dict) and EXACT_FORM in value:
+            value = value[EXACT_FORM]
+        elif hasattr(target, "model_dump"):
+            texts = frozenset(schema.plain_bytes)
+    return reader_of(schema, target, texts).read(value)
+
+
+def _read_union(value: Any, hint: Hint, place: str, swift: Schema) -> Any:
     if not isinstance(value, str | dict | list) and type(value) in hint.arguments:
         return value
     alternatives = hint.alternatives
     if isinstance(value, dict) and len(alternatives) > 1:
-        alternatives.sort(key=lambda each: not _is_case_of(value, resolve(each)))
+        alternatives = sorted(alternatives, key=lambda each: not _is_case_of(value, resolve(each)))
     if isinstance(value, str) and str in alternatives and value.count("-") != 4:
         # `UUID` accepts any 32 digits, but Swift always writes hyphens.
         alternatives = [each for each in alternatives if each is not UUID]
     problems: list[str] = []
     for alternative in alternatives:
         try:
-            return read(value, alternative, place)
+            return read(value, alternative, place, swift)
         except (TypeError, ValueError) as error:
             problems.append(str(error))
     raise TypeError(", and ".join(problems))
@@ -85,15 +104,16 @@ def _is_case_of(members: dict[str, Any], hint: Hint) -> bool:
     return hint.is_typed_dict and hint.origin.__required_keys__ <= members.keys()
 
 
-def _read_items(values: list[Any], hint: Hint, place: str) -> Any:
+def _read_items(values: list[Any], hint: Hint, place: str, swift: Schema) -> Any:
     types = hint.item_types(len(values))
     if len(types) != len(values):
         raise TypeError(f"{place} has {len(values)} items, not {len(types)}")
-    items = [read(item, types[index], f"{place}[{index}]") for index, item in enumerate(values)]
+    declared = swift.member(0)
+    items = [read(item, types[index], f"{place}[{index}]", declared) for index, item in enumerate(values)]
     return hint.origin(*items) if hint.is_named_tuple else COLLECTIONS[hint.origin](items)
 
 
-def _read_mapping(value: dict[str, Any] | list[Any], hint: Hint, place: str) -> dict[Any, Any]:
+def _read_mapping(value: dict[str, Any] | list[Any], hint: Hint, place: str, swift: Schema) -> dict[Any, Any]:
     key_type, item_type = hint.arguments or (str, Any)
     result: dict[Any, Any]
     if isinstance(value, dict):
@@ -108,7 +128,7 @@ def _read_mapping(value: dict[str, Any] | list[Any], hint: Hint, place: str) -> 
     for key, item in entries:
         if key in result:
             raise ValueError(f"{place} has the key {key!r} twice")
-        result[key] = read(item, item_type, f"{place}.{key}")
+        result[key] = read(item, item_type, f"{place}.{key}", swift.member(str(key)))
     return result
 
 
@@ -122,7 +142,7 @@ def _read_key(name: str, target: Any, place: str) -> Any:
         raise
 
 
-def _read_dataclass(members: dict[str, Any], hint: Hint, place: str) -> Any:
+def _read_dataclass(members: dict[str, Any], hint: Hint, place: str, swift: Schema) -> Any:
     """Ignores unknown members, so that the actor's type can gain properties."""
     types = member_types(hint.whole)
     values: dict[str, Any] = {}
@@ -133,5 +153,5 @@ def _read_dataclass(members: dict[str, Any], hint: Hint, place: str) -> Any:
         # Swift omits a property that is nil.
         if name not in members and not resolve(types[field.name]).is_optional:
             raise TypeError(f"{place} has no member {name!r}")
-        values[field.name] = read(members.get(name), types[field.name], f"{place}.{name}")
+        values[field.name] = read(members.get(name), types[field.name], f"{place}.{name}", swift.member(name))
     return hint.origin(**values)

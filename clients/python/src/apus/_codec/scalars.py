@@ -1,11 +1,12 @@
-"""Reads numbers, dates and bytes. A value that Python cannot represent remembers its JSON."""
+"""Converts numbers, dates and bytes. A value that Python cannot represent remembers its JSON."""
 
 import base64
 import json
+import secrets
 from contextlib import suppress
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
-from typing import Any, SupportsIndex
+from typing import Any, Self, SupportsIndex
 from uuid import UUID
 
 SCALARS: tuple[type, ...] = (bytes, bytearray, date, datetime, time, Decimal, UUID)
@@ -15,9 +16,33 @@ DATE_MARKER: str = "E+000"
 FLOAT_DIGITS: int = 15
 # From this magnitude, Swift writes the number of a date without the marker.
 REMOTE_DATE_MIN: int = 1 << 53
+# A node rejects the offsets of some historical time zones.
+USUAL_OFFSETS: frozenset[timedelta] = frozenset(timedelta(minutes=count) for count in range(-840, 841))
+# In a checkpoint, the bytes of a model are text, as released workers expect. A model whose bytes are not
+# UTF-8 is stored with base64 under this name.
+EXACT_FORM: str = "apus:exact"
+# Placeholders are text that passes through `json` and Pydantic. The prefixes never leave the process.
+NUMBER_PREFIX: str = secrets.token_hex(16)
+REJECTION_PREFIX: str = secrets.token_hex(16)
+_DIGITS_AS_ZEROS: bytes = bytes.maketrans(b"123456789.", b"0000000000")
+
+# The `id` of each existing `_Disguised` value. While there is none, no value has to be searched for one.
+disguised_values: set[int] = set()
 
 
-class ExactNumber(float):
+class _Disguised:
+    """A value that `json` would write like its built-in base class."""
+
+    def __new__(cls, *arguments: Any) -> Self:
+        value = super().__new__(cls, *arguments)
+        disguised_values.add(id(value))
+        return value
+
+    def __del__(self, registry: set[int] = disguised_values) -> None:
+        registry.discard(id(self))
+
+
+class ExactNumber(_Disguised, float):
     """The nearest `float` to a number with more digits. It is sent back with all of them."""
 
     digits: str
@@ -34,15 +59,7 @@ class RemoteDate(datetime):
         return (*super().__reduce_ex__(protocol), vars(self))
 
 
-class TextBytes(bytes):
-    """Bytes that arrived as ordinary text instead of base64, and are sent back in that form."""
-
-
-class UrlSafeBytes(bytes):
-    """Bytes of a model that has chosen Pydantic's base64, which a Swift `String` receives unchanged."""
-
-
-class Pairs(dict[Any, Any]):
+class Pairs(_Disguised, dict[Any, Any]):
     """A dictionary that arrived as alternating keys and values, and is sent back in that form."""
 
 
@@ -64,7 +81,49 @@ _DECODER: json.JSONDecoder = json.JSONDecoder(parse_float=_parse_number)
 
 def parse(content: bytes) -> Any:
     """Parses JSON without losing digits. Raises `ValueError` if it is invalid."""
-    return _DECODER.decode(content.decode())
+    text = content.decode()
+    return _DECODER.decode(text) if DATE_MARKER in text or _has_long_number(content) else json.loads(text)
+
+
+def _has_long_number(content: bytes) -> bool:
+    return b"0" * (FLOAT_DIGITS + 1) in content.translate(_DIGITS_AS_ZEROS)
+
+
+def number_placeholder(digits: str) -> str:
+    return NUMBER_PREFIX + digits
+
+
+def rejection_placeholder(problem: str, error: type[TypeError | ValueError] = ValueError) -> str:
+    """Postpones an error until its place is known. Pydantic's unions would also swallow an exception."""
+    return f"{REJECTION_PREFIX}{error.__name__} {problem}"
+
+
+def check_text(text: str, place: str) -> None:
+    """Raises the error of a rejection's placeholder, or of invalid Unicode."""
+    if REJECTION_PREFIX in text:
+        error, _, problem = text.partition(REJECTION_PREFIX)[2].partition(" ")
+        raise (TypeError if error == TypeError.__name__ else ValueError)(f"{place} {problem}")
+    try:
+        text.encode()
+    except UnicodeEncodeError:
+        raise ValueError(f"{place} contains a surrogate, which is not valid Unicode") from None
+
+
+def base64_text(content: Any) -> str:
+    return base64.b64encode(bytes(content)).decode()
+
+
+def array_items(array: Any) -> object:
+    """Converts an array or a scalar of NumPy, or of a library with the same interface."""
+    item_type = str(getattr(array, "dtype", ""))
+    # NumPy's times have no time zone, and `tolist` turns some of them into integers.
+    if item_type.startswith(("datetime64", "timedelta64")) and item_type != "datetime64[D]":
+        problem = f"has the type {item_type}; send a datetime with a time zone, or a number"
+        return rejection_placeholder(problem, TypeError)
+    items = array.tolist()
+    if type(items) is type(array):
+        return rejection_placeholder(f"has the type {item_type}, which has no equivalent in JSON", TypeError)
+    return items
 
 
 def remote_date(value: object) -> RemoteDate | None:

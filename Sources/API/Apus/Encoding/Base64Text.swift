@@ -1,0 +1,23 @@
+import Foundation
+
+/// The decoding strategy for `Data` in user values.
+enum Base64Text {
+    /// Accepts both alphabets of RFC 4648, because Pydantic writes the URL-safe one.
+    @Sendable static func read(_ decoder: any Decoder) throws -> Data {
+        let container = try decoder.singleValueContainer()
+        let text = try container.decode(String.self)
+        guard let data = Data(base64Encoded: text) ?? Data(base64Encoded: Data(text.utf8.map(standardDigit)))
+        else {
+            throw DecodingError.dataCorruptedError(in: container, debugDescription: "it is not valid Base64")
+        }
+        return data
+    }
+
+    private static func standardDigit(_ digit: UInt8) -> UInt8 {
+        switch digit {
+        case UInt8(ascii: "-"): UInt8(ascii: "+")
+        case UInt8(ascii: "_"): UInt8(ascii: "/")
+        default: digit
+        }
+    }
+}

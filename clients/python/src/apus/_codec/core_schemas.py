@@ -1,0 +1,284 @@
+"""Inspects and copies the core schemas from which Pydantic builds its serializers and validators."""
+
+import dataclasses
+import threading
+import warnings
+from collections.abc import Callable, Hashable, Iterable, Iterator
+from functools import lru_cache
+from typing import Annotated, Any, Protocol, Self, TypeAlias, TypeVar
+
+from .hints import json_name
+from .schema import UNKNOWN, Schema
+
+Node: TypeAlias = dict[str, Any]
+# Some `bytes` nodes of a model's schema, by their `id`.
+Leaves: TypeAlias = frozenset[int]
+NO_LEAVES: Leaves = frozenset()
+
+_FIELDS: tuple[str, ...] = ("fields", "computed_fields", "arguments_schema")
+_ITEMS: tuple[str, ...] = ("items_schema", "values_schema")
+# These children describe the same JSON value as their parent.
+_INNER: tuple[str, ...] = (
+    "schema",
+    "return_schema",
+    "choices",
+    "steps",
+    "lax_schema",
+    "strict_schema",
+    "json_schema",
+)
+_CHILDREN: tuple[str, ...] = (*_FIELDS, *_ITEMS, *_INNER, "keys_schema", "extras_schema", "definitions")
+_building: threading.Lock = threading.Lock()
+
+
+class _Utf8:
+    def __get_pydantic_core_schema__(self, source: Any, handler: Any) -> Any:
+        from pydantic_core import core_schema
+
+        return core_schema.no_info_before_validator_function(
+            lambda value: value.encode() if isinstance(value, str) else value,
+            handler(source),
+            serialization=core_schema.plain_serializer_function_ser_schema(bytes.decode, when_used="json"),
+        )
+
+
+# The type for a field of a Pydantic model that is `bytes` in Python and a `String` in Swift.
+Utf8Bytes: TypeAlias = Annotated[bytes, _Utf8()]
+
+
+def is_model(target: object) -> bool:
+    return isinstance(target, type) and "__pydantic_validator__" in vars(target)
+
+
+@dataclasses.dataclass(frozen=True)
+class Scope:
+    """The settings that a node inherits from its class and its field."""
+
+    config: Node
+    owner: str
+    field: str = "root"
+    has_serializer: bool = False
+    has_validator: bool = False
+    # Whether the node describes the result of a serializer.
+    is_result: bool = False
+
+    @property
+    def bytes_encoding(self) -> str | None:
+        return self.config.get("ser_json_bytes") or self.config.get("val_json_bytes")
+
+    @property
+    def decodes_bytes(self) -> bool:
+        """Whether the user's declarations determine how text becomes bytes."""
+        has_functions = self.has_serializer and self.has_validator
+        return bool(self.bytes_encoding) or has_functions
+
+    def entering(self, node: Node) -> "Scope":
+        kind = node.get("type", "")
+        if kind in ("model", "dataclass", "typed-dict"):
+            return Scope(node.get("config", self.config), getattr(node.get("cls"), "__name__", self.owner))
+        serializer = node.get("serialization", {})
+        # The serializer of `SecretBytes` only masks it.
+        is_mask = getattr(serializer.get("function"), "__name__", "").startswith("_serialize_secret")
+        is_plain = serializer.get("type") == "function-plain" and not is_mask
+        return dataclasses.replace(
+            self,
+            has_serializer=self.has_serializer or is_plain,
+            has_validator=self.has_validator or kind.startswith("function-"),
+        )
+
+
+class Position(Protocol):
+    """A part of a JSON value, or of its Swift type."""
+
+    identity: Hashable
+
+    def member(self, name: str | int) -> Self: ...
+    def members(self) -> Iterable[Self]: ...
+
+
+Place = TypeVar("Place", bound=Position)
+# Receives a copy of a node whose children are rewritten, its scope and the original. Returns the replacement.
+Change: TypeAlias = Callable[[Node, Scope, Node], Node]
+
+
+class ModelSchema:
+    """The core schema of a Pydantic model or dataclass. The user's class and its schema stay unchanged."""
+
+    def __init__(self, target: Any) -> None:
+        from pydantic import TypeAdapter
+
+        # A model that names a later class has unresolved fields until it is rebuilt.
+        if hasattr(target, "model_rebuild"):
+            target.model_rebuild(raise_errors=False)
+        self._root: Node = dict(TypeAdapter(target).core_schema)
+        self._definitions: dict[str, Node] = {each["ref"]: each for each in self._root.get("definitions", ())}
+        top = self._root
+        while "config" not in top and (inner := top.get("schema") or self._referent(top)):
+            top = inner
+        self._scope: Scope = Scope(top.get("config", {}), target.__name__)
+        self._classes: set[Any] = set()
+        # The names of the dataclass fields that have `metadata={"json": ...}`, by the `id` of their node.
+        self._json_names: dict[int, str] = {}
+        # The `bytes` nodes without a configured encoding, by their `id`.
+        self.plain_bytes: dict[int, Scope] = {}
+        self._rewritten(self._root, self._scope, self._record)
+        # All rows of a list have the same Swift type.
+        self.text_leaves: Callable[[Schema, str], Leaves] = lru_cache(maxsize=8)(self._text_leaves)
+
+    def _record(self, node: Node, scope: Scope, original: Node) -> Node:
+        if node.get("type") == "bytes" and not scope.bytes_encoding and not scope.is_result:
+            self.plain_bytes[id(original)] = scope
+        if is_model(node.get("cls")):
+            self._classes.add(node["cls"])
+        if node.get("type") == "dataclass":
+            names = {field.name: json_name(field) for field in dataclasses.fields(node["cls"])}
+            for _, field in children(original["schema"], "fields"):
+                if names.get(field["name"], field["name"]) != field["name"]:
+                    self._json_names[id(field)] = names[field["name"]]
+        return node
+
+    def build(self, builder: Callable[[Any, Any], Any], change: Change) -> Any:
+        """Builds a serializer or a validator from a changed copy. Returns `None` if nothing has changed."""
+        schema = self._rewritten(self._root, self._scope, change)
+        if schema == self._root:
+            return None
+        # For a complete class, Pydantic would ignore the copy and reuse the class's own objects.
+        with _building:
+            complete = [each for each in self._classes if vars(each).get("__pydantic_complete__")]
+            try:
+                for each in complete:
+                    each.__pydantic_complete__ = False
+                return builder(schema, _symmetric(self._scope.config))
+            finally:
+                for each in complete:
+                    each.__pydantic_complete__ = True
+
+    def _rewritten(self, original: Node, outer: Scope, change: Change) -> Node:
+        scope = outer.entering(original)
+        node = self._named(original)
+        if "config" in node:
+            node["config"] = _symmetric(node["config"])
+        for key in _CHILDREN:
+            for index, child in children(original, key):
+                inner = Scope(scope.config, scope.owner, _name(child, index)) if key in _FIELDS else scope
+                node[key] = _replacing(node[key], index, self._rewritten(child, inner, change))
+        if "serialization" in node:
+            serializer = node["serialization"] = dict(node["serialization"])
+            for key in serializer.keys() & {"schema", "return_schema"}:
+                inner = dataclasses.replace(scope, is_result=key == "return_schema")
+                serializer[key] = self._rewritten(serializer[key], inner, change)
+        # A reference must lead to the outermost node of the replacement.
+        reference = {"ref": node.pop("ref")} if "ref" in node else {}
+        return change(node, scope, original) | reference
+
+    def _named(self, field: Node) -> Node:
+        if name := self._json_names.get(id(field)):
+            return {"serialization_alias": name, "validation_alias": [[name], [field["name"]]]} | field
+        return dict(field)
+
+    def _referent(self, node: Node) -> Node | None:
+        return self._definitions.get(node.get("schema_ref", ""))
+
+    def walk(self, start: Place, alias: str, root: Node | None = None) -> Iterator[tuple[Node, Place]]:
+        """Pairs each node with the positions that it may describe. `alias` selects the names of fields."""
+        pending = [(root or self._root, start)]
+        visited: set[Hashable] = set()
+        while pending:
+            node, place = pending.pop()
+            if (id(node), place.identity) in visited:
+                continue
+            visited.add((id(node), place.identity))
+            yield node, place
+            pending += [(child, place) for child in self.alternatives(node)]
+            for key in _ITEMS:
+                for index, child in children(node, key):
+                    is_repeated = index is None or "variadic_item_index" in node
+                    parts = place.members() if is_repeated else [place.member(index)]
+                    pending += [(child, part) for part in parts]
+            for field, paths in self.fields(node, alias):
+                for path in paths:
+                    part = place
+                    for step in path:
+                        part = part.member(step)
+                    pending.append((field, part))
+
+    def alternatives(self, node: Node) -> list[Node]:
+        """Returns the nodes that describe the same JSON value, one level down."""
+        referent = self._referent(node)
+        return [referent] if referent else [child for key in _INNER for _, child in children(node, key)]
+
+    def fields(self, node: Node, alias: str) -> Iterator[tuple[Node, list[list[Any]]]]:
+        """Yields each field of an object or a named tuple, with the paths at which JSON can have it."""
+        for key in _FIELDS:
+            for index, field in children(node, key):
+                match self._named(field).get(alias) or field.get("alias") or _name(field, index):
+                    case _ if index is None:
+                        yield field, [[]]
+                    case _ if node["type"] in ("named-tuple", "arguments"):
+                        yield field, [[index]]
+                    case str(name):
+                        yield field, [[name]]
+                    case [list(), *_] as paths:
+                        yield field, list(paths)
+                    case path:
+                        yield field, [path]
+
+    def _text_leaves(self, swift: Schema, alias: str) -> Leaves:
+        """Returns the `bytes` nodes for which Swift declares a `String`, and warns about each."""
+        if swift is UNKNOWN or not self.plain_bytes:
+            return NO_LEAVES
+        pairs = [(id(node), part) for node, part in self.walk(swift, alias) if id(node) in self.plain_bytes]
+        texts = frozenset(leaf for leaf, part in pairs if part.is_string)
+        for leaf, part in pairs:
+            scope = self.plain_bytes[leaf]
+            if leaf not in texts or scope.has_serializer:
+                continue
+            name = f"{scope.owner}.{scope.field}"
+            if part.is_data:
+                raise TypeError(
+                    f"{name} is both a String and Data in Swift; use apus.Utf8Bytes for the String"
+                )
+            advice = f"{name} is a String in Swift, for which bytes is deprecated; use apus.Utf8Bytes or str"
+            warnings.warn(advice, FutureWarning, stacklevel=1)
+        return texts
+
+
+schema_of: Callable[[Any], ModelSchema] = lru_cache(maxsize=1024)(ModelSchema)
+
+
+def children(node: Node, key: str) -> list[tuple[Any, Node]]:
+    """Returns the nodes below a key with their names or indexes. The index of a single node is `None`."""
+    match node.get(key):
+        case dict(named) if key in ("fields", "choices"):
+            entries = list(named.items())
+        case list(items):
+            # A choice of a union can have a label.
+            entries = list(enumerate(item[0] if isinstance(item, tuple) else item for item in items))
+        case single:
+            entries = [(None, single)]
+    return [(index, child) for index, child in entries if isinstance(child, dict)]
+
+
+def descendants(node: Node) -> Iterator[Node]:
+    yield node
+    for key in _CHILDREN:
+        for _, child in children(node, key):
+            yield from descendants(child)
+
+
+def _replacing(container: Any, index: Any, child: Node) -> Any:
+    if index is None:
+        return child
+    copy = container.copy()
+    copy[index] = (child, copy[index][1]) if isinstance(copy[index], tuple) else child
+    return copy
+
+
+def _name(field: Node, index: object) -> str:
+    return str(field.get("name") or field.get("property_name") or index)
+
+
+def _symmetric(config: Node) -> Node:
+    """Applies an encoding of bytes in both directions, if the configuration has only one."""
+    encoding = config.get("ser_json_bytes") or config.get("val_json_bytes")
+    return {"ser_json_bytes": encoding, "val_json_bytes": encoding} | config if encoding else config

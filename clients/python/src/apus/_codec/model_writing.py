@@ -1,0 +1,240 @@
+"""Dumps a model in Pydantic's JSON mode. Only the leaves that have no serializer of the user are adapted."""
+
+import copy
+import dataclasses
+import math
+from collections import deque
+from collections.abc import Callable
+from contextvars import ContextVar
+from datetime import UTC, datetime
+from functools import lru_cache, partial
+from types import SimpleNamespace
+from typing import Any, TypeAlias
+
+from .core_schemas import NO_LEAVES, Leaves, ModelSchema, Node, Scope, descendants, is_model, schema_of
+from .hints import dataclass_members
+from .scalars import (
+    USUAL_OFFSETS,
+    ExactNumber,
+    RemoteDate,
+    array_items,
+    base64_text,
+    number_placeholder,
+    rejection_placeholder,
+)
+
+Function: TypeAlias = Callable[..., Any]
+
+SECRET_ADVICE: str = "would arrive as asterisks; send its get_secret_value(), or exclude it"
+# Pydantic serializes the values of these nodes according to their class.
+_UNTYPED: tuple[str, ...] = ("any", "function-plain", "is-instance", "call")
+_UNCHANGED: frozenset[type] = frozenset({str, int, bool, type(None)})
+
+
+@dataclasses.dataclass
+class Findings:
+    """Facts about the models of one value."""
+
+    # Whether a declared `bytes` field was written as base64.
+    has_bytes: bool = False
+    naive_fields: set[str] = dataclasses.field(default_factory=set)
+
+
+current_findings: ContextVar[Findings | None] = ContextVar("current_findings", default=None)
+
+
+def dump_model(model: Any, texts: Leaves = NO_LEAVES) -> Any:
+    return dumper(schema_of(type(model)), model.__class__, texts)(model)
+
+
+@lru_cache(maxsize=1024)
+def dumper(schema: ModelSchema, model_type: Any, texts: Leaves) -> Function:
+    """Returns the function that converts a model to a JSON value. The `bytes` in `texts` stay UTF-8."""
+    from pydantic import BaseModel
+    from pydantic_core import SchemaSerializer
+
+    serializer = (
+        schema.build(SchemaSerializer, partial(_adapted, texts)) or model_type.__pydantic_serializer__
+    )
+    if getattr(model_type, "model_dump", None) in (None, BaseModel.model_dump):
+        return lambda model: serializer.to_python(model, mode="json", by_alias=True)
+
+    def to_python(twin: Any, **options: Any) -> Any:
+        model = copy.copy(twin)
+        del vars(model)["__pydantic_serializer__"]
+        return serializer.to_python(model, **options)
+
+    def call_override(model: Any) -> Any:
+        # The user's `model_dump` runs on a copy, on which the inherited method finds the adapted serializer.
+        twin = copy.copy(model)
+        vars(twin)["__pydantic_serializer__"] = SimpleNamespace(to_python=to_python)
+        return twin.model_dump(mode="json", by_alias=True)
+
+    return call_override
+
+
+def _adapted(texts: Leaves, node: Node, scope: Scope, original: Node) -> Node:
+    leaves = {id(each) for each in descendants(original) if each.get("type") == "bytes"} if texts else set()
+    is_text = bool(leaves) and leaves <= texts
+    leaf = _Leaf(scope, encodes_bytes=not (is_text or scope.bytes_encoding or scope.is_result))
+    own = node.pop("serialization", None)
+    match own:
+        case None:
+            return leaf.adapted(node)
+        case {"type": "any"}:
+            own = _plain(leaf.untyped)
+        case {"type": "to-string"}:
+            own = own | _plain(leaf.around(str, is_typed=True))
+        case {"function": function}:
+            if own["type"] == "function-wrap":
+                own.setdefault("schema", leaf.adapted(node))
+            is_typed = own.get("return_schema", {}).get("type", "any") != "any"
+            own["function"] = leaf.around(function, is_typed=is_typed)
+    return node | {"serialization": own}
+
+
+def _plain(function: Function) -> Node:
+    return {"type": "function-plain", "function": function}
+
+
+def _mismatch(value: object) -> Exception:
+    """Returns the error after which Pydantic tries the next member of a union."""
+    from pydantic_core import PydanticSerializationUnexpectedValue
+
+    return PydanticSerializationUnexpectedValue(f"unexpected value of type {type(value).__name__}")
+
+
+@dataclasses.dataclass(frozen=True)
+class _Leaf:
+    """The conversions for one node of a schema. Pydantic serializes their results."""
+
+    scope: Scope
+    encodes_bytes: bool
+
+    def adapted(self, node: Node) -> Node:
+        config = self.scope.config
+        has_iso_dates = config.get("ser_json_temporal", "iso8601") == "iso8601"
+        match node.get("type"):
+            case "bytes" if self.encodes_bytes:
+                serializer = _plain(self.declared_bytes)
+            case "datetime" if has_iso_dates and node.get("tz_constraint") != "naive":
+                serializer = _plain(self.date)
+            case "set" | "frozenset":
+                items = {
+                    "type": "list",
+                    "items_schema": node.get("items_schema") or self.adapted({"type": "any"}),
+                }
+                serializer = _plain(_sorted) | {"return_schema": items}
+            case "model" | "dataclass" if config.get("polymorphic_serialization"):
+                # Pydantic would use the subclass's own serializer.
+                node = node | {"config": config | {"polymorphic_serialization": False}}
+                serializer = {"type": "function-wrap", "function": partial(_polymorphic, node["cls"])}
+            case "model-fields" | "typed-dict" if config.get("extra_fields_behavior") == "allow":
+                return {"extras_schema": self.adapted({"type": "any"})} | node
+            case "list" if "items_schema" not in node:
+                return node | {"items_schema": self.adapted({"type": "any"})}
+            case "dict" if "values_schema" not in node:
+                return node | {"values_schema": self.adapted({"type": "any"})}
+            case kind if kind in _UNTYPED:
+                serializer = _plain(self.untyped)
+            case _:
+                return node
+        return node | {"serialization": serializer}
+
+    def around(self, function: Function, *, is_typed: bool) -> Function:
+        """Keeps a serializer's result, except a mask. An unchanged value follows the usual rules."""
+        converted = dataclasses.replace(self, encodes_bytes=False)
+
+        def serialize(*arguments: Any) -> Any:
+            result = function(*arguments)
+            if type(result) in _UNCHANGED:
+                is_mask = type(result) is str and _is_mask(result, arguments)
+                return rejection_placeholder(SECRET_ADVICE, TypeError) if is_mask else result
+            leaf = self if id(result) in map(id, arguments) else converted
+            if isinstance(result, bytes) and leaf.encodes_bytes:
+                text = self.declared_bytes(result)
+                return text.encode() if is_typed else text
+            if type(result) is dict and self.encodes_bytes:
+                result = self._with_unchanged_bytes(result, arguments[0])
+            return result if is_typed else leaf.untyped(result)
+
+        return serialize
+
+    def _with_unchanged_bytes(self, members: dict[Any, Any], model: object) -> dict[Any, Any]:
+        """Encodes the `bytes` fields that a model's serializer has only copied."""
+        fields = {id(each) for each in getattr(model, "__dict__", {}).values() if type(each) is bytes}
+        return {
+            key: self.declared_bytes(item) if id(item) in fields else item for key, item in members.items()
+        }
+
+    def declared_bytes(self, value: object) -> str:
+        if not isinstance(value, bytes):
+            raise _mismatch(value)
+        if findings := current_findings.get():
+            findings.has_bytes = True
+        return base64_text(value)
+
+    def date(self, value: Any) -> object:
+        if type(value) is datetime and value.utcoffset() in USUAL_OFFSETS:
+            return value
+        if not isinstance(value, datetime):
+            raise _mismatch(value)
+        if isinstance(value, RemoteDate) and value.original is not None:
+            return self.untyped(value.original)
+        if value.utcoffset() is not None:
+            return value if value.utcoffset() in USUAL_OFFSETS else value.astimezone(UTC)
+        if findings := current_findings.get():
+            findings.naive_fields.add(f"{self.scope.owner}.{self.scope.field}")
+        return value
+
+    def untyped(self, value: Any) -> object:
+        if type(value) in _UNCHANGED:
+            return value
+        match value:
+            case ExactNumber():
+                return number_placeholder(value.digits)
+            case float() if not math.isfinite(value):
+                return rejection_placeholder(f"is {value}, which JSON cannot represent")
+            case float():
+                return value
+            case dict():
+                return {self._key(key): self.untyped(item) for key, item in value.items()}
+            case list() | tuple() | deque():
+                return list(map(self.untyped, value))
+            case set() | frozenset():
+                return self.untyped(_sorted(value))
+            case bytes() | bytearray() | memoryview() if self.encodes_bytes:
+                return base64_text(value)
+            case datetime():
+                return self.date(value)
+            case _ if is_model(type(value)):
+                return dump_model(value)
+            case _ if dataclasses.is_dataclass(type(value)):
+                return self.untyped(dataclass_members(value))
+            case _ if hasattr(value, "get_secret_value"):
+                return rejection_placeholder(SECRET_ADVICE, TypeError)
+            case _ if hasattr(value, "tolist"):
+                return self.untyped(array_items(value))
+        return value
+
+    def _key(self, key: object) -> object:
+        return key if isinstance(key, str | tuple) else self.untyped(key)
+
+
+def _is_mask(text: str, arguments: tuple[Any, ...]) -> bool:
+    for value in arguments:
+        if hasattr(type(value), "get_secret_value"):
+            return bool(text) and text in (str(value), "*" * 10) and text != value.get_secret_value()
+    return False
+
+
+def _sorted(items: object) -> list[Any]:
+    """A repeated request must have the same bytes, also in another process."""
+    if not isinstance(items, set | frozenset):
+        raise _mismatch(items)
+    return sorted(items, key=repr)
+
+
+def _polymorphic(declared: type, value: object, handler: Function) -> Any:
+    is_subclass = isinstance(value, declared) and type(value) is not declared
+    return dump_model(value) if is_subclass and is_model(type(value)) else handler(value)

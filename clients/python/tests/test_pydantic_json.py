@@ -1,0 +1,205 @@
+"""Generated models have Pydantic's own JSON in both directions, and never send a masked secret."""
+
+import asyncio
+import dataclasses
+import json
+import threading
+from collections.abc import Callable, Sequence
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from typing import Annotated, Any, TypeAlias
+
+import pydantic
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from servers import FakeHandler, FakeNode, json_reply
+from typing_extensions import TypedDict
+from value_strategies import seeded
+
+import apus
+from apus._codec import decode, encode, parse
+
+# A type, and one of its values.
+Example: TypeAlias = tuple[Any, Any]
+Wrapper: TypeAlias = Callable[[Any, Any], Example]
+Cents: TypeAlias = Annotated[
+    Decimal,
+    pydantic.BeforeValidator(lambda value: Decimal(value) / 100 if isinstance(value, int) else value),
+    pydantic.PlainSerializer(lambda amount: int(amount * 100), when_used="json"),
+]
+NOON: datetime = datetime(2026, 7, 1, 12, tzinfo=UTC)
+LEAVES: list[Example] = [
+    (Cents, Decimal("40.00")),
+    (Decimal, Decimal("19.90")),
+    (datetime, NOON),
+    (datetime | date | str, "soon"),
+    (datetime | date, NOON.date()),
+    (Annotated[datetime, pydantic.PlainSerializer(lambda value: value.timestamp())], NOON),
+    (Annotated[datetime, pydantic.WrapSerializer(lambda value, handler: handler(value)[:10])], NOON),
+    (timedelta, timedelta(seconds=90)),
+    (dict[str, str] | list[str], ["a", "b"]),
+    (set[int] | list[str], ["b", "a"]),
+    (frozenset[int], frozenset({1})),
+    (dict[datetime, int], {NOON: 1}),
+    (Any, {"a": [1.5, None, NOON, Decimal(1)]}),
+    (float, 0.1 + 0.2),
+    (str, "**********"),
+    (pydantic.Base64Bytes, b"\xff"),
+    (apus.Utf8Bytes, b"page"),
+    (
+        Annotated[pydantic.SecretStr, pydantic.PlainSerializer(lambda key: key.get_secret_value())],
+        pydantic.SecretStr("k"),
+    ),
+]
+
+
+def in_model(inner: Any, value: Any, **config: Any) -> Example:
+    model = pydantic.create_model("Model", item=(inner, pydantic.Field(alias="it")), __config__=config)
+    return model, model.model_construct(it=value)
+
+
+def in_dataclass(inner: Any, value: Any) -> Example:
+    holder = dataclasses.make_dataclass("Holder", [("item", inner)])
+    return holder, holder(value)
+
+
+def computed(inner: Any, value: Any) -> Example:
+    class Computed(pydantic.BaseModel):
+        @pydantic.computed_field(return_type=inner)
+        def item(self) -> Any:
+            return value
+
+    return Computed, Computed()
+
+
+def wrapped(inner: Any, value: Any) -> Example:
+    class Wrapped(pydantic.BaseModel):
+        item: inner
+
+        @pydantic.model_serializer(mode="wrap")
+        def tagged(self, handler: Any) -> dict[str, Any]:
+            return handler(self) | {"tag": 1}
+
+    return Wrapped, Wrapped.model_construct(item=value)
+
+
+def subclassed(inner: Any, value: Any) -> Example:
+    base = pydantic.create_model("Base", __config__={"polymorphic_serialization": True})
+    return base, pydantic.create_model("Derived", __base__=base, item=(inner, ...)).model_construct(
+        item=value
+    )
+
+
+def extra(inner: Any, value: Any) -> Example:
+    class Open(pydantic.BaseModel, extra="allow"):
+        pass
+
+    return Open, Open(other=in_model(inner, value)[1])
+
+
+WRAPPERS: st.SearchStrategy[list[Wrapper]] = st.lists(
+    st.sampled_from(
+        [
+            in_model,
+            in_dataclass,
+            computed,
+            wrapped,
+            extra,
+            subclassed,
+            lambda inner, value: in_model(inner, value, strict=True),
+            lambda inner, value: (Sequence[inner], [value]),
+            lambda inner, value: (dict[str, inner | None], {"a": value, "b": None}),
+            lambda inner, value: (bool | list[inner], [value]),
+            lambda inner, value: (TypedDict("Members", {"item": inner}), {"item": value}),
+        ]
+    ),
+    max_size=3,
+)
+
+
+def model_around(example: Example, wrappers: list[Wrapper]) -> Any:
+    for wrap in wrappers:
+        example = wrap(*example)
+    # With the unused bytes, the client cannot simply reuse the serializer and the validator of the class.
+    model = pydantic.create_model("Outer", item=(example[0], ...), data=(bytes | None, None))
+    return model.model_construct(item=example[1])
+
+
+@seeded(400)
+@given(st.sampled_from(LEAVES), WRAPPERS)
+def test_a_model_has_the_json_of_pydantic(example: Example, wrappers: list[Wrapper]) -> None:
+    model = model_around(example, wrappers)
+    text = model.model_dump_json(by_alias=True)
+    assert json.loads(encode(model)) == json.loads(text)
+    try:
+        expected = model.model_validate_json(text)
+    except pydantic.ValidationError:
+        with pytest.raises(apus.UnexpectedResponseError):
+            decode(parse(text.encode()), type(model))
+    else:
+        assert decode(parse(text.encode()), type(model)) == expected
+
+
+@seeded(100)
+@given(st.sampled_from([bytes, Any, int | bytes]), WRAPPERS)
+def test_bytes_are_base64_at_every_depth(target: Any, wrappers: list[Wrapper]) -> None:
+    assert encode(model_around((target, b"good"), wrappers)) == encode(
+        model_around((str, "Z29vZA=="), wrappers)
+    )
+
+
+@seeded(100)
+@given(
+    st.sampled_from(
+        [
+            pydantic.SecretStr,
+            pydantic.SecretBytes,
+            Any,
+            str | pydantic.SecretStr,
+            pydantic.SerializeAsAny[pydantic.SecretStr],
+            Annotated[pydantic.SecretStr, pydantic.PlainSerializer(lambda key: [key])],
+            Annotated[pydantic.SecretStr, pydantic.WrapSerializer(lambda key, handler: handler(key))],
+        ]
+    ),
+    WRAPPERS,
+)
+def test_a_masked_secret_is_always_rejected(target: Any, wrappers: list[Wrapper]) -> None:
+    secret = target(b"k") if target is pydantic.SecretBytes else pydantic.SecretStr("k")
+    with pytest.raises(TypeError, match=r"the value\.item.*asterisks"):
+        encode(model_around((target, secret), wrappers))
+
+
+@pytest.mark.parametrize("document", ["available", "failing", "hanging"])
+def test_only_bytes_need_the_document_and_calls_share_one_download(
+    fake: FakeNode, document: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("apus._declared_types.DOWNLOAD_SECONDS", 2 if document == "hanging" else 50)
+    monkeypatch.setattr("apus._declared_types.LIFETIME_SECONDS", 600)
+    monkeypatch.setattr("apus._session.FIRST_ATTEMPT_SECONDS", 60)
+    downloads: list[str] = []
+    finished = threading.Event()
+
+    def respond(request: FakeHandler) -> object:
+        if request.command == "POST":
+            return json_reply({"output": json.loads(request.body)["it"]})
+        downloads.append(request.path)
+        if document == "hanging":
+            finished.wait(600)
+        return json_reply({"x-streams": {}}, 200 if document == "available" else 503)
+
+    async def call_together() -> None:
+        async with apus.AsyncClient(fake.url, routing=False, timeout=120) as client:
+            actor = client.actor("box", "a")
+            assert await actor.call("put", in_model(Decimal, Decimal("1.50"))[1]) == "1.50"
+            assert await actor.call("put", in_model(apus.Utf8Bytes, b"a")[1]) == "a"
+            assert not downloads
+            calls = [actor.call("put", in_model(bytes, b"a")[1]) for _ in range(4)]
+            assert await asyncio.gather(*calls) == ["YQ=="] * 4
+
+    fake.replies = [respond] * 20
+    try:
+        asyncio.run(call_together())
+    finally:
+        finished.set()
+    assert len(downloads) == 1
