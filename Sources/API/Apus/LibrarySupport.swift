@@ -63,7 +63,23 @@ extension ActionContext {
 }
 
 /// An event of the agent library that the node's metrics count.
-package enum CountedEvent: Sendable { case answerCompleted, answerFailed, approvalRequested }
+package enum CountedEvent: Sendable {
+    /// A class of tokens. The classes do not overlap, and each raw value is a metric label.
+    package enum TokenClass: String, CaseIterable, Sendable { case input, cacheRead, cacheWrite, output }
+
+    /// A class of failed model requests. Each raw value is a metric label.
+    package enum FailureClass: String, CaseIterable, Sendable {
+        case unavailable, rateLimited, account, refused, rejected, invalidResponse
+    }
+
+    case answerCompleted, answerFailed, approvalRequested
+    case tokensUsed(TokenClass, count: Int)
+    /// A model request failed. The node also logs the message.
+    case modelFailed(FailureClass, message: String)
+    case fallbackUsed
+    /// A model did not receive some of its tools. The node also logs the message.
+    case toolsOmitted(message: String)
+}
 
 extension Turn {
     /// Increments the metric for `event` if the turn succeeds.

@@ -46,11 +46,12 @@ public struct ChatMessage: Hashable, Sendable, Codable {
         }
     }
 
-    /// Whether the message contains a call or a result of a tool that Anthropic runs itself.
+    /// Whether the message contains a call or a result of Anthropic's own tools, or its compaction.
     package var hasServerToolParts: Bool {
         parts.contains { part in
             guard case .opaque(let fields) = part, fields.provider == "anthropic" else { return false }
-            return fields.json["type"]?.string?.contains("_tool_") == true
+            let type = fields.json["type"]?.string ?? ""
+            return type.contains("_tool_") || type == "compaction"
         }
     }
 

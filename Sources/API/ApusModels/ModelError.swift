@@ -23,6 +23,18 @@ public struct ModelError: RetryAdvising, Hashable, Sendable, CustomStringConvert
         case invalidRequest
     }
 
+    /// The reason for a failure that a retry cannot fix. It refines `Code`, which cannot gain cases, because
+    /// released programs switch over it and older nodes decode it.
+    package enum Cause: String, Sendable, Codable {
+        /// A safety stop. The request is never repeated or sent to another model.
+        case refusal
+        /// The provider cannot process a part of the conversation.
+        case content
+        /// The account or the model's configuration is at fault.
+        case account
+        case unknown
+    }
+
     /// The category of the error.
     public var code: Code
     /// The error message.
@@ -33,6 +45,9 @@ public struct ModelError: RetryAdvising, Hashable, Sendable, CustomStringConvert
     public var retryAdvice: RetryAdvice
     /// Whether the output violates its schema, which the model can correct in a retry.
     package var isSchemaMismatch: Bool = false
+    package var cause: Cause?
+    /// The text that a chat's clients receive instead of `message`, which can reveal details of the account.
+    package var publicMessage: String?
 
     /// Creates an error. Without `retryAdvice`, the code determines whether the step retries.
     public init(_ code: Code, _ message: String, status: Int? = nil, retryAdvice: RetryAdvice? = nil) {

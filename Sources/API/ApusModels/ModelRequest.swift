@@ -26,6 +26,8 @@ public struct ModelRequest: Hashable, Sendable {
     public var temperature: Double?
     /// The contents of the files in `messages`, by blob ID. A workflow loads them before each attempt.
     public var fileContents: [String: [UInt8]] = [:]
+    /// The end of `system` that is specific to this conversation. Other conversations share the rest.
+    package var systemSuffix: String = ""
 
     /// Creates a request. Each parameter sets the property of the same name.
     public init(

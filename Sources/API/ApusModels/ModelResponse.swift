@@ -25,6 +25,8 @@ public struct ModelResponse: Hashable, Sendable, Codable {
     /// Whether the provider paused while running its server-side tools. To continue, send this message back
     /// in another request.
     public var isPaused: Bool?
+    /// The provider's name for an abnormal finish reason, and its explanation if it gave one.
+    public var finishDetail: String?
 
     /// Creates a response that contains the generated message.
     public init(message: ChatMessage, finishReason: FinishReason, usage: TokenUsage = TokenUsage()) {
@@ -39,7 +41,7 @@ public struct ModelResponse: Hashable, Sendable, Codable {
     public func output<Value>(_ schema: TypedSchema<Value>) throws(ModelError) -> Value {
         if let failure { throw failure }
         do {
-            return try schema.decode(message.text)
+            return try schema.decode(message.outputText)
         } catch {
             var mismatch = ModelError(.invalidResponse, "\(Self.mismatchPrefix) \(Value.self): \(error)")
             mismatch.isSchemaMismatch = true
@@ -52,11 +54,18 @@ public struct ModelResponse: Hashable, Sendable, Codable {
 
     /// The error for a response that did not end normally.
     package var failure: ModelError? {
+        let detail = finishDetail.map { " (\($0))" } ?? ""
         switch finishReason {
-        case .stop, .toolCalls: nil
-        case .length: ModelError(.invalidRequest, "the output was cut short; raise outputTokensMax")
-        case .contentFilter: ModelError(.invalidRequest, "the model refused: \(message.text.prefix(500))")
-        case .other: ModelError(.invalidResponse, "the provider ended the response before it was complete")
+        case .stop, .toolCalls: return nil
+        case .length: return ModelError(.invalidRequest, "the output was cut short; raise outputTokensMax")
+        case .contentFilter:
+            let text = message.text.isEmpty ? "" : ": \(message.text.prefix(500))"
+            var refusal = ModelError(.invalidRequest, "the model refused\(text)\(detail)")
+            refusal.cause = .refusal
+            return refusal
+        case .other:
+            return ModelError(
+                .invalidResponse, "the provider ended the response before it was complete\(detail)")
         }
     }
 }
@@ -71,6 +80,8 @@ public struct TokenUsage: Hashable, Sendable, Codable {
     public var cachedInputTokens: Int
     /// The number of ``outputTokens`` spent on reasoning, or `nil` if the provider reported none.
     public var reasoningTokens: Int?
+    /// The part of ``inputTokens`` that was written to the provider's cache, or `nil` if there is none.
+    public var cacheWriteTokens: Int?
 
     /// Creates a value from token counts.
     public init(inputTokens: Int = 0, outputTokens: Int = 0, cachedInputTokens: Int = 0) {
@@ -89,6 +100,14 @@ public struct TokenUsage: Hashable, Sendable, Codable {
             outputTokens: left.outputTokens + right.outputTokens,
             cachedInputTokens: left.cachedInputTokens + right.cachedInputTokens
         ).withReasoningTokens((left.reasoningTokens ?? 0) + (right.reasoningTokens ?? 0))
+            .withCacheWriteTokens((left.cacheWriteTokens ?? 0) + (right.cacheWriteTokens ?? 0))
+    }
+
+    /// Returns a copy with `cacheWriteTokens` set. Zero is stored as nil.
+    package func withCacheWriteTokens(_ tokens: Int?) -> Self {
+        var usage = self
+        usage.cacheWriteTokens = tokens == 0 ? nil : tokens
+        return usage
     }
 
     /// Returns a copy with `reasoningTokens` set. Zero is stored as nil.

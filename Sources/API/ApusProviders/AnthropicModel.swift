@@ -56,7 +56,8 @@ public struct AnthropicModel: ProviderModel {
             model: settings.name, defaultOutputTokensMax: defaultOutputTokensMax,
             extraBody: settings.extraBody, cachesPrompts: cachesPrompts)
         return try await endpoint.respond(
-            body: writer.body(of: request.alternating), headers: fields, settings: settings,
+            body: writer.body(of: request.describingGeneratedFiles.alternating), headers: fields,
+            settings: settings,
             decoder: AnthropicDecoder(), onDelta: onDelta)
     }
 }

@@ -53,7 +53,8 @@ public struct OpenAIModel: ProviderModel {
             model: settings.name, outputLimitName: outputLimitName.rawValue, extraBody: settings.extraBody,
             isStrict: usesStrictSchemas)
         return try await endpoint.respond(
-            body: writer.body(of: writer.withValidCallIDs(request.alternating)), headers: fields,
+            body: writer.body(of: writer.withValidCallIDs(request.describingGeneratedFiles.alternating)),
+            headers: fields,
             settings: settings,
             decoder: OpenAIDecoder(idPrefix: "call_\(request.messages.count)"), onDelta: onDelta)
     }

@@ -10,6 +10,9 @@ import ApusModels
 public struct OpenAIResponsesModel: ProviderModel {
     /// The settings that all providers support, such as the model's name.
     public var settings: ProviderSettings
+    /// Whether requests set a cache breakpoint after the system prompt, so that all chats share its entry.
+    /// The default is `true` for GPT-5.6 and later at `api.openai.com`. Earlier models need no breakpoint.
+    public var cachesSystemPrompt: Bool
     private let endpoint: ProviderEndpoint
 
     /// Creates a model. If `baseURL` is `nil`, the URL defaults to the environment variable
@@ -24,6 +27,10 @@ public struct OpenAIResponsesModel: ProviderModel {
         ) { base in
             base.hasSuffix("/responses") ? base : (base.isEmpty ? "/v1" : base) + "/responses"
         }
+        let number = name.hasPrefix("gpt-") ? name.dropFirst(4).prefix { $0 != "-" } : ""
+        let version = number.split(separator: ".").compactMap { Int($0) }
+        cachesSystemPrompt =
+            endpoint.url.contains("api.openai.com/") && !version.lexicographicallyPrecedes([5, 6])
     }
 
     /// The names of the provider and the model.
@@ -31,9 +38,10 @@ public struct OpenAIResponsesModel: ProviderModel {
 
     /// Sends `request`, passes incremental output to `onDelta`, and returns the complete response.
     public func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
-        try await endpoint.respond(
-            body: ResponsesRequest(model: settings.name, extraBody: settings.extraBody).body(
-                of: request.alternating),
+        let writer = ResponsesRequest(
+            model: settings.name, extraBody: settings.extraBody, cachesSystemPrompt: cachesSystemPrompt)
+        return try await endpoint.respond(
+            body: writer.body(of: request.alternating),
             headers: endpoint.apiKey.map { ["authorization": "Bearer \($0)"] } ?? [:], settings: settings,
             decoder: ResponsesDecoder(), onDelta: onDelta)
     }

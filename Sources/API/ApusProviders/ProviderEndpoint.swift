@@ -40,6 +40,19 @@ struct ProviderEndpoint: Sendable {
         body: RawJSON, headers: [String: String], settings: ProviderSettings, decoder: some ResponseDecoder,
         onDelta: ModelDeltaHandler
     ) async throws -> ModelResponse {
+        do {
+            return try await exchange(body, headers, settings, decoder, onDelta)
+        } catch var error as ModelError {
+            // Some servers quote the key, and the message is stored and logged. A short key is a placeholder.
+            if let apiKey, apiKey.count >= 12 { error.message.replace(apiKey, with: "[API key]") }
+            throw error
+        }
+    }
+
+    private func exchange(
+        _ body: RawJSON, _ headers: [String: String], _ settings: ProviderSettings,
+        _ decoder: some ResponseDecoder, _ onDelta: ModelDeltaHandler
+    ) async throws -> ModelResponse {
         var call = HTTPCall("POST", url, headers: headers, body: body.bytes, timeout: nil)
         // Do not reuse plain HTTP connections, which are cheap to open. llama.cpp silently closes its
         // connection after a stream, which would fail the next request.
@@ -107,10 +120,15 @@ struct ProviderEndpoint: Sendable {
             )
             if answer.status == 404 || answer.body.isEmpty { failure.message += " (POST \(error.url))" }
             return failure
-        case HTTPCallError.unreachable: return ModelError(.unreachable, "\(error)")
+        case HTTPCallError.unreachable:
+            return ModelError(.unreachable, "\(error)").shown(as: "cannot connect to the provider")
         case HTTPCallError.timedOut: return ModelError(.interrupted, "the provider stopped sending")
-        case is HTTPCallError: return ModelError(.interrupted, "\(error)")
-        case is Unretryable: return ModelError(.invalidRequest, "\(error)")
+        case is HTTPCallError:
+            return ModelError(.interrupted, "\(error)").shown(as: "the connection to the provider failed")
+        case is Unretryable:
+            var failure = ModelError(.invalidRequest, "\(error)").shown(as: "cannot send the request")
+            failure.cause = .account
+            return failure
         default: return error
         }
     }

@@ -85,7 +85,7 @@ extension ActorHost {
         }
         metrics += LatencyMetric.steps.metrics(total.stepDurations)
         metrics += LatencyMetric.commits.metrics(["": total.commitDurations])
-        return metrics + Self.counterMetrics(of: total)
+        return metrics + Self.counterMetrics(of: total) + ModelCounters.metrics(of: total)
     }
 
     private static func counterMetrics(of total: CounterTotals) -> [NodeMetric] {

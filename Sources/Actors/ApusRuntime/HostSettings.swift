@@ -125,6 +125,7 @@ struct HostCounters: Sendable {
     var answersCompleted: UInt64 = 0
     var answersFailed: UInt64 = 0
     var approvalsRequested: UInt64 = 0
+    var models: ModelCounters = .init()
     var deadLetters: UInt64 = 0
     var repliesRepeated: UInt64 = 0
     var runsEnded: UInt64 = 0

@@ -36,6 +36,7 @@ struct UIReader {
         switch type {
         case "start", "finish-step", "finish", "abort", "error", "message-metadata": break
         case "start-step": parts.append(Part(type: "step-start"))
+        case "file", "source-url": parts.append(Part(type: type, state: ""))
         case "reset-step":
             guard let start = parts.lastIndex(where: { $0.type == "step-start" }) else {
                 throw invalidChunkError(chunk)

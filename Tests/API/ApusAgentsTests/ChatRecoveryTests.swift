@@ -152,6 +152,7 @@ struct ChatRecoveryTests {
         let exchange = try await TestNode(model: model) { $0.extraTools = [fill, broken.optional()] }.ask(
             "Go")
         #expect(exchange.toolUses.map(\.state) == [.failed, .failed])
+        #expect(exchange.answer.omittedTools == ["broken"])
         #expect(exchange.answer.status == .completed)
     }
 

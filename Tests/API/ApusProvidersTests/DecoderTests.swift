@@ -158,7 +158,9 @@ struct AnthropicDecoderTests {
             block(4, #"{"type":"tool_use","id":"t","name":"f","caller":{"type":"direct"}}"#),
         ]
         let response = try message(blocks, stop: "tool_use")
-        #expect(response.usage == TokenUsage(inputTokens: 7, outputTokens: 8, cachedInputTokens: 4))
+        #expect(
+            response.usage
+                == TokenUsage(inputTokens: 7, outputTokens: 8, cachedInputTokens: 4).withCacheWriteTokens(2))
         let writer = AnthropicRequest(model: "m", defaultOutputTokensMax: 1)
         let expected = """
             [{"role":"assistant","content":[{"type":"thinking","thinking":"","signature":"a\\/b"},\
@@ -195,6 +197,42 @@ struct AnthropicDecoderTests {
         #expect(writer.body(of: ModelRequest(messages: [response.message, .user("a")]))["container"] == nil)
     }
 
+    @Test("A server-side fallback withdraws the earlier calls and continues the text")
+    func fallbackWithdrawsCalls() throws {
+        let starts = [
+            #"{"type":"thinking","thinking":"t"}"#, #"{"type":"text","text":"Boo"}"#,
+            #"{"type":"tool_use","id":"a","name":"f"}"#, #"{"type":"server_tool_use","id":"s"}"#,
+            #"{"type":"fallback"}"#, #"{"type":"text","text":"king."}"#,
+            #"{"type":"tool_use","id":"b","name":"f"}"#,
+        ]
+        let response = try message(starts.enumerated().map { block($0, $1) }, stop: "tool_use")
+        #expect(summary(response) == ["b f {}"])
+        #expect(response.message.text == "Booking." && response.message.parts.count == 4)
+    }
+
+    @Test("Texts around a server-side tool are separate, and the last one is the typed output")
+    func passagesAreSeparate() throws {
+        let blocks = [
+            block(0, #"{"type":"text","text":"12"}"#), block(1, #"{"type":"server_tool_use"}"#),
+            block(2, #"{"type":"text","text":"[1"}"#, #"{"citation":{"url":"https://a.example"}}"#),
+            block(3, #"{"type":"text","text":"5]"}"#, #"{"citation":{"url":"javascript:x"}}"#),
+        ]
+        let response = try message(blocks, stop: "end_turn")
+        #expect(response.message.text == "12\n\n[15]")
+        #expect(try response.output(TypedSchema([Int].self)) == [15])
+        #expect(response.message.citedSources.map(\.url) == ["https://a.example"])
+    }
+
+    @Test("A refusal keeps the provider's explanation")
+    func refusalIsExplained() throws {
+        let delta: RawJSON = [
+            "stop_reason": "refusal", "stop_details": ["category": "bio", "explanation": "No."],
+        ]
+        let event = #"{"type":"message_delta","delta":\#(delta)}"#
+        let response = try decode([event], with: AnthropicDecoder()).response
+        #expect(response.failure?.message == "the model refused (refusal: bio: No.)")
+    }
+
     @Test("Stop reasons are mapped, including future ones")
     func mapsStopReasons() throws {
         let reasons = ["end_turn", "refusal", "model_context_window_exceeded", "future"]
@@ -202,5 +240,34 @@ struct AnthropicDecoderTests {
             try reasons.map { try message([], stop: $0).finishReason } == [
                 .stop, .contentFilter, .length, .other,
             ])
+    }
+}
+
+@Suite("Responses streams")
+struct ResponsesDecoderTests {
+    @Test("Commentary is streamed and sent back, but is not part of the answer", arguments: [false, true])
+    func commentaryIsSeparate(hasDeltas: Bool) throws {
+        var events: [String] = []
+        for (phase, text) in [("commentary", "[12]"), ("final_answer", "[15]")] {
+            if hasDeltas { events.append(#"{"type":"response.output_text.delta","delta":"\#(text)"}"#) }
+            let item = #"{"type":"message","phase":"\#(phase)","content":[{"text":"\#(text)"}]}"#
+            events.append(#"{"type":"response.output_item.done","item":\#(item)}"#)
+        }
+        events.append(#"{"type":"response.completed","response":{}}"#)
+        let (response, deltas) = try decode(events, with: ResponsesDecoder())
+        var streamed = ""
+        for case .text(let piece) in deltas { streamed += piece }
+        #expect(streamed == "[12]\n\n[15]" && response.message.text == streamed)
+        #expect(response.message.answerText == "[15]")
+        #expect(try response.output(TypedSchema([Int].self)) == [15])
+        let input = ResponsesRequest(model: "m").body(of: ModelRequest(messages: [response.message]))["input"]
+        #expect(input?.elements?.map { $0["phase"]?.string } == ["commentary", "final_answer"])
+    }
+
+    @Test("A message that an earlier release recorded replays with the same text")
+    func recordedMessageKeepsItsText() {
+        let phase = ProviderFields(provider: "openai-responses", json: ["phase": "commentary"])
+        let message = ChatMessage(role: .assistant, parts: [.text("12"), .opaque(phase), .text("15")])
+        #expect(message.answerText == "1215" && message.outputText == "1215")
     }
 }

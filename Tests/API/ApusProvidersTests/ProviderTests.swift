@@ -198,10 +198,56 @@ struct ProviderTests {
         #expect(claude["tools"]?.elements?.map { $0["name"]?.string } == ["getWeather", "addNote", "search"])
         #expect(claude["messages"]?.elements?.last?["content"]?.elements?.last?["cache_control"] != nil)
         #expect(claude["output_config"] == nil)
-        #expect(claude["system"]?.string?.contains("additionalProperties") == true)
+        #expect(claude["system"]?.description.contains("additionalProperties") == true)
         let responses = ResponsesRequest(model: "m").body(of: request)
         #expect(responses["tools"]?.elements?.first?["strict"]?.boolean == true)
         #expect(responses["text"]?["format"]?["strict"]?.boolean == false)
+    }
+
+    @Test("A cache marker ends the part of the system prompt that conversations share")
+    func sharedPromptIsMarked() {
+        var request = ModelRequest(system: "Rules\n\nNotes", messages: [.user("a")])
+        request.systemSuffix = "\n\nNotes"
+        let claude = AnthropicRequest(model: "m", defaultOutputTokensMax: 1, cachesPrompts: true).body(
+            of: request)
+        let gpt = ResponsesRequest(model: "m", cachesSystemPrompt: true).body(of: request)
+        for blocks in [claude["system"], gpt["input"]?.elements?.first?["content"]] {
+            #expect(blocks?.elements?.map { $0["text"]?.string } == ["Rules", "\n\nNotes"])
+            #expect(blocks?.elements?.map { $0.description.contains("cache") } == [true, false])
+        }
+        let models = ["gpt-4o", "gpt-5.5", "gpt-5.6-mini", "gpt-5.10", "gpt-6"].map {
+            OpenAIResponsesModel($0, baseURL: "https://api.openai.com/v1")
+        }
+        #expect(models.map(\.cachesSystemPrompt) == [false, false, true, true, true])
+    }
+
+    @Test("Only Gemini receives a placeholder signature, and only for another model's call")
+    func foreignCallIsSigned() {
+        let own = ProviderFields(provider: "openai", json: ["extra_content": "signed"])
+        let messages = [nil, own].map {
+            ChatMessage(
+                role: .assistant, parts: [.toolCall(ToolCall(id: "a", name: "f", providerFields: $0))])
+        }
+        let counts = ["gemini-3-pro", "qwen3"].map { name in
+            let body = OpenAIRequest(model: name, outputLimitName: "n").body(
+                of: ModelRequest(messages: messages))
+            return body.description.ranges(of: "skip_thought_signature_validator").count
+        }
+        #expect(counts == [1, 0])
+    }
+
+    @Test("A schema with branches at its root becomes an object with the properties of all branches")
+    func rootBranchesAreMerged() throws {
+        let text = """
+            {"oneOf":[{"$ref":"#/$defs/a"},{"properties":{"kind":{"const":2},"url":{}}}],
+             "$defs":{"a":{"properties":{"kind":{"const":1}},"allOf":[{"$ref":"#/$defs/a"}]}}}
+            """
+        let tool = ToolDefinition(
+            name: "f", description: "", inputSchema: try #require(RawJSON(parsing: text)))
+        let schema = tool.portableSchema
+        #expect(schema.members?.map(\.name) == ["$defs", "type", "properties", "description"])
+        #expect(
+            schema["properties"]?.description == #"{"kind":{"anyOf":[{"const":2},{"const":1}]},"url":{}}"#)
     }
 
     @Test("Cancellation ends a stalled call", arguments: API.allCases)

@@ -102,7 +102,10 @@ extension FuzzTarget {
                 }
             }
             guard text == response.message.text else { return "the deltas differ from the text" }
-            guard started.sorted() == response.message.toolCalls.map(\.id).sorted() else {
+            let calls = response.message.toolCalls.map(\.id)
+            // A server-side fallback withdraws the calls that precede it.
+            if bytes.contains(#""fallback""#.utf8) { started.formIntersection(calls) }
+            guard started.sorted() == calls.sorted() else {
                 return "the started calls differ from the message's calls"
             }
             guard (response.usage + response.usage).totalTokens >= 0 else { return "the usage is negative" }

@@ -80,15 +80,15 @@ export class Chat {
   /**
    * Sends a prompt, which appears in `messages` immediately.
    * @param {string} content
-   * @param {{ id?: string, whenBusy?: "queue" | "interrupt" | "reject" }} options
+   * @param {{ id?: string, whenBusy?: "queue" | "interrupt" | "reject", metadata?: unknown }} options
    * @returns {Promise<string>} the prompt's ID, once the prompt is durable
    */
-  send = async (content, { id = uuid(), whenBusy } = {}) => {
+  send = async (content, { id = uuid(), whenBusy, metadata } = {}) => {
     /** @type {Exchange} */
     const local = { prompt: { id, role: "user", parts: [{ type: "text", text: content }] }, isLocal: true }
     if (!this.#exchanges.some(({ prompt }) => prompt.id === id)) this.#exchanges.push(local)
     try {
-      await this.#command("prompt", { content, id, whenBusy })
+      await this.#command("prompt", { content, id, whenBusy, metadata })
     } catch (error) {
       this.#exchanges = this.#exchanges.filter(exchange => exchange !== local)
       this.#publish()

@@ -15,6 +15,9 @@ const toolUpdates = {
   "tool-output-denied": () => ({ state: "output-denied" }),
 }
 
+/** The types of the chunks that are complete parts. @type {readonly string[]} */
+const attachmentTypes = ["file", "source-url", "source-document"]
+
 /** Each change creates a new message object and keeps unchanged parts, so React can compare by identity. */
 export class MessageBuilder {
   /** Whether the final chunk has arrived. */
@@ -34,6 +37,7 @@ export class MessageBuilder {
     const [, textType, phase] = type.match(/^(text|reasoning)-(start|delta|end)$/) ?? []
     if (textType) this.#applyText(textType, phase, chunk)
     else if (Object.hasOwn(toolUpdates, type)) this.#applyTool(chunk)
+    else if (attachmentTypes.includes(type)) this.#setPart(this.message.parts.length, chunk)
     else if (type === "start-step") this.#startStep()
     else if (type === "reset-step") this.#resetStep()
     else if (type === "finish") this.#finish({ status: "completed" })

@@ -346,9 +346,11 @@ export interface Chat {
   subscribe(listener: (state: ChatState) => void): () => void
   /**
    * Sends a prompt, and returns its ID once it is durable. Sending the same `id` again has no effect.
-   * `whenBusy` applies if an answer is in progress; the default is `queue`.
+   * `whenBusy` applies if an answer is in progress; the default is `queue`. Tools receive `metadata`.
    */
-  send(content: string, options?: { id?: string; whenBusy?: "queue" | "interrupt" | "reject" }): Promise<string>
+  send(
+    content: string, options?: { id?: string; whenBusy?: "queue" | "interrupt" | "reject"; metadata?: unknown },
+  ): Promise<string>
   /** Stops the running answer and all queued ones. The partial text is kept. */
   stop(): Promise<void>
   /** Approves or rejects the tool call whose part has this `approval.id`. */
@@ -393,6 +395,10 @@ export interface ChatMessage {
     error?: string
     /** Why the answer waits to retry a model request, and until when. On both the answer and its prompt. */
     wait?: { code: string; message: string; until: string } | null
+    /** The name of the caller who submitted the prompt. */
+    askedBy?: string
+    /** The rejected tools and unavailable tool sets that the model did not receive. */
+    omittedTools?: readonly string[]
     /** The content that the model did not receive for this answer. */
     omissions?: readonly {
       kind: "summarized" | "messages" | "files" | "shortened" | "reasoning"
@@ -400,7 +406,7 @@ export interface ChatMessage {
     }[]
     usage?: {
       steps: number; attempts: number; inputTokens: number; outputTokens: number; cachedInputTokens: number
-      reasoningTokens?: number
+      reasoningTokens?: number; cacheWriteTokens?: number
     }
   }
 }
@@ -410,7 +416,7 @@ export type ChatPart =
   | { type: "text" | "reasoning"; text: string; state?: "streaming" | "done" }
   | ToolPart
 
-/** A file in a prompt's `parts`. `ChatPart` omits it, so that existing exhaustive switches compile. */
+/** A file in a message's `parts`. `ChatPart` omits it, so that existing exhaustive switches compile. */
 export interface FilePart {
   type: "file"
   mediaType: string
@@ -418,6 +424,11 @@ export interface FilePart {
   /** The blob's path on a node. */
   url: string
 }
+
+/** A source that an answer cites. `ChatPart` omits it, like `FilePart`. */
+export type SourcePart =
+  | { type: "source-url"; sourceId: string; url: string; title?: string }
+  | { type: "source-document"; sourceId: string; mediaType: string; title: string }
 
 export interface ToolPart {
   /** `tool-` followed by the tool's name. */

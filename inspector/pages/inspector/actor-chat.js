@@ -79,11 +79,13 @@ export class ActorChat extends View {
       h("h2", role === "user" ? "User" : "Agent", " ", h("small", notes.filter(Boolean).join(" · "))),
       parts.map(part => part.toolCallId !== undefined ? this.#tool(part)
         : part.type === "file" ? attachment(part)
+        : part.sourceId ? h("p.usage", `Source: ${part.url ?? part.title}`)
         : part.text && h("p.text", { class: part.type }, part.text)),
       error && h("p.error", error),
       omissions.map((/** @type {any} */ { kind, firstExchange: first, lastExchange: last }) =>
         h("p.usage", `The model ${omissionTexts[kind] ?? "did not receive all of"} `,
           first === last ? `exchange ${first}.` : `exchanges ${first} to ${last}.`)),
+      metadata.omittedTools && h("p.usage", `Omitted tools: ${metadata.omittedTools.join(", ")}`),
       usage && h("p.usage",
         `${count(usage.inputTokens)} input and ${count(usage.outputTokens)} output tokens, `,
         usage.cachedInputTokens > 0 && `${count(usage.cachedInputTokens)} cached, `,

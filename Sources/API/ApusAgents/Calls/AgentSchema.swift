@@ -76,7 +76,8 @@ enum AgentSchema: String {
         CREATE TABLE agent_exchanges (
             number INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, status TEXT NOT NULL,
             position INTEGER NOT NULL DEFAULT 1, error TEXT, finish_reason TEXT,
-            created_at TEXT NOT NULL DEFAULT (datetime('now')), finished_at TEXT, notes TEXT);
+            created_at TEXT NOT NULL DEFAULT (datetime('now')), finished_at TEXT, notes TEXT,
+            origin TEXT);
         CREATE INDEX agent_unfinished ON agent_exchanges (number) WHERE status IN ('queued', 'running');
         CREATE TABLE agent_messages (
             exchange INTEGER NOT NULL, position INTEGER NOT NULL, parts TEXT NOT NULL,

@@ -1,5 +1,6 @@
 import Apus
 import ApusModels
+import ApusProviders
 
 /// The recorded result of one request to a model. Failures are returned rather than thrown, so that the step
 /// also commits their token usage.
@@ -13,6 +14,8 @@ struct AttemptOutcome<Value: Codable & Sendable>: Codable, Sendable {
     var cost: AttemptCost
     /// The name of the model, which the inspector shows.
     var model: String?
+    /// The refusal, if the response was one but did not fail the attempt.
+    var refusal: String?
 }
 
 /// The token usage of an attempt, as far as it was known when the attempt ended.
@@ -59,17 +62,38 @@ struct AttemptFailureReason: Codable, Sendable {
     /// Whether another model can be tried after this failure. The value is recorded so that a replay makes
     /// the same choice even if the fallback models have changed.
     var hasFallback: Bool?
-    /// Whether the HTTP status indicates that the provider rejected the content of the request.
+    /// Whether the provider may have rejected the content of the request.
     var blamesContent: Bool?
     /// Whether the provider rejected the request with HTTP status 413.
     var isBodyTooLarge: Bool?
     /// The number in `0..<1` that varies the retry delay. It is recorded with the failure, so that the same
     /// turn can publish the time of the retry.
     var jitter: Double?
+    var cause: ModelError.Cause?
+    /// See `ModelError.publicMessage`.
+    var publicMessage: String?
+    /// The tool of a tool set whose definition the provider rejected. The next attempt omits it.
+    var rejectedTool: String?
+    /// Overrides the wording of the message in `isReasoningRejected`.
+    var blamesReasoning: Bool?
+
+    /// Whether another model may receive the request.
+    var allowsFallback: Bool {
+        switch cause {
+        case .refusal: false
+        case .account, .unknown: true
+        case .content, nil: blamesContent == nil && (code != .invalidRequest || isRejection)
+        }
+    }
+
+    func error(afterAttempts attempts: Int) -> ModelCallFailed {
+        ModelCallFailed(code: code, message: message.text, attempts: attempts, publicMessage: publicMessage)
+    }
 
     /// Whether the provider rejected its own signed reasoning, usually because earlier messages have changed.
     var isReasoningRejected: Bool {
-        blamesContent == true
+        if let blamesReasoning { return blamesReasoning }
+        return blamesContent == true
             && ["signature", "thinking", "reasoning", "encrypted"].contains {
                 message.text.lowercased().contains($0)
             }
@@ -88,17 +112,36 @@ extension AttemptFailureReason {
             code: known?.code ?? .unavailable,
             message: FailureMessage(text: text, isSchemaMismatch: known?.isSchemaMismatch == true),
             isRejection: known?.status != nil)
-        if code == .invalidRequest,
-            [400, 422].contains(known?.status) || message.text.contains("image input")
-        {
-            blamesContent = true
-        }
+        cause = known?.cause
+        publicMessage = known == nil ? "the model's client threw an error" : known?.publicMessage
+        let mayBeContent =
+            switch cause {
+            case .content, .unknown: true
+            case .refusal, .account: false
+            case nil: [400, 422].contains(known?.status) || message.text.contains("image input")
+            }
+        if code == .invalidRequest, mayBeContent { blamesContent = true }
         if known?.status == 413 { isBodyTooLarge = true }
         jitter = .random(in: 0..<1)
         switch (error as? any RetryAdvising)?.retryAdvice ?? .byPolicy {
         case .byPolicy: break
         case .never: isRetryable = false
         case .after(let delay): retryAfter = delay
+        }
+    }
+
+    /// Describes the failure of `request`, and identifies a part that the next attempt can omit.
+    init(_ error: any Error, of request: ModelRequest, listedTools: [String], isFallback: Bool) {
+        self.init(error)
+        guard blamesContent == true else { return }
+        if let tool = (error as? ModelError)?.rejectedTool(among: request.tools), listedTools.contains(tool) {
+            rejectedTool = tool
+            blamesContent = nil
+        } else if request.messages.allSatisfy({ $0.withoutProviderData == $0 }) {
+            blamesReasoning = false
+        } else if isFallback {
+            // Servers that share a protocol reject each other's extensions.
+            blamesReasoning = true
         }
     }
 }
@@ -125,6 +168,8 @@ struct RetryState: Codable, Sendable {
     private(set) var correction: String?
     /// Whether requests omit signed reasoning, because the provider has rejected it.
     var omitsReasoning: Bool?
+    /// The tools that requests omit, because the provider has rejected their definitions.
+    private(set) var rejectedTools: [String]?
 
     var attemptCount: Int { failures + interruptions + (redirections ?? 0) }
 
@@ -143,13 +188,17 @@ struct RetryState: Codable, Sendable {
         if reason.isInterruption {
             interruptions += 1
             if interruptions < Self.interruptionsMax { return .zero }
+        } else if let tool = reason.rejectedTool {
+            countRedirection()
+            rejectedTools = (rejectedTools ?? []) + [tool]
+            return .zero
         } else if reason.hasFallback == true {
             countRedirection()
             fallback = (fallback ?? -1) + 1
             if reason.isRetryable { transient = reason }
             return .zero
         } else {
-            if !reason.isRetryable, let transient { reason = transient }
+            if !reason.isRetryable, reason.cause != .refusal, let transient { reason = transient }
             fallback = nil
             transient = nil
             failures += 1
@@ -162,6 +211,6 @@ struct RetryState: Codable, Sendable {
                 return reason.retryAfter ?? policy.delay(after: UInt64(failures), chance: chance)
             }
         }
-        throw ModelCallFailed(code: reason.code, message: reason.message.text, attempts: attemptCount)
+        throw reason.error(afterAttempts: attemptCount)
     }
 }

@@ -39,6 +39,8 @@ public struct Usage: Hashable, Sendable, Codable {
     public var cachedInputTokens = 0
     /// The number of ``outputTokens`` spent on reasoning, or `nil` if no provider has reported it.
     public var reasoningTokens: Int?
+    /// The part of ``inputTokens`` that was written to the provider's cache, or `nil` if there is none.
+    public var cacheWriteTokens: Int?
 
     /// Creates a value with no usage.
     public init() {}

@@ -1,5 +1,6 @@
 import Apus
 import ApusModels
+import ApusProviders
 import ApusTracing
 import Synchronization
 
@@ -26,6 +27,10 @@ final class ModelAttempt: Sendable {
     }
 
     private let state = Mutex(State())
+    /// The names of the tools that come from tool sets. A retry can omit one that the provider rejects.
+    private let listedTools: [String]
+
+    init(listedTools: [String]) { self.listedTools = listedTools }
 
     /// The files that the sent request lacked, because they were deleted or have an unsupported format.
     var unreadableFiles: [Blob] { state.withLock { $0.unreadableFiles } }
@@ -44,24 +49,28 @@ final class ModelAttempt: Sendable {
 
     /// Records the final usage of an attempt whose step was cancelled, and discards the request if it has not
     /// been sent.
-    func settleAsStopped(in db: Database) throws {
+    func settleAsStopped<Definition>(in turn: inout Turn<Definition>) throws {
         let last = state.withLock { state in
             defer { state.request = nil }
             return state
         }
         guard let id = last.id else { return }
-        try UsageLedger(db: db).settle(id, as: last.request == nil ? .stopped : .unsent, last.cost)
+        let wasOpen = try UsageLedger(db: turn.db).settle(
+            id, as: last.request == nil ? .stopped : .unsent, last.cost)
+        if wasOpen { turn.count(tokens: last.cost.reported) }
     }
 
     /// Sends the request. Throws only if the step is cancelled.
     /// - Parameter accept: Converts the response. An error fails the attempt.
     fileprivate func send<Value>(
-        to model: any ChatModel, _ options: ModelOptions, step: StepAttempt, observer: Observer?,
-        accept: @Sendable (ModelResponse) throws -> Value
+        to model: any ChatModel, isFallback: Bool, _ options: ModelOptions, step: StepAttempt,
+        observer: Observer?,
+        accept: @Sendable (ModelResponse, StepAttempt) async throws -> Value
     ) async throws -> AttemptOutcome<Value> {
         try Task.checkCancellation()
         let (request, wasAdmitted) = state.withLock { ($0.request.take(), $0.id != nil) }
         let result: AttemptOutcome<Value>.Result
+        var refusal: String?
         if var request {
             request.outputTokensMax = request.outputTokensMax ?? options.outputTokensMax
             request.temperature = request.temperature ?? options.temperature
@@ -70,14 +79,18 @@ final class ModelAttempt: Sendable {
                 try await request.loadFiles(in: step)
                 state.withLock { [request] in $0.unreadableFiles = request.unreadableFiles(for: model) }
                 let response = try await respond(model, to: request, step: step, observer: observer)
-                let bytes = response.message.contentBytes
+                // The size of an encoded image is unrelated to its tokens.
+                let parts = response.message.parts.compactMap { GeneratedImage.extract(from: $0).rest }
+                let bytes = ChatMessage(role: .assistant, parts: parts).contentBytes
                 state.withLock {
                     $0.cost = .init(reported: response.usage, outputBytes: bytes, isFinal: true)
                 }
-                result = .success(value: try accept(response))
+                result = .success(value: try await accept(response, step))
+                if response.finishReason == .contentFilter { refusal = response.finishDetail ?? "refusal" }
             } catch {
                 try Task.checkCancellation()
-                let reason = AttemptFailureReason(error)
+                let reason = AttemptFailureReason(
+                    error, of: request, listedTools: listedTools, isFallback: isFallback)
                 if let delay = reason.retryAfter { step.pauseLimit(for: delay) }
                 result = .failure(reason: reason)
             }
@@ -88,7 +101,8 @@ final class ModelAttempt: Sendable {
         } else {
             result = .failure(reason: .interruption)
         }
-        return AttemptOutcome(result: result, cost: state.withLock { $0.cost }, model: model.identity?.name)
+        return AttemptOutcome(
+            result: result, cost: state.withLock { $0.cost }, model: model.identity?.name, refusal: refusal)
     }
 
     private func respond(
@@ -148,14 +162,14 @@ extension Workflow {
         try await reserve(options.limit, forStep: Self.modelStepName, after: turn)
     }
 
-    /// Sends the request in a step. The step's turn records the usage and, on success, calls `commit`. If
-    /// `backOff` will wait after a failure, the turn calls `onWait` with the delay.
+    /// Sends the request in a step. The step's turn records the usage and, on success, calls `commit`. After
+    /// a failure, it calls `onFailure` with the time that `backOff` will wait.
     mutating func send<Value>(
         _ attempt: ModelAttempt, id: Int, to model: any ChatModel, _ options: ModelOptions,
         after retries: RetryState,
         observer: ModelAttempt.Observer? = nil,
-        onWait: (@Sendable (inout Turn<Definition>, AttemptFailureReason, Duration) throws -> Void)? = nil,
-        accept: @escaping @Sendable (ModelResponse) throws -> Value,
+        onFailure: (@Sendable (inout Turn<Definition>, AttemptFailureReason, Duration) throws -> Void)? = nil,
+        accept: @escaping @Sendable (ModelResponse, StepAttempt) async throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void
     ) async throws -> AttemptOutcome<Value>.Result {
         // A retry of this step only reports a timeout. Resending the request takes a new step.
@@ -166,22 +180,22 @@ extension Workflow {
             (step: StepAttempt) in
             let models = ([model] + options.fallbacks).dropFirst((retries.fallback ?? -1) + 1)
             var outcome = try await attempt.send(
-                to: models.first ?? model, options, step: step, observer: observer, accept: accept)
-            if models.count > 1, case .failure(var reason) = outcome.result, reason.blamesContent == nil,
-                reason.code != .invalidRequest || reason.isRejection
-            {
+                to: models.first ?? model, isFallback: retries.fallback != nil, options, step: step,
+                observer: observer, accept: accept)
+            if models.count > 1, case .failure(var reason) = outcome.result, reason.allowsFallback {
                 reason.hasFallback = true
                 outcome.result = .failure(reason: reason)
             }
             return outcome
         } commit: { turn, outcome in
             try UsageLedger(db: turn.db).settle(id, outcome)
+            turn.count(outcome, isFallback: retries.fallback != nil)
             switch outcome.result {
             case .success(let value): try commit(&turn, value)
             case .failure(let reason):
                 var retries = retries
                 let delay = try? retries.nextDelay(after: reason, policy: options.retry, jitter: 0)
-                if let delay, delay > .zero { try onWait?(&turn, reason, delay) }
+                try onFailure?(&turn, reason, delay ?? .zero)
             }
         }
         return outcome.result

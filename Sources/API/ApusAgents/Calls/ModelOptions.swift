@@ -43,6 +43,10 @@ public struct ModelCallFailed: Error, Hashable, Sendable, Codable, CustomStringC
     public var message: String
     /// The number of attempts.
     public var attempts: Int
+    var publicMessage: String?
+
+    /// The error without the provider's own text, for a chat's clients.
+    var redacted: Self { Self(code: code, message: publicMessage ?? message, attempts: attempts) }
 
     public var description: String {
         "the model call failed after \(attempts) attempt\(attempts == 1 ? "" : "s") (\(code)): \(message)"

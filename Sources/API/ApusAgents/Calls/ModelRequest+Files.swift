@@ -1,5 +1,6 @@
 import Apus
 import ApusModels
+import ApusProviders
 
 extension ModelRequest {
     /// The maximum size of a request's files. In Base64, it stays below Anthropic's request limit of 32 MB.
@@ -26,6 +27,28 @@ extension ModelRequest {
                 throw ModelError(.unreachable, "cannot read the file \(file.path): \(error.message)")
             }
         }
+    }
+}
+
+extension ChatMessage {
+    /// Moves the images that the model generated into blobs, which keeps them out of the run's history.
+    mutating func storeImages(in step: StepAttempt) async throws {
+        var stored: [MessagePart] = []
+        for part in parts {
+            let (rest, images) = GeneratedImage.extract(from: part)
+            if let rest { stored.append(rest) }
+            for image in images {
+                do {
+                    stored.append(
+                        .file(try await step.blobs.store(image.bytes, contentType: image.contentType)))
+                } catch let error as ActorError {
+                    // A retry would pay for the image again.
+                    throw ModelError(
+                        .invalidResponse, "cannot store an image: \(error.message)", retryAdvice: .never)
+                }
+            }
+        }
+        parts = stored
     }
 }
 

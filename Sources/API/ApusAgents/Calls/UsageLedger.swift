@@ -227,10 +227,12 @@ struct UsageLedger {
     enum Result: String, Codable { case completed, failed, rejected, unsent, interrupted, stopped }
 
     /// Records an attempt's outcome and corrects its estimated usage, unless it is already settled.
-    func settle(_ attempt: Int, as result: Result, _ cost: AttemptCost, error: String? = nil) throws {
+    /// - Returns: Whether this call settled the attempt.
+    @discardableResult
+    func settle(_ attempt: Int, as result: Result, _ cost: AttemptCost, error: String? = nil) throws -> Bool {
         let query: SQL =
             "SELECT scope, input_tokens FROM agent_attempts WHERE id = \(attempt) AND outcome = 'unknown'"
-        guard let open = try db.first(OpenAttempt.self, query) else { return }
+        guard let open = try db.first(OpenAttempt.self, query) else { return false }
         let reported = cost.reported?.clamped ?? TokenUsage()
         var tokens = reported
         if result != .unsent, result != .rejected {
@@ -254,7 +256,9 @@ struct UsageLedger {
         correction.outputTokens = tokens.outputTokens
         correction.cachedInputTokens = tokens.cachedInputTokens
         correction.reasoningTokens = tokens.reasoningTokens
+        correction.cacheWriteTokens = tokens.cacheWriteTokens
         try add(correction, to: try lineage(of: open.scope).map(\.name))
+        return true
     }
 
     /// Returns a scope and its ancestors.
@@ -280,13 +284,19 @@ struct UsageLedger {
                 cached_input_tokens = cached_input_tokens + \(usage.cachedInputTokens)
             WHERE scope IN (\(scopes))
             """)
-        guard let reasoning = usage.reasoningTokens else { return }
-        try AgentSchema.usage.addColumn("reasoning_tokens INTEGER", in: db)
-        try db.execute(
-            """
-            UPDATE agent_usage SET reasoning_tokens = coalesce(reasoning_tokens, 0) + \(reasoning)
-            WHERE scope IN (\(scopes))
-            """)
+        let optionalCounts = [
+            ("reasoning_tokens", usage.reasoningTokens), ("cache_write_tokens", usage.cacheWriteTokens),
+        ]
+        for case (let name, let count?) in optionalCounts {
+            try AgentSchema.usage.addColumn("\(name) INTEGER", in: db)
+            let column = SQL(text: name)
+            try db.execute(
+                """
+                UPDATE agent_usage SET \(column) = coalesce(\(column), 0) + \(count)
+                WHERE scope IN (\(scopes))
+                """
+            )
+        }
     }
 }
 
@@ -306,12 +316,12 @@ extension Usage {
 
 extension TokenUsage {
     /// The counts, clamped so that they are never negative and cannot overflow a total.
-    fileprivate var clamped: TokenUsage {
+    var clamped: TokenUsage {
         func bound(_ count: Int) -> Int { min(max(0, count), 1 << 32) }
         return TokenUsage(
             inputTokens: bound(inputTokens), outputTokens: bound(outputTokens),
             cachedInputTokens: bound(cachedInputTokens)
-        ).withReasoningTokens(reasoningTokens.map(bound))
+        ).withReasoningTokens(reasoningTokens.map(bound)).withCacheWriteTokens(cacheWriteTokens.map(bound))
     }
 }
 

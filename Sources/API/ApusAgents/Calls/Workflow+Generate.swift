@@ -29,7 +29,9 @@ extension Workflow {
         _ name: String, model: any ChatModel, system: String? = nil, messages: [ChatMessage],
         tools: [Tool<Definition>] = [], budget: Budget = .default, options: ModelOptions = ModelOptions()
     ) async throws -> Generation<String> {
-        let loop = ToolLoop(model: model, tools: tools, budget: budget, options: options) { $0.message.text }
+        let loop = ToolLoop(model: model, tools: tools, budget: budget, options: options) {
+            $0.message.answerText
+        }
         return try await loop.run(name, ModelRequest(system: system, messages: messages), in: &self)
     }
 
@@ -50,7 +52,7 @@ extension Workflow {
         let generation = try await loop.run(name, request, in: &self)
         guard let reportFinding, let response = generation.messages.last else { return generation }
         do {
-            try schema.validate(response.text)
+            try schema.validate(response.outputText)
         } catch {
             reportFinding(DeployFinding("\(output) ignores part of \"\(name)\": \(error)", .undecided(name)))
         }
@@ -58,11 +60,13 @@ extension Workflow {
     }
 }
 
-private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
+struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
     let model: any ChatModel
     let tools: [Tool<Definition>]
     let budget: Budget
     let options: ModelOptions
+    /// The origin of the prompt that a sub-agent works on.
+    var origin: PromptOrigin?
     let decode: @Sendable (ModelResponse) throws -> Output
 
     func run(
@@ -76,6 +80,7 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
         try await workflow.turn("\(name)-budget") { turn in
             let ledger = UsageLedger(db: turn.db)
             try ledger.open(scope, parent: try ledger.enclosingScope(outer), budget: budget)
+            toolbox.reportUnavailableSets(in: &turn)
         }
         let inputCount = request.messages.count
         var request = request
@@ -84,7 +89,8 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
         let isTyped = request.outputSchema != nil
         while true {
             let response: ModelResponse = try await workflow.callModel(
-                round == 0 ? name : "\(name)-\(round)", model, request, options, scope: scope, runsTools: true
+                round == 0 ? name : "\(name)-\(round)", model, request, options, scope: scope,
+                runsTools: true, listedTools: toolbox.listedNames
             ) { response in
                 if response.isPaused == true { return response }
                 let hasCalls = !response.message.toolCalls.isEmpty
@@ -113,7 +119,9 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
             let outputs: [ToolOutput] = try await workflow.fanOut("\(name)-calls-\(round)", over: calls) {
                 branch, call in
                 try await toolbox.run(
-                    ToolCallContext(call: call, delegationCount: delegations, usageScope: scope), in: &branch)
+                    ToolCallContext(
+                        call: call, delegationCount: delegations, usageScope: scope, origin: origin),
+                    in: &branch)
                     ?? .toolChanged
             }
             request.messages.append(.tool(zip(calls, outputs).map { $1.result(of: $0) }))

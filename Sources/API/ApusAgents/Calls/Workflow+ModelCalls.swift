@@ -40,10 +40,11 @@ extension Workflow {
 
     mutating func callModel<Value: Codable & Sendable>(
         _ name: String, _ model: any ChatModel, _ request: ModelRequest, _ options: ModelOptions,
-        scope: String?, runsTools: Bool = false, accept: @escaping @Sendable (ModelResponse) throws -> Value
+        scope: String?, runsTools: Bool = false, listedTools: [String] = [],
+        accept: @escaping @Sendable (ModelResponse) throws -> Value
     ) async throws -> Value {
         let result: CallResult<Value> = try await loop(name, state: RetryState()) { loop, retries in
-            let attempt = ModelAttempt()
+            let attempt = ModelAttempt(listedTools: listedTools)
             let isRetry = retries.attemptCount > 0
             let request = request.revised(after: retries)
             try await loop.reserveModelCall(options, before: "count")
@@ -56,7 +57,8 @@ extension Workflow {
             case .denied(let error): return .done(.denied(error: error))
             case .admitted(let id):
                 switch try await loop.send(
-                    attempt, id: id, to: model, options, after: retries, accept: accept, commit: { _, _ in })
+                    attempt, id: id, to: model, options, after: retries,
+                    accept: { response, _ in try accept(response) }, commit: { _, _ in })
                 {
                 case .success(let value): return .done(.success(value: value))
                 case .failure(let reason)
@@ -86,6 +88,7 @@ extension Workflow {
 extension ModelRequest {
     fileprivate func revised(after retries: RetryState) -> ModelRequest {
         var request = self
+        request.tools.removeAll { retries.rejectedTools?.contains($0.name) == true }
         if retries.omitsReasoning == true {
             request.messages = messages.map(\.withoutProviderData).filter { !$0.parts.isEmpty }
         }

@@ -1,4 +1,5 @@
 import Apus
+import ApusModels
 
 /// Content of the transcript that the model did not receive when it wrote an answer.
 public struct Omission: Hashable, Sendable, Codable {
@@ -68,6 +69,17 @@ struct AnswerNotes: Codable, Sendable {
     var deadline: Timestamp?
     /// Whether an earlier answer is stopped if it blocks this queued prompt by waiting for approval.
     var overtakes: Bool?
+    /// The cause of the latest failed request, if a built-in provider classified it.
+    var failureCause: ModelError.Cause?
+    /// The tools that the provider rejected by name. The rest of the answer omits them.
+    var rejectedTools: [String]?
+    /// The optional tool sets that could not be listed.
+    var unavailableSets: [String]?
+
+    var omittedTools: [String]? {
+        let names = [unavailableSets, rejectedTools, accepted?.exclusions.tools].flatMap { $0 ?? [] }
+        return names.isEmpty ? nil : Set(names).sorted()
+    }
 
     var omissions: [Omission]? {
         var all = acceptedOmissions ?? []

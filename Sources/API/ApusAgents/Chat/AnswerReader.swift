@@ -78,7 +78,8 @@ struct AnswerReader<Definition: ChatAgent>: Sendable {
             }
             let endsWhilePaused = isPaused && (endsAtPause || hasStreamEnded)
             if row.status.isFinished || endsWhilePaused {
-                let answer = row.answer(text: stored?.text ?? "", usage: try await usage(of: row))
+                let responses = try await context.db.query(MessageRow.self, row.responsesQuery)
+                let answer = row.answer(responses: responses, usage: try await usage(of: row))
                 return try await output([.end(answer: answer)])
             }
             hasStreamEnded = try await relay(&cursor, endsAtPause: endsAtPause, onWait, output)

@@ -21,14 +21,17 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         var response: ModelResponse
         var treatments: [CallPlan]
         var tag: String
+        /// The origin of the prompt, if the response has calls that receive it.
+        var origin: PromptOrigin?
 
-        func calls(in step: MessageKey) -> [PendingCall] {
-            zip(response.message.toolCalls, treatments).enumerated().map { place, pair in
+        func calls(in step: MessageKey) -> CallBatch {
+            let calls = zip(response.message.toolCalls, treatments).enumerated().map { place, pair in
                 PendingCall(
                     key: CallKey(message: step, place: place), call: pair.0,
                     needsApproval: pair.1.needsApproval, isWorkflow: pair.1.isWorkflow,
                     workflowKind: pair.1.workflowKind)
             }
+            return CallBatch(calls: calls, origin: origin)
         }
     }
 
@@ -41,6 +44,8 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
     /// The number of deleted exchanges when the latest summary was requested. A different count later means
     /// that the summary may be stale.
     private let deletedCountAtPlan: Mutex<Int?> = .init(nil)
+    /// The origin that the latest plan read. A request is sent only after its plan has executed in this run.
+    private let originAtPlan: Mutex<PromptOrigin?> = .init(nil)
 
     init(exchange: Int, planner: StepPlanner, model: any ChatModel) {
         self.exchange = exchange
@@ -62,7 +67,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             ending = (.failed, failure.description)
         }
         try await workflow.turn("end") { [self] turn in
-            try latestAttempt.withLock { $0 }?.settleAsStopped(in: turn.db)
+            try latestAttempt.withLock { $0 }?.settleAsStopped(in: &turn)
             guard let row = try runningExchange(turn.db) else { return }
             try turn.interrupt(row, as: ending.status, error: ending.error)
         }
@@ -78,25 +83,26 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         let isStop: @Sendable (ChatSignal) -> Bool = { [exchange] in $0 == .stopped(exchange: exchange) }
         return try await workflow.loop("answer") { loop in
             let outcome = try await loop.run("work", until: \.chat.signals, where: isStop) {
-                [self] branch -> [PendingCall] in
+                [self] branch -> CallBatch in
                 try await branch.loop("steps", state: CallProgress()) { loop, progress in
                     try await runStep(toolbox, &progress, &loop)
                 }
             }
-            guard case .finished(let calls) = outcome else { return .done(false) }
-            guard !calls.isEmpty else { return .done(true) }
-            try await CallRunner(toolbox: toolbox, watchesForStop: true).run(calls, in: &loop)
+            guard case .finished(let batch) = outcome else { return .done(false) }
+            guard !batch.calls.isEmpty else { return .done(true) }
+            try await CallRunner(toolbox: toolbox, watchesForStop: true, origin: batch.origin).run(
+                batch.calls, in: &loop)
             return .again
         }
     }
 
     /// Makes one model attempt and runs the resulting tool calls.
-    /// - Returns: `.again` to continue, `.done([])` if the answer is finished, or `.done` with the pending
+    /// - Returns: `.again` to continue, an empty batch if the answer is finished, or `.done` with the pending
     ///   calls if they include a workflow tool, in which case the caller runs them.
     private func runStep(
         _ toolbox: Toolbox<Definition>, _ progress: inout CallProgress, _ workflow: inout Workflow<Definition>
-    ) async throws -> LoopStep<[PendingCall]> {
-        let attempt = ModelAttempt()
+    ) async throws -> LoopStep<CallBatch> {
+        let attempt = ModelAttempt(listedTools: toolbox.listedNames)
         try await workflow.reserveModelCall(planner.options.model, before: "plan")
         let plan: StepPlanner.Plan = try await workflow.turn("plan") { [self, progress] turn in
             latestAttempt.withLock { $0 = attempt }
@@ -104,13 +110,15 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             if case .summarize = plan, let count = try Transcript(db: turn.db).deletedCount() {
                 deletedCountAtPlan.withLock { $0 = count }
             }
+            let origin = try runningExchange(turn.db)?.origin
+            originAtPlan.withLock { $0 = origin }
             return plan
         }
-        let calls: [PendingCall]
+        let batch: CallBatch
         var isPaused = false
         switch plan {
-        case .end: return .done([])
-        case .resume(let pending): calls = pending
+        case .end: return .done(CallBatch())
+        case .resume(let pending): batch = pending
         case .summarize(let id, let last, let tokens, let canReduce):
             try await summarize(attempt, id, through: last, tokens, canReduce == true, &progress, &workflow)
             return .again
@@ -119,7 +127,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             progress.rejection = nil
             switch try await respond(attempt, id, at: key, progress, toolbox, &workflow) {
             case .success(let reply):
-                calls = reply.calls(in: key)
+                batch = reply.calls(in: key)
                 isPaused = reply.response.isPaused == true
             case .failure(let reason):
                 // If the request has too many bytes rather than tokens, omit images before summarizing text.
@@ -130,26 +138,41 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                     progress.rejectedTokens = tokens
                     return .again
                 }
-                // Retry with less content. Do not remove messages just because a fallback model rejected
-                // them.
-                let blamesContent = reason.blamesContent == true || reason.code == .contextTooLong
-                let canOmitReasoning = reason.isReasoningRejected && repair == nil
-                if blamesContent, !reason.isRetryable, progress.retries.fallback == nil || canOmitReasoning {
-                    progress.retries.countRedirection()
-                    progress.rejection = reason
-                    return .again
-                }
-                try await workflow.backOff(after: reason, &progress.retries, planner.options.model)
+                try await prepareRetry(after: reason, &progress, &workflow)
                 return .again
             }
         }
         progress.retries = RetryState()
         progress.rejectedTokens = .max
         progress.repair = nil
+        progress.detour = nil
+        let calls = batch.calls
         if isPaused, calls.isEmpty { return .again }
-        guard !calls.isEmpty, !calls.contains(where: \.isWorkflow) else { return .done(calls) }
-        try await CallRunner(toolbox: toolbox, watchesForStop: false).run(calls, in: &workflow)
+        guard !calls.isEmpty, !calls.contains(where: \.isWorkflow) else { return .done(batch) }
+        try await CallRunner(toolbox: toolbox, watchesForStop: false, origin: batch.origin).run(
+            calls, in: &workflow)
         return .again
+    }
+
+    /// Selects a repair or the next model, or waits for a retry.
+    /// - Throws: ``ModelCallFailed`` if no further attempt is allowed.
+    private func prepareRetry(
+        after reason: AttemptFailureReason, _ progress: inout CallProgress,
+        _ workflow: inout Workflow<Definition>
+    ) async throws {
+        let repairs = progress.beginRepair(after: reason)
+        guard !repairs else { return }
+        // A repair for one fallback model does not apply to the next model.
+        if progress.retries.fallback != nil { progress.repair = nil }
+        do {
+            try await workflow.backOff(after: reason, &progress.retries, planner.options.model)
+        } catch let error as ModelCallFailed {
+            guard case .tryingFallbacks(let rejection) = progress.detour, reason.cause != .refusal else {
+                throw error.redacted
+            }
+            progress.detour = .fallbacksFailed
+            progress.rejection = rejection
+        }
     }
 
     private func respond(
@@ -160,12 +183,17 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         let writer = LiveWriter(key)
         return try await workflow.send(
             attempt, id: id, to: model, planner.options.model, after: progress.retries,
-            observer: { try await writer.write($0, in: $1) }, onWait: noteWait,
-            accept: { response in
-                let response = toolbox.markingInvalidCalls(response)
+            observer: { try await writer.write($0, in: $1) },
+            onFailure: { [self] turn, reason, delay in
+                try noteFailure(reason, isFallback: progress.retries.fallback != nil, in: turn.db)
+                try noteWait(&turn, reason, delay)
+            },
+            accept: { [self] response, step in
+                var response = toolbox.markingInvalidCalls(response)
+                try await response.message.storeImages(in: step)
                 // Only the first response must have content. After tool results, an empty response is valid.
                 if key.position == 1, response.finishReason.isNormal, response.message.toolCalls.isEmpty,
-                    response.message.text.allSatisfy(\.isWhitespace)
+                    response.message.files.isEmpty, response.message.text.allSatisfy(\.isWhitespace)
                 {
                     throw ModelError(.invalidResponse, "the response is empty")
                 }
@@ -176,15 +204,23 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                         needsApproval: toolbox.needsApproval($0), isWorkflow: toolbox.isWorkflow($0),
                         workflowKind: toolbox.workflowKind(of: $0))
                 }
-                return Reply(response: response, treatments: treatments, tag: writer.tag)
+                let origin = treatments.isEmpty ? nil : originAtPlan.withLock { $0 }
+                return Reply(response: response, treatments: treatments, tag: writer.tag, origin: origin)
             },
             commit: { [self] turn, reply in
                 let response = reply.response
                 if response.finishReason != .contentFilter {
-                    try progress.repair?.storeReasoningCutoff(in: turn.db)
+                    // The primary model keeps the reasoning that a fallback model rejects.
+                    if progress.retries.fallback == nil {
+                        try progress.repair?.storeReasoningCutoff(in: turn.db)
+                    }
                     // With server-side tools, the reported count is the sum of several internal requests.
                     let tokens = response.message.hasServerToolParts ? nil : response.usage.inputTokens
                     try noteAcceptance(of: attempt, reportedTokens: tokens, in: turn.db)
+                }
+                if let tools = progress.repair?.exclusions?.tools {
+                    turn.count(
+                        .toolsOmitted(message: "the provider rejects one of \(tools.count) listed tools"))
                 }
                 try store(reply, at: key, in: &turn)
             })
@@ -199,15 +235,24 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         try AnswerNotes.update(of: exchange, in: db) { $0.accept(reportedTokens: tokens, adding: lost) }
     }
 
+    private func noteFailure(_ reason: AttemptFailureReason, isFallback: Bool, in db: Database) throws {
+        try AnswerNotes.update(of: exchange, in: db) { notes in
+            // The primary model may accept content that a fallback model cannot process.
+            notes.failureCause = isFallback && reason.cause != .refusal ? .unknown : reason.cause
+            if let tool = reason.rejectedTool { notes.rejectedTools = (notes.rejectedTools ?? []) + [tool] }
+        }
+    }
+
     /// Tells clients why the answer waits, and when the next attempt starts.
     @Sendable private func noteWait(
         _ turn: inout Turn<Definition>, _ reason: AttemptFailureReason, _ delay: Duration
     ) throws {
-        guard let row = try runningExchange(turn.db) else { return }
+        guard delay > .zero, let row = try runningExchange(turn.db) else { return }
+        let message = reason.publicMessage ?? reason.message.text
         let seconds = "+\(min(delay, .days(36_500)) / .seconds(1)) seconds"
         let time = try turn.db.first(String.self, "SELECT strftime('%Y-%m-%dT%H:%M:%SZ', 'now', \(seconds))")
         try AnswerNotes.update(of: exchange, in: turn.db) {
-            $0.wait = time.map { Answer.Wait(code: reason.code, message: reason.message.text, until: $0) }
+            $0.wait = time.map { Answer.Wait(code: reason.code, message: message, until: $0) }
         }
         turn.publish(.changed, in: row.step)
     }
@@ -251,10 +296,10 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         let options = planner.options
         let result: AttemptOutcome<String>.Result = try await workflow.send(
             attempt, id: id, to: options.compaction?.model ?? model, options.model, after: progress.retries,
-            onWait: noteWait,
-            accept: { response in
+            onFailure: noteWait,
+            accept: { response, _ in
                 if let failure = response.failure { throw failure }
-                let text = response.message.text
+                let text = response.message.answerText
                 if text.allSatisfy(\.isWhitespace) {
                     throw ModelError(.invalidResponse, "the summary is empty")
                 }

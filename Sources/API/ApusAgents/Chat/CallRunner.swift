@@ -9,6 +9,7 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
     /// Whether each tool call must listen for its own stop signal. It is false if the caller already listens
     /// for one.
     let watchesForStop: Bool
+    let origin: PromptOrigin?
 
     func run(_ calls: [PendingCall], in workflow: inout Workflow<Definition>) async throws {
         // Run a single call directly, which saves the commit that starting branches would need.
@@ -31,7 +32,8 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
             throw error
         }
         let site = ToolCallContext<Definition>(
-            call: pending.call, delegationCount: delegations, key: key, workflowKind: pending.workflowKind
+            call: pending.call, delegationCount: delegations, key: key, workflowKind: pending.workflowKind,
+            origin: origin
         ) {
             turn, output in
             let changes = try turn.db.execute(

@@ -9,6 +9,8 @@ struct Exclusions: Codable, Sendable {
     var files: [String] = []
     /// Reasoning and other provider-specific data are omitted from the messages before this key.
     var reasoningBefore: MessageKey?
+    /// The names of the omitted tools.
+    var tools: [String]?
 }
 
 /// A reduced request to try after the provider has rejected a conversation.
@@ -66,7 +68,9 @@ struct ContextRepair: Codable, Sendable {
             if reason.isReasoningRejected || tried.reasoningBefore != nil {
                 exclusions.reasoningBefore = step
             }
-            guard context.applying(exclusions).messages() != rejected else { continue }
+            if position > 1 { exclusions.tools = tried.tools }
+            guard exclusions.tools != tried.tools || context.applying(exclusions).messages() != rejected
+            else { continue }
             return Self(at: step, exclusions, rank: rank)
         }
         return nil
@@ -76,9 +80,10 @@ struct ContextRepair: Codable, Sendable {
     /// - Parameters:
     ///   - last: The latest request that the provider accepted.
     ///   - compacts: Whether the chat summarizes long conversations.
+    ///   - listedTools: The names of the tools that come from tool sets.
     static func candidates(
         at step: MessageKey, after reason: AttemptFailureReason, in context: ModelContext,
-        last: AnswerNotes.Request?, compacts: Bool, db: Database
+        last: AnswerNotes.Request?, compacts: Bool, listedTools: [String], db: Database
     ) throws -> [Exclusions] {
         let known = try last?.exclusions ?? Exclusions(messages: stored(in: db).messages)
         let isKnownRequired = last?.step.exchange == step.exchange || known.messages.isEmpty
@@ -113,12 +118,15 @@ struct ContextRepair: Codable, Sendable {
         let older = .start(of: 1)..<middle
         let recent = isTooLong ? [] : [answer..<end, .start(of: answer.exchange)..<end, middle..<end]
         let files = isTooLong ? candidates[candidates.count - 1].files : known.files
-        return candidates
-            + ([end..<end, failed] + recent + [older, .start(of: 0)..<end]).map { range in
-                Exclusions(
-                    messages: known.messages + (range.isEmpty ? [] : [range]), files: files,
-                    reasoningBefore: step)
-            }
+        let shorter = ([end..<end, failed] + recent + [older, .start(of: 0)..<end]).map { range in
+            Exclusions(
+                messages: known.messages + (range.isEmpty ? [] : [range]), files: files, reasoningBefore: step
+            )
+        }
+        guard !listedTools.isEmpty else { return candidates + shorter }
+        // A server can change its tools at any time, and not every provider names the tool that it rejects.
+        let withoutTools = Exclusions(messages: known.messages, files: known.files, tools: listedTools)
+        return candidates + (isTooLong ? shorter + [withoutTools] : [withoutTools] + shorter)
     }
 }
 

@@ -1,5 +1,6 @@
 import Apus
 import ApusModels
+import ApusProviders
 
 /// A user's message to a chat.
 public struct Prompt: Hashable, Sendable, Codable, ExpressibleByStringInterpolation {
@@ -26,6 +27,8 @@ public struct Prompt: Hashable, Sendable, Codable, ExpressibleByStringInterpolat
     public var replacing: String?
     /// Up to 100 images or other files with 20 MiB in total. They must be blobs of the chat's own actor.
     public var files: [Blob]?
+    /// Up to 16 KiB of JSON, which tools receive in their ``PromptOrigin``.
+    public var metadata: PromptMetadata?
 
     /// Creates a prompt with the text `content`.
     public init(_ content: String, id: String? = nil, whenBusy: BusyPolicy? = nil, budget: Budget? = nil) {
@@ -73,7 +76,7 @@ public struct Answer: Hashable, Sendable, Codable {
     public var id: String
     /// The answer's progress or outcome.
     public var status: AnswerStatus
-    /// The text of the last model response.
+    /// The text of the last model response, without commentary.
     public var text: String
     /// The error message, if the status is `failed`.
     public var error: String?
@@ -85,6 +88,12 @@ public struct Answer: Hashable, Sendable, Codable {
     public var omissions: [Omission]?
     /// The reason and the end of the current pause, if the answer waits to retry a model request.
     public var wait: Wait?
+    /// The names of the rejected tools and unavailable tool sets that the model did not receive, if any.
+    public var omittedTools: [String]?
+    /// The sources that the model cited in any step, if any.
+    public var sources: [CitedSource]?
+    /// The images that the model generated in any step, if any.
+    public var files: [Blob]?
 }
 
 /// A prompt together with everything that the agent did to answer it.
@@ -110,6 +119,10 @@ public struct Exchange: Hashable, Sendable, Codable {
     public var createdAt: String?
     /// The time at which the answer ended, in ISO 8601.
     public var finishedAt: String?
+    /// The name of the caller who submitted the prompt, unless that caller was anonymous.
+    public var askedBy: String?
+    /// The metadata of the prompt, if it has any.
+    public var metadata: PromptMetadata?
 
     /// The tool calls of all steps.
     public var toolUses: [ToolUse] { steps.flatMap(\.toolUses) }
@@ -174,13 +187,6 @@ extension [Exchange.Part] {
             guard case .tool(let use) = $0 else { return nil }
             return use
         }
-    }
-
-    var text: String {
-        compactMap { part -> String? in
-            guard case .text(let text) = part else { return nil }
-            return text
-        }.joined()
     }
 
     /// Whether the step is blocked: at least one tool call awaits approval, and no other call can make

@@ -42,7 +42,9 @@ struct ModelContext {
             number >= \(summary?.exchange ?? 0) AND status IN ('stopped', 'failed')
             AND \(ExchangeRow.isNotDeleted)
             """
-        for row in try db.query(ExchangeRow.self, ExchangeRow.query(where: condition)) {
+        let rows = try db.query(ExchangeRow.self, ExchangeRow.query(where: condition))
+        exclusions.messages = suspects(ofRefused: Set(rows.filter(\.wasRefused).map(\.number)))
+        for row in rows {
             let last = MessageKey(exchange: row.number, position: row.position - 1)
             guard let index = recentMessages.firstIndex(where: { $0.key >= last }),
                 case let stored = recentMessages[index], stored.key.exchange == row.number
@@ -51,10 +53,10 @@ struct ModelContext {
             func wasStoppedBeforeAnyStep() throws -> Bool {
                 try isStoppedPrompt && transcript.answer(of: row).usage.steps == 0
             }
-            if row.wasRejected, stored.key.position == 0, !stored.message.files.isEmpty {
+            if row.hasInvalidContent, stored.key.position == 0, !stored.message.files.isEmpty {
                 // A file is the likely cause. If the text was the cause, a repair omits it.
                 exclusions.files += stored.message.files.map(stored.key(of:))
-            } else if try row.wasRejected || row.finishReason == .contentFilter || wasStoppedBeforeAnyStep() {
+            } else if try row.hasInvalidContent || row.wasRefused || wasStoppedBeforeAnyStep() {
                 exclusions.messages.append(last..<MessageKey.start(of: row.number + 1))
             } else if isStoppedPrompt, try transcript.message(row.step)?.modelMessages.isEmpty ?? true {
                 recentMessages[index].message = .user(
@@ -62,6 +64,21 @@ struct ModelContext {
             }
         }
         self = applying(exclusions)
+    }
+
+    /// Returns the messages to omit because several answers in a row were refused.
+    ///
+    /// A refused request is never repeated, so no repair can search for an earlier message that causes the
+    /// refusals. Instead, the second refusal omits one earlier message, and each further one doubles that.
+    private func suspects(ofRefused refused: Set<Int>) -> [Range<MessageKey>] {
+        let keys = recentMessages.map(\.key)
+        return keys.split { !refused.contains($0.exchange) }.compactMap { series in
+            let refusals = series.count { $0.position == 0 }
+            guard refusals > 1, let last = series.last else { return nil }
+            let first = series.startIndex - (1 << min(refusals - 2, 30))
+            let start = first < 0 ? MessageKey.start(of: 0) : keys[first]
+            return start..<MessageKey.start(of: last.exchange + 1)
+        }
     }
 
     var firstExchange: Int { recentMessages.first?.key.exchange ?? 1 }

@@ -32,6 +32,37 @@ struct CallProgress: Codable, Sendable {
     var repair: ContextRepair?
     /// The number of times that the provider has rejected the content of the current summary request.
     var summaryRejections: Int?
+    /// The progress of asking the fallback models after the primary model gave an unknown rejection.
+    var detour: Detour?
+
+    /// An unknown rejection may be unrelated to the conversation, so a repair is the last resort.
+    enum Detour: Codable, Sendable {
+        case tryingFallbacks(rejection: AttemptFailureReason)
+        case fallbacksFailed
+    }
+
+    /// Decides whether the next attempt repairs the request, and records the rejection for its plan.
+    mutating func beginRepair(after reason: AttemptFailureReason) -> Bool {
+        let blamesContent = reason.blamesContent == true || reason.code == .contextTooLong
+        guard blamesContent, !reason.isRetryable else { return false }
+        let canOmitReasoning = reason.isReasoningRejected && repair == nil
+        if !canOmitReasoning {
+            // Do not remove messages just because a fallback model rejected them.
+            guard retries.fallback == nil else { return false }
+            if reason.cause == .unknown, reason.hasFallback == true, !haveFallbacksFailed {
+                detour = .tryingFallbacks(rejection: reason)
+                return false
+            }
+        }
+        retries.countRedirection()
+        rejection = reason
+        return true
+    }
+
+    private var haveFallbacksFailed: Bool {
+        guard case .fallbacksFailed = detour else { return false }
+        return true
+    }
 
     /// Halves the context size limit after the provider rejected `tokens` as too long. Returns whether to
     /// retry.
@@ -55,7 +86,7 @@ struct StepPlanner: Sendable {
         /// `canReduce` is true if a request with less content can be tried after a rejection.
         case summarize(attempt: Int, lastCovered: MessageKey, contextTokens: Int, canReduce: Bool?)
         /// Run these tool calls, which were unfinished when the run was restarted.
-        case resume(calls: [PendingCall])
+        case resume(calls: CallBatch)
     }
 
     let systemPrompt: String?
@@ -81,7 +112,7 @@ struct StepPlanner: Sendable {
             }
             guard pending.isEmpty else {
                 turn.open(row.step.stream)
-                return .resume(calls: pending)
+                return .resume(calls: CallBatch(calls: pending, origin: row.origin))
             }
             turn.finish(row.step.stream)
             row.position += 1
@@ -89,12 +120,18 @@ struct StepPlanner: Sendable {
                 "UPDATE agent_exchanges SET position = \(row.position) WHERE number = \(exchange)")
         }
         if let problem = toolbox.schemaProblem { return try fail(row, problem, &turn) }
-        return try planCall(row, progress, toolbox.definitions, attempt, in: &turn)
+        if !toolbox.unavailableSets.isEmpty, row.notes?.unavailableSets == nil {
+            toolbox.reportUnavailableSets(in: &turn)
+            try AnswerNotes.update(of: exchange, in: turn.db) {
+                $0.unavailableSets = toolbox.unavailableSets.map(\.name)
+            }
+        }
+        return try planCall(row, progress, toolbox, attempt, in: &turn)
     }
 
     /// Plans a request for a summary or a response, and records the content that the request omits.
     private func planCall<Definition: ChatAgent>(
-        _ row: ExchangeRow, _ progress: CallProgress, _ tools: [ToolDefinition], _ attempt: ModelAttempt,
+        _ row: ExchangeRow, _ progress: CallProgress, _ toolbox: Toolbox<Definition>, _ attempt: ModelAttempt,
         in turn: inout Turn<Definition>
     ) throws -> Plan {
         let step = row.step
@@ -105,12 +142,12 @@ struct StepPlanner: Sendable {
         let earlier = row.notes?.accepted?.exclusions ?? Exclusions()
         if let reason = progress.rejection {
             let candidates = try ContextRepair.candidates(
-                at: step, after: reason, in: whole, last: last, compacts: options.compaction != nil, db: db)
+                at: step, after: reason, in: whole, last: last, compacts: options.compaction != nil,
+                listedTools: toolbox.listedNames, db: db)
             repair = (repair ?? ContextRepair(at: step, earlier)).next(
                 after: reason, from: candidates, in: whole)
             guard repair != nil else {
-                let error = ModelCallFailed(
-                    code: reason.code, message: reason.message.text, attempts: progress.retries.attemptCount)
+                let error = reason.error(afterAttempts: progress.retries.attemptCount).redacted
                 return try fail(row, error.description, &turn)
             }
         }
@@ -119,6 +156,8 @@ struct StepPlanner: Sendable {
         let summaries = summaryRequests(whole, last, progress).dropFirst(progress.summaryRejections ?? 0)
         let summary = summaries.first
         if summary == nil, let limit = progress.contextTokensMax { context.clipResults(toFit: limit) }
+        let omitted = (exclusions.tools ?? []) + (row.notes?.rejectedTools ?? [])
+        let tools = toolbox.definitions.filter { !omitted.contains($0.name) }
         let request = try summary?.request ?? request(context, tools, at: step, db)
         // Count a summary as a retry, so that it uses the token budget but not the step budget.
         let admission = try attempt.admit(
@@ -203,8 +242,11 @@ struct StepPlanner: Sendable {
                     to: $0(db), at: step, keepsPrefix: conversation.hasProviderData, db: db)
             } ?? []
         let parts = [systemPrompt, versions.first?.text].compactMap(\.self).filter { !$0.isEmpty }
-        return ModelRequest(
+        var request = ModelRequest(
             system: parts.isEmpty ? nil : parts.joined(separator: "\n\n"),
             messages: conversation.messages(with: versions.dropFirst()), tools: tools)
+        let suffix = (request.system ?? "").utf8.dropFirst(systemPrompt?.utf8.count ?? 0)
+        request.systemSuffix = String(decoding: suffix, as: UTF8.self)
+        return request
     }
 }

@@ -66,7 +66,7 @@ struct Transcript {
 
     func answer(of row: ExchangeRow) throws -> Answer {
         row.answer(
-            text: try message(row.step)?.message.text ?? "",
+            responses: try db.query(MessageRow.self, row.responsesQuery),
             usage: try UsageLedger(db: db).usage(of: UsageLedger.scope(ofExchange: row.number)))
     }
 }
@@ -102,12 +102,15 @@ extension Exchange {
         var steps = messages.dropFirst().map(\.visibleParts)
         // Shorten the tool results of a very large exchange, so that the page fits in a response.
         if messages.contentBytes > TranscriptPage.bytesMax { steps = steps.map { $0.map(\.abbreviated) } }
-        let text = messages.last.flatMap { $0.key == row.step ? $0.message.text : nil } ?? ""
+        let responses = messages.dropFirst().map {
+            MessageRow(exchange: row.number, position: $0.key.position, parts: $0.message.parts)
+        }
         let files = messages.first?.message.files ?? []
         self.init(
             number: row.number, prompt: messages.first?.message.text ?? "", steps: steps,
-            answer: row.answer(text: text, usage: usage), files: files.isEmpty ? nil : files,
-            createdAt: row.createdAt.replacing(" ", with: "T") + "Z", finishedAt: row.finishedAt)
+            answer: row.answer(responses: responses, usage: usage), files: files.isEmpty ? nil : files,
+            createdAt: row.createdAt.replacing(" ", with: "T") + "Z", finishedAt: row.finishedAt,
+            askedBy: row.origin?.caller?.name, metadata: row.origin?.metadata)
     }
 }
 
@@ -135,7 +138,7 @@ extension Database {
             let messages = try Transcript(db: self).messages(where: "exchange = \(row.number)")
             let usage = try UsageLedger(db: self).usage(of: UsageLedger.scope(ofExchange: row.number))
             exchanges.append(Exchange(row, messages, usage: usage))
-            bytes += messages.contentBytes
+            bytes += messages.contentBytes + row.metadataBytes
         }
         return exchanges.reversed()
     }

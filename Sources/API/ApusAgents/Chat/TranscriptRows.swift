@@ -1,5 +1,6 @@
 import Apus
 import ApusModels
+import ApusProviders
 
 /// Identifies a message by its exchange number and its position in that exchange. In each exchange, position
 /// 0 is the prompt, and each later position is one model response.
@@ -54,14 +55,33 @@ struct ExchangeRow: Decodable, Sendable {
     var createdAt: String
     var finishedAt: String?
     var notes: AnswerNotes?
+    var origin: PromptOrigin?
 
+    var metadataBytes: Int { origin?.metadata?.json.bytes.count ?? 0 }
     var wait: Answer.Wait? { status == .running ? notes?.wait : nil }
 
     /// Whether the answer failed because the provider rejected its request. The cause is parsed from the
     /// description of `ModelCallFailed`, the only form that all releases store.
-    var wasRejected: Bool {
+    private var wasRejected: Bool {
         let cause = error?.prefix { $0 != ":" } ?? ""
         return cause.hasSuffix("(invalidRequest)") || cause.hasSuffix("(contextTooLong)")
+    }
+
+    /// Whether the answer ended with a safety stop.
+    var wasRefused: Bool {
+        finishReason == .contentFilter || (wasRejected && notes?.failureCause == .refusal)
+    }
+
+    /// Whether the answer failed because the provider cannot process its content.
+    var hasInvalidContent: Bool { wasRejected && [nil, .content].contains(notes?.failureCause) }
+
+    /// Selects the responses that `answer` needs: the last one, and those that can have sources or files.
+    var responsesQuery: SQL {
+        MessageRow.query(
+            where: """
+                exchange = \(number) AND position > 0
+                AND (position = \(position) OR instr(parts, '"opaque"'))
+                """)
     }
 
     /// The step that is in progress, or the last step.
@@ -82,10 +102,17 @@ struct ExchangeRow: Decodable, Sendable {
 
     static var unfinishedQuery: SQL { query(where: "status IN ('queued', 'running') ORDER BY number") }
 
-    func answer(text: String, usage: Usage) -> Answer {
-        Answer(
-            id: promptID, status: status, text: text, error: error, finishReason: finishReason, usage: usage,
-            omissions: notes?.omissions, wait: wait)
+    func answer(responses: [MessageRow], usage: Usage) -> Answer {
+        let last = ChatMessage(
+            role: .assistant, parts: responses.last { $0.position == position }?.parts ?? [])
+        let all = ChatMessage(role: .assistant, parts: responses.flatMap(\.parts))
+        let sources = all.citedSources
+        let files = all.files
+        return Answer(
+            id: promptID, status: status, text: last.answerText, error: error,
+            finishReason: wasRefused ? .contentFilter : finishReason, usage: usage,
+            omissions: notes?.omissions, wait: wait, omittedTools: notes?.omittedTools,
+            sources: sources.isEmpty ? nil : sources, files: files.isEmpty ? nil : files)
     }
 }
 

@@ -21,14 +21,21 @@ extension Turn where Definition: ChatAgent {
     ///   If the run has ended, the turn fails with `actor.run_ended`.
     @discardableResult
     public mutating func submit(_ prompt: Prompt) throws -> String {
+        try submit(prompt, from: caller)
+    }
+
+    @discardableResult
+    mutating func submit(_ prompt: Prompt, from sender: RequestContext?) throws -> String {
         try Self.validate(prompt)
         try AgentSchema.chat.create(in: db)
         let transcript = Transcript(db: db)
         let message = try message(of: prompt)
+        let origin = PromptOrigin(caller: sender, metadata: prompt.metadata)
         if let withdrawn = try prompt.id.flatMap(transcript.exchange(id:)),
             try transcript.prompt(of: withdrawn) == nil
         {
             try insert(message.parts, at: .start(of: withdrawn.number))
+            try origin.store(for: withdrawn.number, in: db)
             return withdrawn.id
         }
         if let old = prompt.replacing { try deleteForEdit(old, by: prompt.id, message) }
@@ -42,6 +49,7 @@ extension Turn where Definition: ChatAgent {
         let id = try prompt.id ?? db.first(String.self, Self.nextIDQuery) ?? ""
         let number = try db.execute("INSERT INTO agent_exchanges (id, status) VALUES (\(id), 'queued')")
         let exchange = Int(number.lastRowID)
+        try origin.store(for: exchange, in: db)
         if let budget = prompt.budget {
             let scope = UsageLedger.scope(ofExchange: exchange)
             try UsageLedger(db: db).open(scope, parent: UsageLedger.rootScope, budget: budget)
@@ -164,6 +172,10 @@ extension Turn where Definition: ChatAgent {
         }
         if prompt.content.utf8.count > promptBytesMax {
             throw ActorError("invalid_prompt", "the prompt exceeds the limit of \(promptBytesMax) bytes")
+        }
+        if prompt.metadata?.isWithinLimits == false {
+            let limits = "\(PromptMetadata.bytesMax) bytes and \(PromptMetadata.depthMax) levels"
+            throw ActorError("invalid_prompt", "the prompt's metadata is limited to \(limits)")
         }
         if min(prompt.budget?.steps ?? 0, prompt.budget?.tokens ?? 0) < 0 {
             throw ActorError("invalid_prompt", "the prompt's budget must not be negative")

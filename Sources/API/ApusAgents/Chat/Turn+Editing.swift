@@ -16,11 +16,19 @@ extension Turn where Definition: ChatAgent {
     /// A failed answer continues after its last tool results, so those tools do not run again.
     /// - Throws: The `ActorError` `unknown_message`.
     public mutating func regenerateAnswer(id: String) throws {
+        try regenerateAnswer(id: id, metadata: nil)
+    }
+
+    /// Answers a prompt again. If `metadata` is nil, the prompt keeps its metadata.
+    mutating func regenerateAnswer(id: String, metadata: PromptMetadata?) throws {
         let old = try exchange(id)
         let messages = try Transcript(db: db).messages(where: "exchange = \(old.number)")
         try deleteExchanges(old.number...Int.max)
         let prompt = messages.first?.message
-        try submit(Prompt(prompt?.text ?? "", files: prompt?.files ?? [], id: old.id))
+        var repeated = Prompt(prompt?.text ?? "", files: prompt?.files ?? [], id: old.id)
+        repeated.metadata = metadata ?? old.origin?.metadata
+        // The current caller replaces the original one, so that no user can run tools as another user.
+        try submit(repeated)
         let kept = messages.dropFirst().prefix { message in
             guard message.key == old.step else { return true }
             return !message.calls.isEmpty && old.finishReason == nil
@@ -78,9 +86,10 @@ extension Turn where Definition: ChatAgent {
             try db.execute("DELETE FROM agent_details WHERE exchange \(range)")
         }
         try db.execute("DELETE FROM agent_summaries WHERE exchange >= \(numbers.lowerBound)")
+        try AgentSchema.chat.addColumn("origin TEXT", in: db)
         try db.execute(
             """
-            UPDATE agent_exchanges SET id = id || '~' || number || '-answer', error = NULL
+            UPDATE agent_exchanges SET id = id || '~' || number || '-answer', error = NULL, origin = NULL
             WHERE number \(range) AND \(ExchangeRow.isNotDeleted)
             """)
         try reportAttention()

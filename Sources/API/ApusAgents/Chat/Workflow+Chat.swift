@@ -71,17 +71,19 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
         case .first(let message):
             var prompt = message.body
             prompt.id = prompt.id(inMessage: message.number)
-            try await message.complete(try await answer(prompt, &workflow))
+            try await message.complete(try await answer(prompt, from: message.sender, &workflow))
         case .second: try await answerOldest(&workflow)
         }
     }
 
     /// Answers a prompt from the `prompts` queue, and any prompts that are queued before it.
-    private func answer(_ prompt: Prompt, _ workflow: inout Workflow<Definition>) async throws -> Answer {
+    private func answer(
+        _ prompt: Prompt, from sender: RequestContext?, _ workflow: inout Workflow<Definition>
+    ) async throws -> Answer {
         let id: String
         do {
             id = try await workflow.turn("submit") {
-                try $0.submit(prompt)
+                try $0.submit(prompt, from: sender)
             }
         } catch let failure as StepFailure {
             let error = failure.error(as: ActorError.self)?.message ?? failure.message

@@ -4,7 +4,7 @@ import ApusTracing
 
 extension Tool {
     /// The text that the model receives from a tool that returns `Void`.
-    private static var emptyResult: String { "Done." }
+    static var emptyResult: String { "Done." }
 
     // MARK: Steps
 
@@ -22,8 +22,8 @@ extension Tool {
         retry: RetryPolicy = .upTo(3), timeout: Duration? = .seconds(30),
         _ effect: @escaping @Sendable (Input) async throws -> Output
     ) -> Tool {
-        typedTool(name, description, needsApproval) { workflow, input, site in
-            try await workflow.runToolStep(site, retry, timeout) { ToolOutput(try await effect(input)) }
+        step(name, description, needsApproval: needsApproval, retry: retry, timeout: timeout) {
+            (input: Input, _: PromptOrigin) -> Output in try await effect(input)
         }
     }
 
@@ -76,15 +76,8 @@ extension Tool {
         _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
         _ body: @escaping @Sendable (inout Turn<Definition>, Input) throws -> Output
     ) -> Tool {
-        typedTool(name, description, needsApproval, operation: .turn) { workflow, input, site in
-            try await OversizedTurn.$shouldFail.withValue(true) {
-                try await workflow.turn("tool") { turn -> ToolOutput in
-                    let output = ToolOutput(
-                        try TraceSpan.startToolCall(site.call).enclosingTurn { try body(&turn, input) })
-                    try site.storeOrThrow(output, in: &turn)
-                    return output
-                }
-            }
+        turn(name, description, needsApproval: needsApproval) { (turn, input: Input, _) -> Output in
+            try body(&turn, input)
         }
     }
 
@@ -108,8 +101,8 @@ extension Tool {
         _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
         _ body: @escaping @Sendable (inout Workflow<Definition>, Input) async throws -> Output
     ) -> Tool {
-        typedTool(name, description, needsApproval, operation: .join) { workflow, input, site in
-            try await workflow.runToolBranch(name, site) { try await body(&$0, input) }
+        workflow(name, description, needsApproval: needsApproval) { (scope, input: Input, _) -> Output in
+            try await body(&scope, input)
         }
     }
 
@@ -134,9 +127,11 @@ extension Tool {
         typedTool(name, description, false, operation: .join, isAgent: true) {
             (workflow, input: SubAgentInput, site) in
             try await workflow.runToolBranch(name, site) { scope -> String in
-                let answer = try await scope.generate(
-                    "agent", model: model, system: system, messages: [.user(input.task)], tools: tools,
-                    budget: budget, options: options)
+                let loop = ToolLoop(
+                    model: model, tools: tools, budget: budget, options: options, origin: site.origin
+                ) { $0.message.answerText }
+                let request = ModelRequest(system: system, messages: [.user(input.task)])
+                let answer = try await loop.run("agent", request, in: &scope)
                 guard answer.finishReason.isNormal else {
                     throw ToolError("The answer is incomplete (\(answer.finishReason)): \(answer.output)")
                 }
@@ -145,7 +140,7 @@ extension Tool {
         }
     }
 
-    private static func typedTool<Input: Codable & Sendable>(
+    static func typedTool<Input: Codable & Sendable>(
         _ name: String, _ description: String, _ approval: ApprovalRule<Input>,
         operation: RemovedOperation = .step, isAgent: Bool = false,
         execute:
@@ -183,13 +178,15 @@ extension Workflow {
                     }
                 } catch let failure as StepFailure {
                     throw ToolError(failure.message)
+                } catch let failure as ModelCallFailed {
+                    throw failure.redacted
                 }
             }
         }
         return try await join("tool", branch)
     }
 
-    fileprivate mutating func runToolStep(
+    mutating func runToolStep(
         _ site: ToolCallContext<Definition>, _ retry: RetryPolicy, _ timeout: Duration?,
         _ effect: @escaping @Sendable () async throws -> ToolOutput
     ) async throws -> ToolOutput {

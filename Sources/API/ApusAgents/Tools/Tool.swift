@@ -17,23 +17,18 @@ public struct Tool<Definition: DurableActor>: Sendable {
         case function(ToolFunction<Definition>)
         /// A named set of tools that is discovered at run time. The closure receives a step name, and lists
         /// the tools in a step with that name.
-        case set(name: String, @Sendable (String, inout Workflow<Definition>) async throws -> [Tool])
+        case set(
+            name: String, isOptional: Bool,
+            @Sendable (String, inout Workflow<Definition>) async throws -> [Tool])
     }
 
     let content: Content
 
     /// Returns an optional version of a tool set or MCP server. If listing its tools fails, the answer
-    /// continues without them.
+    /// continues without them, and names the set in ``Answer/omittedTools``.
     public func optional() -> Tool {
-        guard case .set(let name, let list) = content else { return self }
-        return Tool(
-            content: .set(name: name) { step, workflow in
-                do {
-                    return try await list(step, &workflow)
-                } catch is StepFailure {
-                    return []
-                }
-            })
+        guard case .set(let name, _, let list) = content else { return self }
+        return Tool(content: .set(name: name, isOptional: true, list))
     }
 
     /// A group of tools that is listed in a step at the start of each answer, such as an MCP server's tools.
@@ -46,7 +41,7 @@ public struct Tool<Definition: DurableActor>: Sendable {
         tools: @escaping @Sendable (Listing) -> [Tool]
     ) -> Tool {
         Tool(
-            content: .set(name: name) { step, workflow in
+            content: .set(name: name, isOptional: false) { step, workflow in
                 tools(try await workflow.step(step, retry: .upTo(3), list))
             })
     }

@@ -70,6 +70,8 @@ struct ToolCallContext<Definition: DurableActor>: Sendable {
     /// The `UsageLedger` scope of the enclosing `generate` call. It is nil in a chat, which looks up its
     /// scope in the database.
     var usageScope: String?
+    /// The origin of the prompt that is being answered, if it has one.
+    var origin: PromptOrigin?
     /// Stores the result in the turn that produced it. Returns `false` if the call already has a result.
     var store: @Sendable (inout Turn<Definition>, ToolOutput) throws -> Bool = { _, _ in true }
 

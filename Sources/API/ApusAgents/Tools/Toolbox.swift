@@ -7,6 +7,10 @@ import ApusTracing
 struct Toolbox<Definition: DurableActor>: Sendable {
     private(set) var definitions: [ToolDefinition] = []
     private var functions: [String: ToolFunction<Definition>] = [:]
+    /// The names of the tools that come from tool sets, and can therefore change without a deploy.
+    private(set) var listedNames: [String] = []
+    /// The optional tool sets that could not be listed.
+    private(set) var unavailableSets: [(name: String, error: String)] = []
 
     /// Collects the tools, and expands each tool set by listing it in a step whose name starts with `name`.
     ///
@@ -19,18 +23,26 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         while let tool = remaining.popLast() {
             switch tool.content {
             case .function(let function): try add(function)
-            case .set(let setName, let list):
+            case .set(let setName, let isOptional, let list):
                 guard setNames.insert(setName).inserted else {
                     throw InvalidTools(description: "two tool sets are named \"\(setName)\"; rename one")
                 }
                 let step = "\(name)-\(setName)"
                 guard recorded.removeValue(forKey: step) != nil || recorded.isEmpty else { continue }
                 do {
-                    remaining += try await list(step, &workflow).reversed()
+                    let listed = try await list(step, &workflow)
+                    remaining += listed.reversed()
+                    for case .function(let function) in listed.map(\.content) {
+                        listedNames.append(function.definition.name)
+                    }
                 } catch var failure as StepFailure {
                     // If the history shows that the answer continued, the tool set was optional in the code
                     // that recorded it, so ignore the failure.
-                    if name == "tools", recorded["answer"] != nil { continue }
+                    let wasOptional = name == "tools" && recorded["answer"] != nil
+                    if isOptional || wasOptional {
+                        unavailableSets.append((setName, failure.message))
+                        continue
+                    }
                     failure.message = "cannot list the tools of \"\(setName)\": \(failure.message)"
                     throw failure
                 }
@@ -51,6 +63,12 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             throw InvalidTools(description: "two tools are named \"\(name)\"; rename one")
         }
         definitions.append(function.definition)
+    }
+
+    func reportUnavailableSets(in turn: inout Turn<Definition>) {
+        for (name, error) in unavailableSets {
+            turn.count(.toolsOmitted(message: "cannot list the tools of \(name): \(error)"))
+        }
     }
 
     /// Throws if any tool may require approval. `generate` calls this because it cannot receive approvals.
@@ -153,7 +171,10 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             do {
                 if let output = try await supervisor(&workflow, work) { return output }
                 return try await fail(ToolOutput.stopped.content, site, in: &workflow)
-            } catch let failure as StepFailure { return try await fail(failure.message, site, in: &workflow) }
+            } catch let failure as StepFailure {
+                let warning = failure.timedOut ? ". The call may have had an effect." : ""
+                return try await fail(failure.message + warning, site, in: &workflow)
+            }
         }
         // Store the result inside the `attempt`, so that the tool's steps are compensated if and only if no
         // result is stored.

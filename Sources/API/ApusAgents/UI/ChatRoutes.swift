@@ -35,7 +35,7 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
     private var staysOpenForApproval: Bool { request.query("hold") == "true" }
 
     func handlePost() async throws -> ActorHTTPResponse {
-        switch try request.decode(ChatRequest.self).command() {
+        switch try request.decode(ChatRequest.self).command(body: request.body) {
         case .submit(let prompt, let files): return try await submit(prompt, files, regenerates: false)
         case .regenerate(let prompt, let files): return try await submit(prompt, files, regenerates: true)
         case .decide(let approvals):
@@ -69,7 +69,7 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
                 if regenerates || prompt.replacing != nil, stored?.text == prompt.content,
                     stored?.files == prompt.files
                 {
-                    try turn.regenerateAnswer(id: known.id)
+                    try turn.regenerateAnswer(id: known.id, metadata: prompt.metadata)
                     return try overtake(known.id, prompt, in: &turn)
                 }
                 if regenerates { prompt.replacing = known.id }

@@ -1,9 +1,12 @@
 import Apus
 import ApusModels
+import ApusProviders
 
 /// Renders stored exchanges as the AI SDK's UI messages.
 enum UIMessage {
     private static let answerSuffix = "-answer"
+    /// The members of a user message's metadata that the chat sets. A client cannot supply them.
+    static let promptFields: Set<String> = ["createdAt", "status", "wait", "askedBy"]
 
     static func answerID(for promptID: String) -> String { promptID + answerSuffix }
 
@@ -26,9 +29,12 @@ enum UIMessage {
         let metadata: RawJSON = [
             "createdAt": exchange.createdAt.map(RawJSON.string),
             "status": .string(exchange.answer.status.rawValue), "wait": exchange.answer.wait?.json,
+            "askedBy": exchange.askedBy.map(RawJSON.string),
         ]
+        let custom = (exchange.metadata?.json.members ?? []).filter { !promptFields.contains($0.name) }
         return [
-            "id": .string(exchange.answer.id), "role": "user", "parts": .array(parts), "metadata": metadata,
+            "id": .string(exchange.answer.id), "role": "user", "parts": .array(parts),
+            "metadata": metadata.merging(.object(custom.map { ($0, $1) })),
         ]
     }
 
@@ -36,7 +42,8 @@ enum UIMessage {
         let stepStart: RawJSON = ["type": "step-start"]
         let parts = exchange.steps.filter { !$0.isEmpty }.flatMap { [stepStart] + $0.map(part) }
         return [
-            "id": .string(answerID(for: exchange.answer.id)), "role": "assistant", "parts": .array(parts),
+            "id": .string(answerID(for: exchange.answer.id)), "role": "assistant",
+            "parts": .array(parts + exchange.answer.uiAttachments),
             "metadata": exchange.answer.uiMetadata.merging([
                 "finishedAt": exchange.finishedAt.map(RawJSON.string)
             ]),
@@ -107,7 +114,7 @@ extension AnswerReader {
         for row in try await self.exchanges(page.query) where bytes < TranscriptPage.bytesMax {
             let stored = try await self.messages(where: "exchange = \(row.number)")
             exchanges.append(Exchange(row, stored, usage: try await usage(of: row)))
-            bytes += stored.contentBytes
+            bytes += stored.contentBytes + row.metadataBytes
         }
         var messages = [RawJSON]()
         var pending = [RawJSON]()
@@ -171,15 +178,35 @@ extension ToolUse {
 }
 
 extension Answer {
+    /// The images and sources of a finished answer. Each is valid as a message part and as a stream chunk.
+    var uiAttachments: [RawJSON] {
+        guard status.isFinished else { return [] }
+        let images = (files ?? []).map { file -> RawJSON in
+            ["type": "file", "mediaType": .string(file.contentType), "url": .string(file.path)]
+        }
+        let citations = (sources ?? []).enumerated().map { index, source -> RawJSON in
+            let part: RawJSON = [
+                "sourceId": .string("source-\(index)"), "title": source.title.map(RawJSON.string),
+            ]
+            guard let url = source.url else {
+                return part.merging(["type": "source-document", "mediaType": "application/octet-stream"])
+            }
+            return part.merging(["type": "source-url", "url": .string(url)])
+        }
+        return images + citations
+    }
+
     var uiMetadata: RawJSON {
         let counts: RawJSON = [
             "steps": .integer(usage.steps), "attempts": .integer(usage.attempts),
             "inputTokens": .integer(usage.inputTokens), "outputTokens": .integer(usage.outputTokens),
             "cachedInputTokens": .integer(usage.cachedInputTokens),
             "reasoningTokens": usage.reasoningTokens.map(RawJSON.integer),
+            "cacheWriteTokens": usage.cacheWriteTokens.map(RawJSON.integer),
         ]
         return [
             "status": .string(status.rawValue), "error": error.map(RawJSON.string), "usage": counts,
+            "omittedTools": omittedTools.map { .array($0.map(RawJSON.string)) },
             "omissions": omissions.flatMap { try? PayloadCoding.encode($0) }.flatMap(RawJSON.init(bytes:)),
         ]
     }

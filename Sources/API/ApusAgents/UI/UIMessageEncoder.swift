@@ -33,7 +33,7 @@ struct UIMessageEncoder {
                 ["type": "tool-input-delta", "toolCallId": .string(id), "inputTextDelta": .string(delta)]
             ]
         case .tool(let use): return chunks(for: use)
-        case .end(let answer): return closeStep() + Self.finalChunks(answer)
+        case .end(let answer): return closeStep() + answer.uiAttachments + Self.finalChunks(answer)
         }
     }
 

@@ -8,6 +8,9 @@ struct AnthropicBlock: Sendable {
     private let name: String
     /// Whether the provider abandoned the block before its end.
     var isIncomplete: Bool = false
+    /// Whether other content separates this text from earlier text. Adjacent text blocks form one passage,
+    /// because each citation has its own block.
+    var startsPassage: Bool = false
     private var initialJSON: RawJSON
     /// The text, the reasoning or the tool input, depending on the type.
     private var content = StreamedText()
@@ -30,6 +33,15 @@ struct AnthropicBlock: Sendable {
         unknownFields.merge(json, except: ["type", "text", "thinking", "signature", "id", "name", "input"])
     }
 
+    var hasText: Bool { type == "text" && !content.text.isEmpty }
+
+    /// Whether the block remains valid after its model was replaced by a server-side fallback.
+    func survivesFallback(in blocks: [AnthropicBlock]) -> Bool {
+        if ["tool_use", "thinking", "redacted_thinking", "connector_text"].contains(type) { return false }
+        guard type.hasSuffix("_tool_use"), let id = initialJSON["id"] else { return true }
+        return blocks.contains { $0.initialJSON["tool_use_id"] == id }
+    }
+
     /// Returns the deltas for any content in the block's start event.
     mutating func start() -> [ModelDelta] {
         callID.map { [.toolCallStart(id: $0, name: name)] } ?? consume(initialJSON.fields)
@@ -39,8 +51,9 @@ struct AnthropicBlock: Sendable {
         switch type {
         case "text":
             if let citation = delta["citation"] { unknownFields.merge(["citations": [citation]], except: []) }
+            let separator = startsPassage && !hasText ? ChatMessage.separator : ""
             let piece = content.append(delta["text"])
-            return piece.isEmpty ? [] : [.text(piece)]
+            return piece.isEmpty ? [] : [.text(separator + piece)]
         case "thinking":
             if let piece = delta["signature"], piece.string != nil {
                 signature += piece.bytes.dropFirst().dropLast()
@@ -74,7 +87,8 @@ struct AnthropicBlock: Sendable {
         switch type {
         case "text":
             guard !content.text.isEmpty else { return [] }
-            return [.text(content.text)]
+            let separator: [MessagePart] = startsPassage ? [.text(ChatMessage.separator)] : []
+            return separator + [.text(content.text)]
                 + (unknownFields.providerFields(provider).map { [.opaque($0)] } ?? [])
         case _ where isIncomplete: return []
         case "thinking":

@@ -9,6 +9,7 @@ package struct AnthropicDecoder: ResponseDecoder {
     /// Maps the server's block index to a position in `blocks`.
     private var blockPositions: [Int: Int] = [:]
     private var stopReason: String?
+    private var stopDetails: RawJSON?
     private var containerID: RawJSON?
     /// The token counts so far, by field name. They are kept because `message_delta` may omit some fields.
     private var tokenCounts: [String: Int] = [:]
@@ -26,6 +27,7 @@ package struct AnthropicDecoder: ResponseDecoder {
             // this event contains the complete message.
             let message = fields["message"]?.fields ?? [:]
             stopReason = message["stop_reason"]?.nonEmptyString
+            stopDetails = message["stop_details"]
             containerID = message["container"]?["id"]
             var deltas = updateUsage(message["usage"])
             for (index, block) in (message["content"]?.elements ?? []).enumerated() {
@@ -49,6 +51,7 @@ package struct AnthropicDecoder: ResponseDecoder {
             return blocks[place].consume(fields["delta"]?.fields ?? [:])
         case "message_delta":
             stopReason = fields["delta"]?["stop_reason"]?.nonEmptyString ?? stopReason
+            stopDetails = fields["delta"]?["stop_details"] ?? stopDetails
             containerID = fields["delta"]?["container"]?["id"] ?? containerID
             return updateUsage(fields["usage"])
         case "message_stop": hasEnded = true
@@ -68,6 +71,11 @@ package struct AnthropicDecoder: ResponseDecoder {
             block.callID == nil || !blocks.contains(where: { $0.callID == block.callID })
         else { throw ModelError(.invalidResponse, "a content block is incomplete or repeated") }
         try ResponseLimits.check(parts: blocks.count + 1)
+        if let lastText = blocks.lastIndex(where: \.hasText) {
+            // A fallback model continues the sentence of the model that it replaces.
+            let between = Set(blocks[lastText...].map(\.type))
+            block.startsPassage = between != ["text"] && !between.contains("fallback")
+        }
         let deltas = block.start()
         blockPositions[index] = blocks.count
         blocks.append(block)
@@ -100,27 +108,27 @@ package struct AnthropicDecoder: ResponseDecoder {
             outputTokens: tokenCounts["output_tokens"] ?? 0,
             cachedInputTokens: tokenCounts["cache_read_input_tokens"] ?? 0
         ).withReasoningTokens(tokenCounts["thinking"])
+            .withCacheWriteTokens(tokenCounts["cache_creation_input_tokens"])
     }
 
     package func response() throws(ModelError) -> ModelResponse {
         guard let stopReason else { throw ModelError(.interrupted, "the stream ended without a stop reason") }
-        let reason: ModelResponse.FinishReason =
-            switch stopReason {
-            case "max_tokens", "model_context_window_exceeded": .length
-            case "refusal": .contentFilter
-            case "end_turn", "stop_sequence", "tool_use":
-                blocks.contains { $0.callID != nil } ? .toolCalls : .stop
-            default: .other
-            }
-        var parts = blocks.flatMap { $0.parts(isTruncated: !reason.isNormal) }
+        let reason = try ReplyTable.finishReason(stopReason)
+        let fallback = blocks.lastIndex { $0.type == "fallback" } ?? 0
+        let valid: [AnthropicBlock] =
+            blocks[..<fallback].filter { $0.survivesFallback(in: blocks) } + blocks[fallback...]
+        var parts = valid.flatMap { $0.parts(isTruncated: !reason.isNormal) }
         if let containerID {
             parts.append(
                 .opaque(
                     ProviderFields(provider: AnthropicRequest.containerProvider, json: ["id": containerID])))
         }
+        let details = [stopReason] + ["category", "explanation"].compactMap { stopDetails?[$0]?.string }
         var response = ModelResponse(
-            message: ChatMessage(role: .assistant, parts: parts), finishReason: reason, usage: usage)
-        if stopReason == "pause_turn", response.message.toolCalls.isEmpty { response.isPaused = true }
+            parts: parts, reason: reason, detail: details.joined(separator: ": "), usage: usage)
+        if case .paused = ReplyTable.finish(stopReason), response.message.toolCalls.isEmpty {
+            response.isPaused = true
+        }
         return response
     }
 }

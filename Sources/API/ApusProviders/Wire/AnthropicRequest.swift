@@ -16,7 +16,7 @@ package struct AnthropicRequest {
     package init(
         model: String, defaultOutputTokensMax: Int, extraBody: RawJSON = [:], cachesPrompts: Bool = false
     ) {
-        self.cachesPrompts = cachesPrompts && extraBody["cache_control"] == nil
+        self.cachesPrompts = cachesPrompts
         self.model = model
         self.defaultOutputTokensMax = defaultOutputTokensMax
         self.extraBody = extraBody
@@ -24,23 +24,38 @@ package struct AnthropicRequest {
 
     package func body(of request: ModelRequest) -> RawJSON {
         let hasTools = !request.tools.isEmpty
-        var request = request
+        var prompt = SystemPrompt(request)
         var config: RawJSON?
         if let schema = request.outputSchema, schema.isEnforceable(allowsOptionalFields: true) {
             config = ["format": ["type": "json_schema", "schema": schema]]
         } else if let schema = request.outputSchema {
             // Put the schema in the prompt, because structured output rejects dictionaries and recursion.
             let instruction = "Give your final response as only a JSON value with this schema: \(schema)"
-            request.system = [request.system, instruction].compactMap(\.self).joined(separator: "\n\n")
+            prompt.append(paragraph: instruction)
         }
+        var system: RawJSON? = Self.isBlank(prompt.text) ? nil : .string(prompt.text)
+        var tools = request.tools.map(Self.tool)
+        // Use the lifetime of automatic caching, because a marker must not precede a longer-lived one.
+        let automaticCaching = extraBody["cache_control"]
+        let marker: RawJSON = ["cache_control": automaticCaching ?? ["type": "ephemeral"]]
+        if cachesPrompts, prompt.hasSharedText {
+            system = prompt.blocks(ofType: "text", marker: marker)
+        } else if cachesPrompts, extraBody["tools"] == nil, extraBody["system"] == nil,
+            let last = tools.popLast()
+        {
+            tools.append(last.merging(marker))
+        }
+        // No later request extends a single typed question, so its cache entry would only cost money.
+        let isSingleQuestion = request.outputSchema != nil && !hasTools && request.messages.count == 1
+        let cachesMessages = cachesPrompts && automaticCaching == nil && !isSingleQuestion
         return .body(
             [
                 ("model", .string(model)),
                 ("max_tokens", .integer(request.outputTokensMax ?? defaultOutputTokensMax)),
-                ("system", request.system.flatMap { Self.isBlank($0) ? nil : .string($0) }),
-                ("messages", .array(Self.messages(of: request, caches: cachesPrompts))),
+                ("system", system),
+                ("messages", .array(Self.messages(of: request, caches: cachesMessages))),
                 ("stream", .boolean(true)),
-                ("tools", hasTools ? .array(request.tools.map(Self.tool)) : nil),
+                ("tools", hasTools ? .array(tools) : nil),
                 ("tool_choice", hasTools ? Self.toolChoice(request.toolChoice) : nil),
                 ("temperature", request.temperature.map(RawJSON.number)),
                 ("output_config", config), ("container", Self.container(of: request.messages)),
@@ -136,7 +151,7 @@ package struct AnthropicRequest {
     private static func tool(_ tool: ToolDefinition) -> RawJSON {
         [
             "name": .string(tool.name), "description": .string(tool.description),
-            "input_schema": tool.inputSchema,
+            "input_schema": tool.portableSchema,
         ]
     }
 

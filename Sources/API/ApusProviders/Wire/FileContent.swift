@@ -32,7 +32,7 @@ enum FileContent {
         imageType(of: bytes) != nil || bytes.starts(with: "%PDF-".utf8) || text(of: blob, bytes) != nil
     }
 
-    private static func imageType(of bytes: [UInt8]) -> String? {
+    static func imageType(of bytes: [UInt8]) -> String? {
         if bytes.starts(with: [0x89, 0x50, 0x4E, 0x47]) { return "image/png" }
         if bytes.starts(with: [0xFF, 0xD8, 0xFF]) { return "image/jpeg" }
         if bytes.starts(with: "GIF87a".utf8) || bytes.starts(with: "GIF89a".utf8) { return "image/gif" }
@@ -103,8 +103,11 @@ extension ModelRequest {
     /// those of an unsupported format.
     package func unreadableFiles(for model: any ChatModel) -> [Blob] {
         let isBuiltIn = model is AnthropicModel || model is OpenAIModel || model is OpenAIResponsesModel
+        let omitsGenerated = isBuiltIn && !(model is OpenAIResponsesModel)
+        let generated = messages.filter { $0.role == .assistant }.flatMap(\.files)
         return messages.flatMap(\.files).filter { file in
-            fileContents[file.id].map { isBuiltIn && !FileContent.supports(file, $0) } ?? true
+            if omitsGenerated, generated.contains(file) { return true }
+            return fileContents[file.id].map { isBuiltIn && !FileContent.supports(file, $0) } ?? true
         }
     }
 

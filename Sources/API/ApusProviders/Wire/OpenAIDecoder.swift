@@ -11,6 +11,8 @@ package struct OpenAIDecoder: ResponseDecoder {
     private var calls: OpenAIToolCalls
     private var unknownFields = UnknownFields()
     private var otherContent: [MessagePart] = []
+    /// The cited URLs, which Perplexity and xAI list beside the choices.
+    private var citations: RawJSON?
     private var hasRefused = false
     private var finishReason: String?
     private var usage = TokenUsage()
@@ -32,6 +34,7 @@ package struct OpenAIDecoder: ResponseDecoder {
             if let delta = choice["delta"] { deltas = try consume(delta: delta) }
             finishReason = choice["finish_reason"]?.nonEmptyString ?? finishReason
         }
+        citations = chunk["citations"] ?? citations
         if let counts = chunk["usage"]?.fields {
             usage.update(from: counts, input: "prompt_tokens", output: "completion_tokens")
             deltas.append(.usage(usage))
@@ -96,20 +99,7 @@ package struct OpenAIDecoder: ResponseDecoder {
         else {
             throw ModelError(.interrupted, "the stream ended without a finish reason")
         }
-        guard !["error", "network_error", "insufficient_system_resource"].contains(finishReason),
-            !finishReason.contains("malformed")
-        else {
-            throw ModelError(.unavailable, "the generation failed: \(finishReason.prefix(100))")
-        }
-        let reason: ModelResponse.FinishReason =
-            switch finishReason {
-            case "length", "model_length", "max_tokens": .length
-            case _ where hasRefused, "content_filter", "refusal", "safety", "sensitive": .contentFilter
-            case "stop", "tool_calls", "function_call", "tool_use", "end_turn", "stop_sequence", "eos",
-                "eos_token":
-                .stop
-            default: .other
-            }
+        let reason = hasRefused ? .contentFilter : try ReplyTable.finishReason(finishReason)
         let toolCalls = try calls.toolCalls(isTruncated: reason != .stop)
         var parts: [MessagePart] = []
         if !reasoning.text.isEmpty {
@@ -121,10 +111,12 @@ package struct OpenAIDecoder: ResponseDecoder {
         if !text.text.isEmpty { parts.append(.text(text.text)) }
         parts += toolCalls.map(MessagePart.toolCall)
         if let fields = unknownFields.providerFields(OpenAIRequest.provider) { parts.append(.opaque(fields)) }
-        // Gemini and vLLM report the finish reason "stop" even after tool calls, so correct it here.
+        if let citations {
+            parts.append(.opaque(ProviderFields(provider: "openai-output", json: ["citations": citations])))
+        }
         return ModelResponse(
-            message: ChatMessage(role: .assistant, parts: parts + otherContent),
-            finishReason: reason == .stop && !toolCalls.isEmpty ? .toolCalls : reason, usage: usage)
+            parts: parts + otherContent, reason: reason, detail: hasRefused ? nil : finishReason, usage: usage
+        )
     }
 }
 
@@ -140,6 +132,7 @@ extension TokenUsage {
         outputTokens = max(visible, (counts["total_tokens"]?.tokenCount ?? 0) - inputTokens)
         let hidden = counts["\(output)_details"]?["reasoning_tokens"]?.tokenCount ?? outputTokens - visible
         if hidden > outputTokens { outputTokens += hidden }
-        self = withReasoningTokens(hidden)
+        let written = counts["\(input)_details"]?["cache_write_tokens"]?.tokenCount ?? cacheWriteTokens
+        self = withReasoningTokens(hidden).withCacheWriteTokens(written)
     }
 }

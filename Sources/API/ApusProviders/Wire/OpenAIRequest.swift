@@ -20,7 +20,7 @@ package struct OpenAIRequest {
 
     package func body(of request: ModelRequest) -> RawJSON {
         let system = request.system.map { Self.message("system", .string($0)) }
-        let messages = (system.map { [$0] } ?? []) + Self.messages(of: request)
+        let messages = (system.map { [$0] } ?? []) + Self.messages(of: request).map(signingForeignCalls)
         let hasTools = !request.tools.isEmpty
         return .body(
             [
@@ -32,6 +32,23 @@ package struct OpenAIRequest {
                 (outputLimitName, request.outputTokensMax.map(RawJSON.integer)),
                 ("temperature", request.temperature.map(RawJSON.number)),
             ], adding: extraBody)
+    }
+
+    /// Adds Google's placeholder signature to the tool calls of another model. Gemini requires a signature on
+    /// the first call of each response.
+    private func signingForeignCalls(in message: RawJSON) -> RawJSON {
+        guard model.lowercased().contains("gemini"), var calls = message["tool_calls"]?.elements,
+            let first = calls.first
+        else { return message }
+        // Gateways carry the signature in members of their own.
+        let hasProviderData =
+            !Set(first.fields.keys).isSubset(of: ["id", "type", "function"])
+            || message["reasoning_details"] != nil
+        guard !hasProviderData else { return message }
+        calls[0] = first.merging([
+            "extra_content": ["google": ["thought_signature": "skip_thought_signature_validator"]]
+        ])
+        return message.merging(["tool_calls": .array(calls)])
     }
 
     private static func message(_ role: RawJSON, _ content: RawJSON) -> RawJSON {
@@ -151,7 +168,7 @@ package struct OpenAIRequest {
     private func tool(_ tool: ToolDefinition) -> RawJSON {
         let function: RawJSON = [
             "name": .string(tool.name), "description": .string(tool.description),
-            "parameters": tool.inputSchema, "strict": strictFlag(tool.inputSchema),
+            "parameters": tool.portableSchema, "strict": strictFlag(tool.inputSchema),
         ]
         return ["type": "function", "function": function]
     }

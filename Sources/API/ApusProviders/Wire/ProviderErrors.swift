@@ -13,11 +13,20 @@ extension ModelError {
         var text = error?["message"]?.string ?? error?.string ?? String(decoding: body, as: UTF8.self)
         // Append the upstream provider's error, which OpenRouter reports in `metadata.raw`.
         if let cause = error?["metadata"]?["raw"] { text += ": \(cause.string ?? cause.description)" }
-        let message = String(text.unicodeScalars.prefix(500))
-        let labels = Set(["code", "type", "status"].compactMap { error?[$0]?.string })
-        let code = Self.code(
-            status: status ?? error?["code"]?.integer, labels: labels, message: message.lowercased())
-        self.init(code, message, status: status)
+        var message = String(text.unicodeScalars.prefix(500))
+        if let parameter = error?["param"]?.nonEmptyString, !message.contains(parameter) {
+            message += " (\(parameter.prefix(200)))"
+        }
+        let upstream = error?["metadata"]?["raw"].map { $0.string.flatMap(RawJSON.init(parsing:)) ?? $0 }
+        let labels = Self.labels(of: upstream?["error"]) + Self.labels(of: error)
+        let row = ReplyTable.row(status: status ?? error?["code"]?.integer, labels: labels, message: message)
+        self.init(row.code, message, status: status)
+        cause = row.cause
+        let summary =
+            cause == .refusal ? "the provider refused the request" : "the provider returned an error"
+        let facts = [summary, status.map { "status \($0)" }, labels.first(where: ReplyTable.isKnown)]
+        publicMessage = facts.compactMap(\.self).joined(separator: ", ")
+        guard cause != .refusal else { return }
         switch header("x-should-retry") {
         case "true": retryAdvice = .byPolicy
         case "false": retryAdvice = .never
@@ -31,43 +40,34 @@ extension ModelError {
         }
     }
 
-    private static func code(status: Int?, labels: Set<String>, message: String) -> Code {
-        if let code = labels.sorted().lazy.compactMap({ specificLabels[$0] }).first { return code }
-        let isRejection = status.map { [400, 413, 422].contains($0) } ?? !labels.contains("rate_limit_error")
-        if isRejection, overflowPhrases.contains(where: { message.contains($0) }) { return .contextTooLong }
-        // llama.cpp and Ollama report an image for a text-only model with status 500, which no retry can fix.
-        if status == 500, message.contains("image input") { return .invalidRequest }
-        if message.contains("credit balance is too low") { return .quotaExceeded }
-        switch status ?? labels.sorted().lazy.compactMap({ statusByLabel[$0] }).first ?? 500 {
-        case 401, 403: return .unauthorized
-        case 402: return .quotaExceeded
-        case 413: return .contextTooLong
-        case 429: return .rateLimited
-        case 408, 409, 425: return .unavailable
-        case 300..<500: return .invalidRequest
-        default: return .unavailable
-        }
+    /// Returns the lowercase codes of an error object, the most specific first.
+    private static func labels(of error: RawJSON?) -> [String] {
+        let fields = error?.fields ?? [:]
+        // Google lists reasons, Anthropic has `details.error_code`, and Azure has `innererror.code`.
+        var labels: [RawJSON?] = (fields["details"]?.elements ?? []).map { $0["reason"] }
+        labels += [fields["details"]?["error_code"], fields["innererror"]?["code"]]
+        labels += ["code", "type", "status"].map { fields[$0] }
+        // OpenRouter's moderation has no code.
+        if fields["metadata"]?["flagged_input"] != nil { labels.append(.string("flagged_input")) }
+        return labels.compactMap { $0?.string?.lowercased() }
     }
 
-    /// Error labels that take precedence over the HTTP status.
-    private static let specificLabels: [String: Code] = [
-        "insufficient_quota": .quotaExceeded, "billing_error": .quotaExceeded,
-        "context_length_exceeded": .contextTooLong, "exceed_context_size_error": .contextTooLong,
-        "too_many_prompt_tokens": .contextTooLong,
-    ]
+    /// Returns a copy whose message is replaced by `text` for a chat's clients.
+    func shown(as text: String) -> Self {
+        var error = self
+        error.publicMessage = text
+        return error
+    }
 
-    /// The HTTP status that corresponds to each error label, for errors that arrive inside a stream.
-    private static let statusByLabel = [
-        "invalid_request_error": 400, "invalid_prompt": 400, "content_filter": 400,
-        "authentication_error": 401, "permission_error": 403,
-        "not_found_error": 404, "request_too_large": 413, "rate_limit_error": 429, "rate_limit_exceeded": 429,
-    ]
-
-    /// Phrases that indicate a context overflow, which some providers report only in the error message.
-    private static let overflowPhrases = [
-        "prompt is too long", "context length", "context window", "context limit",
-        "exceeds the maximum number of tokens", "context size", "prompt length", "input is too long",
-        "input length", "reduce the length", "too large for model", "maximum model length",
-        "model token limit", "too many input tokens",
-    ]
+    /// Returns the name of the tool whose definition the provider rejected. No provider has a field for it,
+    /// but their messages contain the path of the definition or its name.
+    package func rejectedTool(among tools: [ToolDefinition]) -> String? {
+        guard code == .invalidRequest, cause == .unknown else { return nil }
+        // Gemini nests all functions in `tools[0]`.
+        let list = message.contains("function_declarations[") ? "function_declarations" : "tools"
+        return tools.enumerated().first { index, tool in
+            let references = ["\(list)[\(index)]", "\(list).\(index).", "for function '\(tool.name)'"]
+            return references.contains { message.contains($0) }
+        }?.element.name
+    }
 }

@@ -29,6 +29,7 @@ struct ResponseLimits: Sendable {
         }
         guard let json = RawJSON(parsing: event.data) else {
             throw ModelError(.invalidResponse, "an event is not valid JSON: \(event.data.prefix(200))")
+                .shown(as: "an event is not valid JSON")
         }
         return json
     }

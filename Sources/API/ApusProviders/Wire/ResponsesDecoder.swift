@@ -10,6 +10,8 @@ package struct ResponsesDecoder: ResponseDecoder {
     private var reasoning: StreamedText = .init()
     private var items: [RawJSON] = []
     private var startedCalls: [(index: RawJSON?, id: String)] = []
+    /// Whether the next text belongs to another message than the text so far.
+    private var needsSeparator: Bool = false
     private var result: ModelResponse?
 
     package init() {}
@@ -22,7 +24,10 @@ package struct ResponsesDecoder: ResponseDecoder {
         let fields = json.fields
         switch fields["type"]?.string ?? event.name {
         case "response.output_text.delta", "response.refusal.delta":
-            return [.text(text.append(fields["delta"]))]
+            guard fields["delta"]?.nonEmptyString != nil else { return [] }
+            let separator = text.append(text: needsSeparator ? ChatMessage.separator : "")
+            needsSeparator = false
+            return [.text(separator + text.append(fields["delta"]))]
         case "response.reasoning_summary_text.delta", "response.reasoning_text.delta":
             return [.reasoning(reasoning.append(fields["delta"]))]
         case "response.reasoning_summary_part.added" where (fields["summary_index"]?.integer ?? 0) > 0:
@@ -40,6 +45,7 @@ package struct ResponsesDecoder: ResponseDecoder {
         case "response.output_item.done":
             try ResponseLimits.check(parts: items.count + 1)
             if let item = fields["item"] { items.append(item) }
+            if items.last?["type"] == "message", !text.text.isEmpty { needsSeparator = true }
         case "response.completed": return try finish(fields["response"]?.fields ?? [:], isComplete: true)
         case "response.incomplete": return try finish(fields["response"]?.fields ?? [:], isComplete: false)
         case "response.failed": throw ModelError(body: (fields["response"] ?? json).bytes, status: nil)
@@ -69,30 +75,47 @@ package struct ResponsesDecoder: ResponseDecoder {
         let hasRefused = items.contains {
             $0["content"]?.elements?.contains { $0["type"] == "refusal" } ?? false
         }
-        let reason: ModelResponse.FinishReason =
-            switch response["incomplete_details"]?["reason"]?.string {
-            case _ where hasRefused, "content_filter": .contentFilter
-            case "max_output_tokens": .length
-            default: isComplete && response["status"] ?? "completed" == "completed" ? .stop : .other
-            }
-        var message = ChatMessage(
-            role: .assistant, parts: items.flatMap { Self.parts(of: $0, isTruncated: reason != .stop) })
+        let detail = response["incomplete_details"]?["reason"]?.nonEmptyString
+        let isWhole = isComplete && response["status"] ?? "completed" == "completed"
+        let reason =
+            hasRefused ? .contentFilter : try ReplyTable.finishReason(detail ?? (isWhole ? "stop" : "other"))
+        var message = message(isTruncated: reason != .stop)
         if message.text.isEmpty, !text.text.isEmpty { message.parts.append(.text(text.text)) }
         let calls = message.toolCalls
         var deltas = calls.flatMap { start($0, at: nil) }
         guard message.text.utf8.starts(with: text.text.utf8),
             startedCalls.map(\.id).sorted() == calls.map(\.id).sorted()
         else {
+            // A filter can withdraw streamed output. That is a refusal, which must not be retried.
+            let empty = ModelResponse(parts: [], reason: reason, detail: detail, usage: TokenUsage())
+            if reason == .contentFilter, let refusal = empty.failure { throw refusal }
             throw ModelError(.invalidResponse, "the final output differs from the streamed output")
         }
         let rest = String(decoding: message.text.utf8.dropFirst(text.text.utf8.count), as: UTF8.self)
         if !rest.isEmpty { deltas.append(.text(rest)) }
         var usage = TokenUsage()
         usage.update(from: response["usage"]?.fields ?? [:], input: "input_tokens", output: "output_tokens")
-        result = ModelResponse(
-            message: message, finishReason: reason == .stop && !calls.isEmpty ? .toolCalls : reason,
-            usage: usage)
+        result = ModelResponse(parts: message.parts, reason: reason, detail: detail, usage: usage)
         return deltas + [.usage(usage)]
+    }
+
+    /// Converts the output items, and separates the texts of their messages.
+    private func message(isTruncated: Bool) -> ChatMessage {
+        var message = ChatMessage(role: .assistant, parts: [])
+        var textBytes = 0
+        for part in items.flatMap({ Self.parts(of: $0, isTruncated: isTruncated) }) {
+            if case .text(let passage) = part {
+                // The text must equal the deltas, which have no separator if the server did not end the item.
+                let streamed = text.text.utf8.dropFirst(textBytes)
+                if textBytes > 0, streamed.isEmpty || streamed.starts(with: ChatMessage.separator.utf8) {
+                    message.parts.append(.text(ChatMessage.separator))
+                    textBytes += ChatMessage.separator.utf8.count
+                }
+                textBytes += passage.utf8.count
+            }
+            message.parts.append(part)
+        }
+        return message
     }
 
     private static func toolCall(_ item: RawJSON, isTruncated isCutShort: Bool) -> ToolCall? {
@@ -118,8 +141,10 @@ package struct ResponsesDecoder: ResponseDecoder {
         case "message":
             let others = content.flatMap { text($0) == nil ? [$0] : $0["annotations"]?.elements ?? [] }
             let whole = content.compactMap(text).joined()
+            let phase = whole.isEmpty ? nil : item["phase"]
+            let isCommentary = phase != nil && phase != "final_answer"
             let extra: RawJSON = [
-                "phase": whole.isEmpty ? nil : item["phase"],
+                "phase": phase, ChatMessage.commentaryMarker: isCommentary ? .boolean(true) : nil,
                 "annotations": others.isEmpty ? nil : .array(others),
             ]
             return (whole.isEmpty ? [] : [.text(whole)]) + (extra == [:] ? [] : [.opaque(kept(extra))])

@@ -7,18 +7,30 @@ package struct ResponsesRequest {
 
     private let model: String
     private let extraBody: RawJSON
+    private let cachesSystemPrompt: Bool
 
-    package init(model: String, extraBody: RawJSON = [:]) {
+    package init(model: String, extraBody: RawJSON = [:], cachesSystemPrompt: Bool = false) {
+        self.cachesSystemPrompt = cachesSystemPrompt
         self.model = model
         self.extraBody = extraBody
     }
 
     package func body(of request: ModelRequest) -> RawJSON {
         let hasTools = !request.tools.isEmpty
+        var instructions = request.system
+        var input = request.messages.flatMap { Self.items(of: $0, in: request) }
+        let prompt = SystemPrompt(request)
+        if cachesSystemPrompt, prompt.hasSharedText, extraBody["instructions"] == nil {
+            // Only a content block can have a breakpoint.
+            let content = prompt.blocks(
+                ofType: "input_text", marker: ["prompt_cache_breakpoint": ["mode": "explicit"]])
+            input.insert(["role": "developer", "content": content], at: 0)
+            instructions = nil
+        }
         return .body(
             [
-                ("model", .string(model)), ("instructions", request.system.map(RawJSON.string)),
-                ("input", .array(request.messages.flatMap { Self.items(of: $0, in: request) })),
+                ("model", .string(model)), ("instructions", instructions.map(RawJSON.string)),
+                ("input", .array(input)),
                 ("stream", .boolean(true)),
                 ("store", .boolean(false)), ("include", .array(["reasoning.encrypted_content"])),
                 ("tools", hasTools ? .array(request.tools.map(Self.tool)) : nil),
@@ -36,9 +48,9 @@ package struct ResponsesRequest {
             return [["role": "user", "content": content ?? RawJSON.string(message.text)]]
         }
         var items: [RawJSON] = []
-        for part in message.parts {
+        for part in GeneratedImage.restoringCalls(in: message.parts, from: request) {
             switch part {
-            case .text(let text) where !text.isEmpty:
+            case .text(let text) where !text.isEmpty && text != ChatMessage.separator:
                 items.append([
                     "role": .string(message.role == .assistant ? "assistant" : "user"),
                     "content": .string(text),
@@ -64,7 +76,7 @@ package struct ResponsesRequest {
                 // Fields without a type, such as `phase`, belong to the preceding text.
                 if fields.json["type"] != nil {
                     items.append(fields.json)
-                } else if let text = items.popLast() {
+                } else if items.last?["role"] == "assistant", let text = items.popLast() {
                     items.append(text.merging(["phase": fields.json["phase"]]))
                 }
             case .text, .opaque:
@@ -86,7 +98,7 @@ package struct ResponsesRequest {
     private static func tool(_ tool: ToolDefinition) -> RawJSON {
         [
             "type": "function", "name": .string(tool.name), "description": .string(tool.description),
-            "parameters": tool.inputSchema, "strict": strictFlag(tool.inputSchema),
+            "parameters": tool.portableSchema, "strict": strictFlag(tool.inputSchema),
         ]
     }
 

@@ -37,9 +37,9 @@ extension LiveActor: TurnHost {
         shard.executor.postToNextRound { self.whenOutsideTurn(body) }
     }
 
-    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) {
+    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>, by amount: UInt64) {
         assert(shard.isOnShard)
-        shard.counters[keyPath: counter] += 1
+        shard.counters[keyPath: counter] += amount
     }
 
     func didAcceptInput(of request: ShardRequest) {

@@ -2,6 +2,7 @@ import Apus
 import ApusActorCore
 import ApusBase
 import ApusStorage
+import Logging
 
 /// Stores an actor's latest events for future subscribers. Each event's declaration sets how many are kept
 /// (A40).
@@ -37,6 +38,14 @@ final class EventPart: ActorPart {
             case .answerCompleted: host.increment(\.answersCompleted)
             case .answerFailed: host.increment(\.answersFailed)
             case .approvalRequested: host.increment(\.approvalsRequested)
+            case .tokensUsed(let type, let count): host.increment(\.models[type], by: UInt64(clamping: count))
+            case .fallbackUsed: host.increment(\.models.fallbacks)
+            case .modelFailed(let cause, let message):
+                host.increment(\.models[cause])
+                host.logger.warning("\(host.address): a model request failed: \(message.debugDescription)")
+            case .toolsOmitted(let message):
+                host.increment(\.models.toolOmissions)
+                host.logger.warning("\(host.address): tools were omitted: \(message.debugDescription)")
             }
         }
     }

@@ -53,10 +53,12 @@ protocol PartHost: AnyObject {
     /// Calls `body` in a later round of the shard, between turns.
     func scheduleNextRound(_ body: @escaping () -> Void)
     /// Increments a metric.
-    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>)
+    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>, by amount: UInt64)
 }
 
 extension PartHost {
+    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { increment(counter, by: 1) }
+
     /// Writes operations that need not be atomic, starting a new record whenever the pending size limit is
     /// exceeded.
     func recordInBatches(_ operations: [TurnOperation]) {

@@ -143,7 +143,9 @@ final class FakeHost: TurnHost {
     func didAcceptInput(of request: ShardRequest) {}
     func deadlinesChanged() { parts.refreshTimes() }
     func scheduleNextRound(_ body: @escaping () -> Void) { nextRoundCallbacks.append(body) }
-    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { counters[keyPath: counter] += 1 }
+    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>, by amount: UInt64) {
+        counters[keyPath: counter] += amount
+    }
     func runUserCode<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value { try body() }
 }
 

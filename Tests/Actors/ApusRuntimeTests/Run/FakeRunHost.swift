@@ -210,7 +210,9 @@ extension FakeRunHost {
     func touch() {}
     func deadlinesChanged() {}
     func scheduleNextRound(_ body: @escaping () -> Void) { base.scheduleNextRound(body) }
-    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { base.increment(counter) }
+    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>, by amount: UInt64) {
+        base.increment(counter, by: amount)
+    }
     func runUserCode<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value { try body() }
     func didAcceptInput(of request: ShardRequest) {}
     func checkRoom(for messages: [ActorMessage]) throws(ActorError) { try base.checkRoom(for: messages) }

@@ -46,7 +46,9 @@ struct Helpdesk: ChatAgent {
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         let note = Tool<Self>.turn("note", "", needsApproval: .when { !$0.value.isMultiple(of: 2) }) {
-            (turn: inout Turn<Self>, note: Note) -> Void in turn.state.notes.append(note.value)
+            (turn: inout Turn<Self>, note: Note, origin: PromptOrigin) -> Void in
+            guard origin.caller?.name == "operator" else { throw ToolError("the caller is unknown") }
+            turn.state.notes.append(note.value)
         }
         try await workflow.chat(
             model: Model(), tools: [note],

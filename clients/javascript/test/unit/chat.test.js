@@ -77,6 +77,16 @@ test("the text of an abandoned attempt is removed, live and in a replay", async 
   assert.equal(node.chat.state.messages[1].metadata.status, "stopped")
 })
 
+test("images and sources become parts of the answer", async () => {
+  const node = await openChat(running)
+  const parts = [
+    { type: "file", mediaType: "image/png", url: "/blobs/1" },
+    { type: "source-url", sourceId: "source-0", url: "https://a.example" },
+  ]
+  await node.chunks(node.take("uiStream"), ...opening, ...words("a"), ...parts, { type: "finish" })
+  assert.deepEqual(node.chat.state.messages[1].parts.slice(2), parts)
+})
+
 test("a tool call goes through approval to its result", async () => {
   const node = await openChat(running)
   const stream = node.take("uiStream")

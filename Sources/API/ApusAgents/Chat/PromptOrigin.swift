@@ -1,0 +1,51 @@
+import Apus
+import Foundation
+
+/// The verified caller who submitted a prompt, and the metadata that the client sent with it.
+///
+/// ```swift
+/// .step("listOrders", "List the user's orders") { (_: NoInput, origin: PromptOrigin) in
+///     guard let user = origin.caller?.subject else { throw ToolError("The user is not signed in.") }
+///     return try await orders(of: user)
+/// }
+/// ```
+public struct PromptOrigin: Hashable, Sendable {
+    /// The caller's name, claims and scopes at the time of the prompt. It is `nil` if the caller was
+    /// anonymous, or if a run or another actor submitted the prompt.
+    public let caller: RequestContext?
+    /// The client's metadata. The client controls it, so do not use it to grant access.
+    public let metadata: PromptMetadata?
+
+    /// Creates an origin, for example to test a tool.
+    public init(caller: RequestContext? = nil, metadata: PromptMetadata? = nil) {
+        var identity = caller?.name == nil && caller?.claims == nil ? nil : caller
+        identity?.connection = nil
+        identity?.deadline = nil
+        identity?.trace = nil
+        self.caller = identity
+        self.metadata = metadata
+    }
+
+    func store(for exchange: Int, in db: Database) throws {
+        guard self != PromptOrigin() else { return }
+        try AgentSchema.chat.addColumn("origin TEXT", in: db)
+        try db.execute("UPDATE agent_exchanges SET origin = \(self) WHERE number = \(exchange)")
+    }
+}
+
+extension PromptOrigin: Codable {
+    private struct Stored: Codable {
+        var caller: Data?
+        var metadata: PromptMetadata?
+    }
+
+    public init(from decoder: any Decoder) throws {
+        let stored = try Stored(from: decoder)
+        self.init(
+            caller: try stored.caller.map { try RequestContext.decode(Array($0)) }, metadata: stored.metadata)
+    }
+
+    public func encode(to encoder: any Encoder) throws {
+        try Stored(caller: caller.map { Data($0.encoded()) }, metadata: metadata).encode(to: encoder)
+    }
+}

@@ -1,0 +1,86 @@
+import ApusClient
+import ApusHTTP
+import ApusTesting
+import Testing
+
+@testable import ApusAgents
+
+extension PromptOrigin {
+    fileprivate var summary: String { "\(caller?.subject ?? "anonymous") \(metadata?.json ?? .null)" }
+}
+
+@Suite("The caller and the metadata of a prompt", .timeLimit(.minutes(2)))
+struct PromptOriginTests {
+    private func start(calling calls: ScriptedModel.Reply = .call("step")) async throws -> TestNode<Shop> {
+        func model(_ calls: ScriptedModel.Reply) -> ScriptedModel {
+            ScriptedModel { $0.messages.last?.toolResults.first.map { .text($0.content) } ?? calls }
+        }
+        let step = Tool<Support>.step("step", "") { (_: NoInput, origin) in origin.summary }
+        return try await TestNode(model: model(calls)) {
+            $0.extraTools = [
+                step, .turn("turn", "") { (_, _: NoInput, origin) in origin.summary },
+                .workflow("flow", "", needsApproval: true) { (_, _: NoInput, origin) in origin.summary },
+                .agent("agent", "", model: model(.call("step")), tools: [step]),
+            ]
+        }
+    }
+
+    @Test("Every kind of tool receives the prompt's origin, also after a replay and another user's approval")
+    func toolsReceiveTheOrigin() async throws {
+        let node = try await start(
+            calling: .call("step") + .call("turn") + .call("agent", ["task": "Go"]) + .call("flow"))
+        let ada = try await node.user("ada")
+        var prompt = Prompt("Go", id: "m")
+        prompt.metadata = ["page": 7]
+        _ = try await ada.client.support("a").prompt(prompt)
+        let id = try #require(try await node.exchange("m").toolUses.last?.id)
+        try await node.advance(by: .days(1))
+        try await node.chat.approve(Approval(id: id, approved: true))
+        let exchange = try await node.exchange("m")
+        #expect(exchange.toolUses.map(\.output) == Array(repeating: #"ada {"page":7}"#, count: 4))
+        #expect(exchange.askedBy == "jwt:ada" && exchange.metadata == prompt.metadata)
+    }
+
+    @Test("A queued prompt has its sender, a regeneration has its own caller, and a deletion removes both")
+    func originFollowsTheCaller() async throws {
+        let node = try await start()
+        let ada = try await node.user("ada")
+        let bob = try await node.user("bob")
+        var prompt = Prompt("Go", id: "m")
+        prompt.metadata = PromptMetadata(7)
+        #expect(try await ada.client.support("a").request(prompt, to: \.prompts).text == "ada 7")
+        try await bob.client.support("a").regenerateAnswer("m")
+        #expect(try await node.exchange("m").answer.text == "bob 7")
+        #expect(try await node.ask("Go").answer.text == "anonymous null")
+        try await node.chat.deleteExchange("m")
+        #expect(try await node.chat.column("SELECT id FROM agent_exchanges WHERE origin NOTNULL") == [])
+    }
+
+    @Test("The extra fields of useChat become metadata, which is bounded and cannot name the caller")
+    func extraFieldsBecomeMetadata() async throws {
+        let node = try await start()
+        let page = ChatPage(node)
+        let part: RawJSON = ["type": "text", "text": "Go"]
+        let message: RawJSON = ["id": "m", "role": "user", "parts": [part], "metadata": ["page": 7]]
+        _ = try await HTTP.send(page.call("POST", "", ["id": "chat", "message": message, "askedBy": "ada"]))
+        #expect(try await node.exchange("m").answer.text == #"anonymous {"askedBy":"ada","page":7}"#)
+        let shown = try await page.messages()["messages"]?.elements?.first?["metadata"]
+        #expect(shown?["page"]?.integer == 7 && shown?["askedBy"] == nil)
+        var large = Prompt("Go")
+        large.metadata = PromptMetadata(.string(String(repeating: "x", count: 20_000)))
+        let error = await #expect(throws: ActorError.self) { try await node.chat.prompt(large) }
+        #expect(error?.code == "invalid_prompt")
+    }
+
+    @Test("Pending calls keep the encoding of earlier releases, and the schema allows any metadata")
+    func encodingsAreCompatible() throws {
+        let key = CallKey(message: .start(of: 1), place: 0)
+        let call = PendingCall(
+            key: key, call: ToolCall(id: "a", name: "f"), needsApproval: false, isWorkflow: true)
+        #expect(try PayloadCoding.encode(CallBatch(calls: [call])) == PayloadCoding.encode([call]))
+        let json = try PayloadCoding.encode(CallBatch(calls: [call], origin: PromptOrigin(metadata: [:])))
+        #expect(try PayloadCoding.decode([PendingCall].self, from: json).map(\.key) == [key])
+        let schema = try #require(TypedSchema(Prompt.self).json["properties"]?["metadata"])
+        #expect(!schema.description.contains("boolean"), "\(schema)")
+    }
+}
