@@ -2,9 +2,9 @@ import ApusBase
 import Foundation
 
 /// Parses dates in HTTP headers.
-enum HTTPDate {
+package enum HTTPDate {
     /// Parses the three header formats of RFC 9110, section 5.6.7.
-    static func parse(header: String) -> Date? {
+    package static func parse(header: String) -> Date? {
         var words = header.lowercased().split { " ,-".contains($0) }.dropFirst().filter { $0 != "gmt" }
         guard words.count == 4 else { return nil }
         // Reorder the asctime format, "Sun Nov  6 08:49:37 1994", to day, month, year and time.

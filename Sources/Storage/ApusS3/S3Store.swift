@@ -42,6 +42,23 @@ struct S3Store: BackupStore {
         return Array(response.body.dropFirst(range.lowerBound).prefix(range.count))
     }
 
+    /// Reads the first byte. A response to HEAD has no error code, so it could not show that a key expired.
+    func attributes(of name: String) async throws(OperatorFailure) -> StoredFile? {
+        let response = try await send("GET", name, headers: ["range": "bytes=0-0"])
+        if Self.isAbsent(response) { return nil }
+        // Without a time, only a change of the size is noticed.
+        let modified = response.header("last-modified").flatMap(HTTPDate.parse(header:)) ?? .distantPast
+        if response.status == 416 { return StoredFile(bytes: 0, modified: modified) }
+        try requireSuccess(response, to: "read \(path(name))")
+        guard response.status == 206 else {
+            return StoredFile(bytes: response.body.count, modified: modified)
+        }
+        guard let total = response.header("content-range")?.split(separator: "/").last,
+            let bytes = Int(total), bytes > 0
+        else { throw .ended("cannot read \(path(name)): \(signer.endpoint) did not return its size") }
+        return StoredFile(bytes: bytes, modified: modified)
+    }
+
     func write(_ bytes: [UInt8], to name: String) async throws(OperatorFailure) {
         // Send a checksum, because buckets with Object Lock reject uploads without one.
         let headers = [

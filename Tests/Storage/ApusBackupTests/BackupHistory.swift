@@ -41,6 +41,10 @@ final class MemoryBackupStore: BackupStore {
         files.withLock { $0[name] = File(bytes: bytes, previous: $0[name]?.bytes) }
     }
 
+    func attributes(of name: String) -> StoredFile? {
+        files.withLock { $0[name] }.map { StoredFile(bytes: $0.bytes.count, modified: $0.modifiedAt) }
+    }
+
     func list(_ directory: String) -> [String: StoredFile] {
         let prefix = Array((directory.isEmpty ? "" : directory + "/").utf8)
         var found: [String: StoredFile] = [:]
@@ -105,7 +109,7 @@ final class BackupHistory {
     }
 
     func start(
-        _ node: Int, in folder: MemoryBackupStore, origin: UInt8 = 0, retention: Duration = .seconds(3_600),
+        _ node: Int, in folder: any BackupStore, origin: UInt8 = 0, retention: Duration = .seconds(3_600),
         uploadInterval: Duration = .seconds(3_600)
     ) -> ContinuousBackup {
         var settings = ContinuousBackup.Settings(destination: folder)

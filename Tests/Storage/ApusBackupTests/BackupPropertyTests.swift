@@ -384,6 +384,8 @@ struct BackupPropertyTests {
             """
         let encoder = JSONEncoder()
         encoder.outputFormatting = .sortedKeys
-        #expect(try encoder.encode(#require(Heartbeat.decode(Array(text.utf8)))) == Data(text.utf8))
+        for text in [text, text.replacing(#""time""#, with: #""sequence":6,"time""#)] {
+            #expect(try encoder.encode(#require(Heartbeat.decode(Array(text.utf8)))) == Data(text.utf8))
+        }
     }
 }

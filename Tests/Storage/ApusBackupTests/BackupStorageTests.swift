@@ -98,6 +98,17 @@ final class BackupStorageTests {
         return try await withNode(name) { try await $1.archivist("a").count() }
     }
 
+    @Test("The attributes of one file equal its entry in a listing", arguments: storages)
+    func attributesEqualListing(storage: Storage) async throws {
+        let store = try await open(storage).folder.store
+        try await store.write([1, 2, 3], to: "parts/whole")
+        try await store.write([], to: "parts/empty")
+        let listed = try #require(try await store.list("parts")["whole"])
+        #expect(try await store.attributes(of: "parts/whole") == listed)
+        #expect(try await store.attributes(of: "parts/empty")?.bytes == 0)
+        #expect(try await store.attributes(of: "parts/absent") == nil)
+    }
+
     @Test("A backup stores only changed pages, and every backup restores", arguments: storages)
     func backupStoresOnlyChangedPages(storage: Storage) async throws {
         let (url, options, folder) = try await open(storage, prefix: "backups/flaky")

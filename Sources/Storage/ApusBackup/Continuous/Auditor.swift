@@ -51,6 +51,7 @@ struct Auditor {
     private let timeline: Timeline
     /// The listings of the needed files at the time that they were verified.
     private var verified: [String: StoredFile] = [:]
+    private var baseFiles: BaseFileWatch = BaseFileWatch()
     /// The sizes of the needed segments that the node has uploaded or seen.
     private var segmentSizes: [Segment.Name: ExpectedSize] = [:]
     /// The lost generations for which a repair has been requested.
@@ -75,7 +76,10 @@ struct Auditor {
         let changed = entries.filter { $0.value.hasRecordsAfterBase }
         let start = changed.values.compactMap(\.base?.time).min() ?? generation.time
         let clock = backup.clock()
-        let catalog = try await Catalog(timeline, since: start)
+        let catalog = try await Catalog(timeline, chainsSince: start)
+        backup.hasOlderNodes = catalog.heartbeats.values.contains { heartbeat in
+            heartbeat.sequence == nil && heartbeat.time + Timeline.skewMax > clock.now
+        }
         let isIntact = try await checkFiles(entries, changed: Array(changed.keys), since: start, in: catalog)
         let isCovered = checkPartitions(catalog, at: clock.now)
         checkForSecondWriter(as: generation.node, in: catalog)
@@ -141,15 +145,15 @@ struct Auditor {
     }
 
     /// Adds the files of each partition's current base backup.
-    private func addBaseBackups(
+    private mutating func addBaseBackups(
         of entries: [Int: Generation.Entry], to inventory: inout Inventory
     ) async throws {
         let archive = timeline.archive
-        let listings = try await archive.store.list(archive.directory)
+        let paths = Set(entries.values.flatMap(\.baseFiles).map(archive.path))
+        let listings = try await baseFiles.refresh(paths, in: archive.store)
         for (partition, entry) in entries {
-            for name in entry.baseFiles {
-                inventory.needed[archive.path(of: name)] = NeededFile(
-                    listing: listings[name], partitions: [partition])
+            for path in entry.baseFiles.map(archive.path) {
+                inventory.needed[path] = NeededFile(listing: listings[path], partitions: [partition])
             }
         }
     }

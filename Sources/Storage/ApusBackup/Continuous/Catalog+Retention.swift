@@ -19,8 +19,8 @@ extension Catalog {
             guard let file = try await timeline.damagedFile(of: part) else { continue }
             throw OperatorFailure.ended("\(timeline.store.path(file)) is missing or damaged")
         }
-        // Advance the marker first, so that no restore chooses a time whose files are being deleted.
-        try await timeline.write(Timeline.Marker(startedAt: startedAt, earliest: max(earliestTime, horizon)))
+        // Record the expiry first, so that no restore chooses a time whose files are being deleted.
+        try await timeline.expire(before: horizon)
         let generationFiles = try await timeline.store.list(timeline.generationDirectory)
         try await deleteGenerations(except: needed)
         try await deleteBaseBackups(unusedBy: needed, generationFiles: generationFiles)
@@ -58,10 +58,13 @@ extension Catalog {
     /// Deletes the whole timeline. Its heartbeats remain until the end, so that a later audit can finish an
     /// interrupted deletion.
     func deleteTimeline() async throws {
-        try await timeline.write(
-            Timeline.Marker(startedAt: startedAt, earliest: Timeline.Marker.beingDeleted))
+        if !isBeingDeleted {
+            try await timeline.write(
+                Timeline.Marker(startedAt: startedAt, earliest: Timeline.Marker.beingDeleted))
+        }
         try await deleteGenerations(except: [])
         try await deleteAllFiles(in: timeline.archive.directory)
+        try await deleteAllFiles(in: timeline.expiryDirectory)
         try await deleteHeartbeats(exceptOf: [])
         try await timeline.store.delete(timeline.markerFile)
     }
@@ -103,9 +106,8 @@ extension Catalog {
     }
 
     private func deleteHeartbeats(exceptOf keptNodes: Set<UInt64>) async throws {
-        for node in lastUploads.keys where !keptNodes.contains(node) {
-            try await timeline.store.delete(timeline.heartbeatFile(of: node))
-        }
+        let expiredNodes = Set(lastUploads.keys).subtracting(keptNodes)
+        try await timeline.deleteHeartbeats { expiredNodes.contains($0.node) }
     }
 
     private func deleteAllFiles(in directory: String) async throws {

@@ -47,9 +47,9 @@ package struct Catalog: Sendable {
     }
 
     package let timeline: Timeline
-    package let startedAt: UInt64
+    package private(set) var startedAt: UInt64 = 0
     /// The earliest time that is still within retention. Files for earlier times may have been deleted.
-    let earliestTime: UInt64
+    private(set) var earliestTime: UInt64 = 0
     let heartbeats: [UInt64: Heartbeat]
     private(set) var generations: [(name: Generation.Name, contents: Generation)] = []
     /// The generations whose files are damaged, or are missing although a segment or a heartbeat refers to
@@ -73,8 +73,25 @@ package struct Catalog: Sendable {
     /// Returns the chain that the partition's latest owner extends.
     func currentChain(of partition: Int) -> Chain? { chains[partition]?.last }
 
-    /// Reads a timeline's metadata, except for the generations that ended before `start`.
-    package init(_ timeline: Timeline, since start: UInt64 = 0) async throws {
+    /// Reads all of a timeline's metadata.
+    package init(_ timeline: Timeline) async throws {
+        try await self.init(timeline, chainsSince: 0)
+        let names = (generations.map(\.name) + lostGenerations).sorted()
+        // Read the expiry last. Retention records it before it deletes files, so it then accounts for any
+        // file that was deleted during the reads above.
+        let marker = try await timeline.marker()
+        earliestTime = try await timeline.earliestTime(marker: marker)
+        // Without a marker, the timeline starts with its first generation.
+        startedAt = marker?.startedAt ?? names.first?.time ?? 0
+        for name in names where generationEndTimes[name] == nil {
+            let last = try await timeline.segments(of: name).last?.end ?? name.time
+            lastUploads[name.node] = max(last, heartbeats[name.node]?.time ?? last)
+        }
+    }
+
+    /// Reads only the heartbeats, and the generations that had not ended before `start`, for an audit.
+    /// Does not set `startedAt`, `earliestTime` or `lastUploads`, which need further requests.
+    init(_ timeline: Timeline, chainsSince start: UInt64) async throws {
         self.timeline = timeline
         // A node writes a generation before any file that refers to it, so list the generations last.
         heartbeats = try await timeline.heartbeats()
@@ -92,17 +109,7 @@ package struct Catalog: Sendable {
         let files = try await names.mapConcurrently(width: Timeline.concurrentRequestsMax) { name in
             try await timeline.readUnlessDamaged(timeline.file(name)).flatMap(Generation.decode)
         }
-        // Read the marker last. Retention advances `earliest` before it deletes files, so the marker then
-        // accounts for any file that was deleted during the reads above.
-        let marker = try await timeline.marker()
-        // Without a marker, the timeline starts with its first generation, and no time has expired.
-        startedAt = marker?.startedAt ?? all.first?.time ?? 0
-        earliestTime = marker?.earliest ?? 0
         generationEndTimes = ends
-        for (node, name) in latest {
-            let last = try await timeline.segments(of: name).last?.end ?? name.time
-            lastUploads[node] = max(last, heartbeats[node]?.time ?? last)
-        }
         for (name, file) in zip(names, files) {
             if let file {
                 try add(file, named: name)

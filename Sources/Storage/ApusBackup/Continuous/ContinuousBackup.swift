@@ -52,6 +52,7 @@ package final class ContinuousBackup: Sendable {
         var shipped: (generation: Generation.Name, entries: [Int: Generation.Entry])?
         var uploadedSegments: [Segment.Name: Int] = [:]
         var repair: Repair?
+        var hasOlderNodes: Bool = false
         /// The instant at which each problem was last seen, by its summary.
         var problems: [String: ContinuousClock.Instant] = [:]
         /// A cached encoding of `progress.tokens`.
@@ -200,12 +201,16 @@ package final class ContinuousBackup: Sendable {
         }
     }
 
-    /// Runs the shipper, the auditor and the lag check until the task is cancelled.
+    /// Runs the shipper, the heartbeats, the auditor and the lag check until the task is cancelled.
     private func run() async {
         await withDiscardingTaskGroup { tasks in
             tasks.addTask { await self.audit() }
             tasks.addTask { await self.watchLag() }
-            var shipper = Shipper(self)
+            // A heartbeat supersedes all earlier ones, so only the newest waits for the writer.
+            let heartbeats = AsyncStream<HeartbeatWriter.Request>.makeStream(
+                bufferingPolicy: .bufferingNewest(1))
+            tasks.addTask { await self.writeHeartbeats(heartbeats.stream) }
+            var shipper = Shipper(self, heartbeats: heartbeats.continuation)
             while !Task.isCancelled {
                 let start = ContinuousClock.now
                 do {
@@ -230,6 +235,21 @@ package final class ContinuousBackup: Sendable {
             if let flushedAt = state.progress.flushedAt, flushedAt > start { pause.cancel() }
         }
         await pause.value
+    }
+
+    /// Uploads the shipper's heartbeats until the task is cancelled.
+    private func writeHeartbeats(_ requests: AsyncStream<HeartbeatWriter.Request>) async {
+        var writer = HeartbeatWriter(timeline, node: store.identity.node.rawValue)
+        for await request in requests where !Task.isCancelled {
+            do {
+                if let heartbeat = request.heartbeat {
+                    try await writer.write(heartbeat, hasOlderReaders: hasOlderNodes)
+                }
+                state.withLock { $0.progress.heartbeatAt = request.roundStart }
+            } catch {
+                report("cannot update the heartbeat of the continuous backup", error: error)
+            }
+        }
     }
 
     /// Audits the backup periodically until the task is cancelled.
@@ -288,8 +308,10 @@ package final class ContinuousBackup: Sendable {
     var isFinishing: Bool { state.withLock { $0.isFinishing } }
     var awaitsHeartbeat: Bool { state.withLock { $0.progress.awaitsHeartbeat } }
 
-    func didSendHeartbeat(asOf time: ContinuousClock.Instant) {
-        state.withLock { $0.progress.heartbeatAt = time }
+    /// Whether the last audit found a running node that reads only the first heartbeat file of each node.
+    var hasOlderNodes: Bool {
+        get { state.withLock { $0.hasOlderNodes } }
+        set { state.withLock { $0.hasOlderNodes = newValue } }
     }
 
     /// Returns the sizes of the segments that were uploaded since the previous call.

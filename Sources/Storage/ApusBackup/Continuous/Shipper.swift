@@ -41,6 +41,7 @@ struct Shipper {
 
     private let backup: ContinuousBackup
     private let timeline: Timeline
+    private let heartbeats: AsyncStream<HeartbeatWriter.Request>.Continuation
     /// The shipping progress of each partition. Files that are queued in `uploads` already count as shipped.
     private var entries: [Int: Generation.Entry] = [:]
     /// The files to write, in order. A failed upload is repeated unchanged.
@@ -67,7 +68,8 @@ struct Shipper {
     /// The clocks at the start of the current generation.
     private var generationClock: ContinuousBackup.Reading = (0, 0)
 
-    init(_ backup: ContinuousBackup) {
+    init(_ backup: ContinuousBackup, heartbeats: AsyncStream<HeartbeatWriter.Request>.Continuation) {
+        self.heartbeats = heartbeats
         self.backup = backup
         timeline = backup.timeline
     }
@@ -100,24 +102,22 @@ struct Shipper {
         let isHeartbeatDue = nextHeartbeat.map { $0 <= start } ?? true
         if isHeartbeatDue || backup.awaitsHeartbeat {
             let isFullyShipped = hasAllBases && !hasMoreRecords
-            try await sendHeartbeat(at: now, isFinal: isFinishing && isFullyShipped)
+            let heartbeat = makeHeartbeat(at: now, isFinal: isFinishing && isFullyShipped)
+            heartbeats.yield(HeartbeatWriter.Request(heartbeat: heartbeat, roundStart: start))
             nextHeartbeat = start + backup.settings.uploadInterval * Self.uploadIntervalsPerHeartbeat
-            backup.didSendHeartbeat(asOf: start)
         }
         return hasMoreRecords
     }
 
-    /// Replaces the node's heartbeat file. A node without partitions writes only its final heartbeat.
-    /// Does nothing before the first generation, or in a format version without heartbeats.
-    private func sendHeartbeat(at now: UInt64, isFinal: Bool) async throws {
-        guard let (name, contents) = generation, contents.hasHeartbeats else { return }
-        guard isFinal || !entries.isEmpty else { return }
-        let heartbeat = Heartbeat(
+    /// Describes the uploaded progress. A node without partitions has only a final heartbeat.
+    /// Returns nil before the first generation, and in a format version without heartbeats.
+    private func makeHeartbeat(at now: UInt64, isFinal: Bool) -> Heartbeat? {
+        guard let (name, contents) = generation, contents.hasHeartbeats else { return nil }
+        guard isFinal || !entries.isEmpty else { return nil }
+        return Heartbeat(
             time: now, generation: name.time, processStart: backup.startedAt,
             retention: UInt64(backup.settings.retention.wholeMicroseconds), isFinal: isFinal,
             marks: entries.mapValues(\.mark))
-        try await timeline.write(
-            Array(JSONEncoder().encode(heartbeat)), to: timeline.heartbeatFile(of: name.node))
     }
 
     /// Writes the queued files in order. After an error, the remaining files stay queued.

@@ -12,7 +12,7 @@ package struct Timeline: Sendable {
 
         var format: Int = currentFormat
         var startedAt: UInt64
-        /// The earliest time that can be restored. Retention may have deleted the files of earlier times.
+        /// The time before which releases up to 0.6 may have deleted files. See `earliestTime(marker:)`.
         var earliest: UInt64 = 0
     }
 
@@ -27,6 +27,7 @@ package struct Timeline: Sendable {
     /// A bound on all times in a backup, so that calculations with them cannot overflow.
     static let timeMax: UInt64 = 1 << 61
     static let concurrentRequestsMax: Int = 16
+    private static let heartbeatListingsMax: Int = 2
 
     let store: any BackupStore
     /// The timeline's name, in the form `CLUSTER-ID.SUFFIX`.
@@ -36,6 +37,7 @@ package struct Timeline: Sendable {
     var markerFile: String { directory + ".json" }
     var directory: String { Self.root + "/" + name }
     var generationDirectory: String { directory + "/generations" }
+    var expiryDirectory: String { directory + "/expired" }
     var archive: PartitionArchive { PartitionArchive(store: store, directory: directory + "/parts") }
 
     /// Lists the timelines in a backup folder, including any whose marker is missing.
@@ -77,7 +79,10 @@ package struct Timeline: Sendable {
         "\(logDirectory(name.generation))/\(name.sequence)-\(name.start)-\(name.end).log"
     }
     func logDirectory(_ generation: Generation.Name) -> String { "\(directory)/log/\(generation)" }
-    func heartbeatFile(of node: UInt64) -> String { "\(directory)/nodes/\(node).json" }
+    func file(_ heartbeat: Heartbeat.File) -> String {
+        let suffix = heartbeat.number == 0 ? "" : "-\(heartbeat.number)"
+        return "\(directory)/nodes/\(heartbeat.node)\(suffix).json"
+    }
 
     func write(_ bytes: [UInt8], to file: String) async throws {
         try await store.write(bytes, to: file)
@@ -99,15 +104,37 @@ package struct Timeline: Sendable {
         return try? JSONDecoder().decode(Marker.self, from: data)
     }
 
+    /// Returns the earliest time that can be restored. Retention may have deleted the files of earlier times.
+    func earliestTime(marker: Marker?) async throws -> UInt64 {
+        var times = try await expiryTimes()
+        if let marker { times.append(marker.earliest) }
+        return times.max() ?? 0
+    }
+
+    /// Advances the earliest time. It is stored in the name of a new file, because a bucket may limit the
+    /// versions of one key.
+    func expire(before time: UInt64) async throws {
+        let previous = try await expiryTimes()
+        guard previous.allSatisfy({ $0 < time }) else { return }
+        try await write(Array("{}".utf8), to: "\(expiryDirectory)/\(time).json")
+        for outdated in previous {
+            try await store.delete("\(expiryDirectory)/\(outdated).json")
+        }
+    }
+
+    private func expiryTimes() async throws -> [UInt64] {
+        try await numberedFiles(in: expiryDirectory, count: 1...1, suffix: ".json").map { $0.numbers[0] }
+    }
+
     /// Lists the generations, the oldest first.
     func generations() async throws -> [Generation.Name] {
-        try await numberedFiles(in: generationDirectory, count: 2, suffix: ".json")
+        try await numberedFiles(in: generationDirectory, count: 2...2, suffix: ".json")
             .map { Generation.Name(time: $0.numbers[0], node: $0.numbers[1]) }
     }
 
     /// Lists the generations that have a folder of segments.
     func generationsWithLogs() async throws -> [Generation.Name] {
-        try await numberedFiles(in: directory + "/log", count: 2, suffix: "")
+        try await numberedFiles(in: directory + "/log", count: 2...2, suffix: "")
             .map { Generation.Name(time: $0.numbers[0], node: $0.numbers[1]) }
     }
 
@@ -118,7 +145,8 @@ package struct Timeline: Sendable {
 
     func segmentFiles(of generation: Generation.Name) async throws -> [(name: Segment.Name, file: StoredFile)]
     {
-        try await numberedFiles(in: logDirectory(generation), count: 3, suffix: ".log").map { numbers, file in
+        try await numberedFiles(in: logDirectory(generation), count: 3...3, suffix: ".log").map {
+            numbers, file in
             let name = Segment.Name(
                 generation: generation, sequence: numbers[0], start: numbers[1], end: numbers[2])
             return (name, file)
@@ -127,29 +155,49 @@ package struct Timeline: Sendable {
 
     /// Lists the files whose names are `count` hyphenated numbers and `suffix`, in numerical order.
     private func numberedFiles(
-        in directory: String, count: Int, suffix: String
+        in directory: String, count: ClosedRange<Int>, suffix: String
     ) async throws -> [(numbers: [UInt64], file: StoredFile)] {
         var found: [(numbers: [UInt64], file: StoredFile)] = []
         for (name, file) in try await store.list(directory) where name.hasSuffix(suffix) {
             let words = name.dropLast(suffix.count).split(separator: "-")
             let numbers = words.compactMap { UInt64($0) }.filter { $0 < Self.timeMax }
-            if words.count == count, numbers.count == count { found.append((numbers, file)) }
+            if count.contains(words.count), numbers.count == words.count { found.append((numbers, file)) }
         }
         return found.sorted { $0.numbers.lexicographicallyPrecedes($1.numbers) }
     }
 
-    /// Reads the intact heartbeats, by node.
+    /// Reads the newest intact heartbeat of each node.
     func heartbeats() async throws -> [UInt64: Heartbeat] {
-        let files = try await numberedFiles(in: directory + "/nodes", count: 1, suffix: ".json")
-        let nodes = files.map { $0.numbers[0] }
-        let contents = try await nodes.mapConcurrently(width: Self.concurrentRequestsMax) { node in
-            try await readUnlessDamaged(heartbeatFile(of: node))
+        var newest: [UInt64: Heartbeat] = [:]
+        // A node can replace its file with the next one between the listing and the read.
+        for _ in 0..<Self.heartbeatListingsMax {
+            let byNode = Dictionary(grouping: try await heartbeatFiles(), by: \.node)
+            // A node uses its last file, or file 0 after a rollback. Others remain if their deletion failed.
+            let files = byNode.values.flatMap { own in own.filter { $0.number == 0 || $0 == own.last } }
+            let contents = try await files.mapConcurrently(width: Self.concurrentRequestsMax) {
+                try await readUnlessDamaged(file($0))
+            }
+            for (file, bytes) in zip(files, contents) {
+                guard let heartbeat = bytes.flatMap(Heartbeat.decode) else { continue }
+                if let known = newest[file.node], known.time > heartbeat.time { continue }
+                newest[file.node] = heartbeat
+            }
+            if !contents.contains(nil) { break }
         }
-        var heartbeats: [UInt64: Heartbeat] = [:]
-        for (node, bytes) in zip(nodes, contents) {
-            heartbeats[node] = bytes.flatMap(Heartbeat.decode)
+        return newest
+    }
+
+    func deleteHeartbeats(where isOutdated: (Heartbeat.File) -> Bool) async throws {
+        for heartbeat in try await heartbeatFiles() where isOutdated(heartbeat) {
+            try await store.delete(file(heartbeat))
         }
-        return heartbeats
+    }
+
+    /// Lists the heartbeat files, ordered by node and number.
+    func heartbeatFiles() async throws -> [Heartbeat.File] {
+        try await numberedFiles(in: directory + "/nodes", count: 1...2, suffix: ".json").map { numbers, _ in
+            Heartbeat.File(node: numbers[0], number: numbers.count == 2 ? numbers[1] : 0)
+        }
     }
 
     /// Reads a segment. Returns nil if it is missing or damaged.

@@ -48,7 +48,8 @@ package struct RestorePoint: Sendable {
         if !outcome.report.shortfalls.isEmpty {
             // Retention may have deleted files while they were being read.
             let marker = try await catalog.timeline.marker()
-            if let marker, marker.earliest > time {
+            let earliest = try await catalog.timeline.earliestTime(marker: marker)
+            if earliest > time {
                 throw OperatorFailure.ended(
                     "\(name) expired during the restore; choose a later time with --at")
             }

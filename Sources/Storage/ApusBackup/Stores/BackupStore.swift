@@ -11,6 +11,8 @@ package protocol BackupStore: Sendable {
     var encryption: BackupEncryption { get }
     /// A view of the same folder that does not decrypt files.
     var rawFiles: any BackupStore { get }
+    /// The number of known files whose attributes one audit checks again.
+    var repeatedChecksMax: Int { get }
 
     /// Creates the backup folder if it does not exist.
     func create() async throws(OperatorFailure)
@@ -32,6 +34,9 @@ package protocol BackupStore: Sendable {
     /// folder. Below the root, the result includes subdirectories.
     func list(_ directory: String) async throws(OperatorFailure) -> [String: StoredFile]
 
+    /// Returns the size and modification time of one file, or `nil` if it does not exist.
+    func attributes(of name: String) async throws(OperatorFailure) -> StoredFile?
+
     /// Deletes a file if it exists.
     func delete(_ name: String) async throws(OperatorFailure)
 }
@@ -39,6 +44,8 @@ package protocol BackupStore: Sendable {
 extension BackupStore {
     package var encryption: BackupEncryption { .plaintext }
     package var rawFiles: any BackupStore { self }
+    /// The default is small, because object storage charges for each request.
+    package var repeatedChecksMax: Int { 16 }
 
     package func readUnlessDamaged(_ name: String) async throws(OperatorFailure) -> [UInt8]? {
         try await read(name)

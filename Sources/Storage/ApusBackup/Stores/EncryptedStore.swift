@@ -23,6 +23,7 @@ package struct EncryptedStore: BackupStore {
     package var scratchDirectory: String { base.scratchDirectory }
     package var encryption: BackupEncryption { .encrypted(prefix: prefix) }
     package var rawFiles: any BackupStore { base }
+    package var repeatedChecksMax: Int { base.repeatedChecksMax }
 
     package init(_ base: any BackupStore, keyFile: String) throws(OperatorFailure) {
         // Read one extra byte to detect a file that is too long. One message covers all read errors.
@@ -49,9 +50,15 @@ package struct EncryptedStore: BackupStore {
     package func delete(_ name: String) async throws(OperatorFailure) { try await base.delete(name) }
 
     package func list(_ directory: String) async throws(OperatorFailure) -> [String: StoredFile] {
-        try await base.list(directory).mapValues {
-            StoredFile(bytes: $0.bytes - Self.headerBytes - AESGCM.tagBytes, modified: $0.modifiedAt)
-        }
+        try await base.list(directory).mapValues(Self.withPlaintextSize)
+    }
+
+    package func attributes(of name: String) async throws(OperatorFailure) -> StoredFile? {
+        try await base.attributes(of: name).map(Self.withPlaintextSize)
+    }
+
+    private static func withPlaintextSize(_ file: StoredFile) -> StoredFile {
+        StoredFile(bytes: file.bytes - headerBytes - AESGCM.tagBytes, modified: file.modifiedAt)
     }
 
     package func read(_ name: String, range: Range<Int>?) async throws(OperatorFailure) -> [UInt8]? {

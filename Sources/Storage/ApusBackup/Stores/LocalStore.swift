@@ -17,6 +17,8 @@ package struct LocalStore: BackupStore {
 
     package var scratchDirectory: String { path(PartitionArchive.directory) }
 
+    package var repeatedChecksMax: Int { 4_096 }
+
     package func create() throws(OperatorFailure) {
         do {
             try FileManager.default.createDirectory(
@@ -74,6 +76,8 @@ package struct LocalStore: BackupStore {
         }
         return files
     }
+
+    package func attributes(of name: String) -> StoredFile? { Self.listing(at: path(name)) }
 
     private var folderExists: Bool {
         var isFolder: ObjCBool = false
