@@ -347,7 +347,7 @@ let package = Package(
         tests("ApusClient", in: "API", ["ApusGateway", "ApusTesting", "TestSupport"]),
         tests(
             "ApusHTTP", in: "API", ["ApusNode", "ExampleActors", "OutsideWorldServer", "WorkflowTrials"]),
-        tests("ApusNode", in: "API", ["ApusCLI", "ApusHTTP", "ApusTesting", "TestSupport"]),
+        tests("ApusNode", in: "API", ["ApusAgents", "ApusCLI", "ApusHTTP", "ApusTesting", "TestSupport"]),
         tests("ApusProviders", in: "API", ["ScriptedModelServer", "TestSupport"]),
         tests("ApusTesting", in: "API"),
         tests("ApusActorCore", in: "Actors"),

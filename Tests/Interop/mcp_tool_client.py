@@ -32,6 +32,7 @@ async def check(client: Client, key: str) -> None:
     assert tools["tally_add"].input_schema["properties"]["input"] == {"type": "integer"}
     assert str(tools["errand_start_run"].description).startswith("Buys an item.")
 
+    assert "not_found" in await error("tally_count")
     for _ in range(2):
         assert await call("tally_add", input=3, idempotencyKey="once") == {"output": 3}
     assert await call("tally_count", key=[key]) == {"output": 3}

@@ -34,7 +34,8 @@ extension ApusNode {
         public var isOpen = false
         /// Whether the node serves the inspector at `/`.
         public var servesInspector = true
-        /// The kinds whose operations the node serves as MCP tools at `/mcp`. Use `*` for all kinds.
+        /// The kinds whose operations the node serves as MCP tools at `/mcp`. Use `*` for all kinds, or
+        /// `KIND.OPERATION` for one operation. An agent's approval is served only if it is named in that form.
         public var mcpKinds: [String] = []
         /// The free disk space below which the node rejects new data. The default is a tenth of the disk, and
         /// at most 1 GiB.

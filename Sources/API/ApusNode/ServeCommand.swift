@@ -80,8 +80,9 @@ struct ServeCommand: ParsableCommand {
     @Option(
         help: ArgumentHelp(
             """
-            Serve the actions, queues and runs of this kind as MCP tools at /mcp. Repeat for several kinds, \
-            or pass * for all. Environment: APUS_MCP (space-separated).
+            Serve the actions, queues and runs of this kind as MCP tools at /mcp, or one of them with \
+            KIND.OPERATION. Repeat for several, or pass * for all kinds. An agent's approval is served only \
+            by name. Environment: APUS_MCP (space-separated).
             """, valueName: "kind"))
     var mcp: [String] = Self.list("APUS_MCP")
 

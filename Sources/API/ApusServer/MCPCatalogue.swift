@@ -16,25 +16,24 @@ enum MCPCatalogue {
         }
     }
 
-    /// Returns an MCP server for the named kinds, or nil if `names` is empty. `*` selects all kinds.
+    /// Returns an MCP server for the named kinds and operations, or nil if `names` is empty.
     static func server(
         for names: [String], of kinds: [any ActorKindDefinition], in registry: some Registry
     ) async throws -> MCPServer? {
         guard !names.isEmpty else { return nil }
-        let known = kinds.map(\.name)
-        let names = names.map { name in kinds.first { $0.storedNames.label == name }?.name ?? name }
-        if let name = names.first(where: { $0 != "*" && !known.contains($0) }) {
-            throw UnknownName(name, in: "the kinds to serve over MCP", known: known)
-        }
-        let chosen = kinds.filter { names.contains("*") || names.contains($0.name) }
+        let selections = try MCPSelection.parse(names, kinds: kinds)
+        let chosen = kinds.filter { selections[$0.name] != nil }
         var all: [MCPTool] = []
         for kind in await KindReader.read(chosen) {
-            guard let source = chosen.first(where: { $0.name == kind.name }) else { continue }
+            guard let source = chosen.first(where: { $0.name == kind.name }),
+                let selection = selections[kind.name]
+            else { continue }
             let described =
                 Mirror(reflecting: registry).descendant(source.storedNames.label) as? any MCPDescribed
             let queries = Set(
                 kind.actions.map(\.name).filter { source.queries.contains(source.storedNames.action($0)) })
-            all += try tools(of: kind, queries: queries, described?.toolDescriptions ?? [:])
+            let available = try tools(of: kind, queries: queries, described?.toolDescriptions ?? [:])
+            all += try selection.filter(available, of: kind, definedBy: source)
         }
         return MCPServer(tools: all, version: Release.version)
     }

@@ -29,7 +29,7 @@ package struct NodeConfiguration: Sendable {
     package var diskReserveBytes: Int?
     /// The continuous backup, if the node has one.
     package var backup: ContinuousBackup.Settings?
-    /// The kinds whose operations the node serves as MCP tools at `/mcp`. `*` selects all kinds.
+    /// The kinds and operations that the node serves as MCP tools at `/mcp`. See `MCPSelection`.
     package var mcpKinds: [String] = []
     /// Whether the process runs nothing but this node.
     package var ownsProcess: Bool = false
@@ -57,6 +57,10 @@ extension NodeConfiguration {
     func withMCPTools(of kinds: [any ActorKindDefinition], in registry: some Registry) async throws -> Self {
         var configuration = self
         configuration.gateway.mcp = try await MCPCatalogue.server(for: mcpKinds, of: kinds, in: registry)
+        let providers = (gateway.access.jwtVerifier as? TrustedIssuers)?.providers ?? []
+        configuration.gateway.mcp?.signIn = MCPSignIn(
+            issuers: providers.compactMap(\.issuer), audiences: providers.flatMap(\.audiences),
+            servesTLS: gateway.tlsListener != nil)
         return configuration
     }
 

@@ -28,6 +28,9 @@ package struct PeerCall: Sendable {
     /// overflow when credits are added.
     static let creditMax = 1 << 30
     static let listMax = 1_000
+    /// Encodes that `createsAbsentActor` is false. It is the unused bit of the caller's scopes, which earlier
+    /// releases ignore and relay unchanged.
+    private static let existingActorBit: AccessScopes = AccessScopes(rawValue: 0x80)
 
     /// The call ID, which is unique within the calling process.
     package var id: UInt64
@@ -54,10 +57,11 @@ package struct PeerCall: Sendable {
         var writer = ByteWriter(version: requiredVersion, capacity: 128)
         writer.varint(id)
         switch body {
-        case .request(let request):
+        case .request(var request):
             writer.byte(1)
             writer.request(request)
             guard requiredVersion > 1 else { break }
+            if !request.createsAbsentActor { request.context?.scopes.insert(Self.existingActorBit) }
             writer.optional(request.encodedOrigin) { $0.blob($1) }
             writer.optional(stream) { $0.streamStart($1) }
         case .abandon: writer.byte(2)
@@ -94,6 +98,8 @@ package struct PeerCall: Sendable {
                     try RequestOrigin.decode(try reader.blob())
                 }
                 request.context = origin?.client
+                let removedBit: AccessScopes? = request.context?.scopes.remove(existingActorBit)
+                request.createsAbsentActor = removedBit == nil
                 if request.context == nil { request.actorTrace = origin?.trace }
                 stream = try reader.optional { reader throws(WireError) in try reader.streamStart() }
             }

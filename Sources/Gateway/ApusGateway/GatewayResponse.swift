@@ -11,6 +11,8 @@ struct GatewayResponse {
     var body: [UInt8]
     var allowedMethods: [String] = []
     var retryAfterSeconds: Int?
+    /// Replaces the standard `WWW-Authenticate` header of status 401.
+    var challenge: String?
     var contentType = "application/json"
     /// Headers in addition to the standard ones.
     var headers: [(String, String)] = []
@@ -77,7 +79,8 @@ struct GatewayResponse {
         headers.add(name: "access-control-allow-origin", value: origin)
         headers.add(name: "vary", value: "Origin")
         guard exchange.isPreflight else {
-            return headers.add(name: "access-control-expose-headers", value: "X-Request-Id, Retry-After")
+            return headers.add(
+                name: "access-control-expose-headers", value: "X-Request-Id, Retry-After, WWW-Authenticate")
         }
         headers.add(name: "access-control-allow-methods", value: "GET, HEAD, PUT, POST, DELETE")
         headers.add(
@@ -117,7 +120,7 @@ struct GatewayResponse {
     private func optionalHeaders(for exchange: HTTPExchange?, keepAlive: Bool) -> HTTPHeaders {
         var all = HTTPHeaders(headers)
         if let exchange { Self.addCORSHeaders(exchange, to: &all) }
-        if case .unauthorized = status { all.add(name: "www-authenticate", value: "Bearer") }
+        if case .unauthorized = status { all.add(name: "www-authenticate", value: challenge ?? "Bearer") }
         if case .unsupportedMediaType = status { all.add(name: "accept-encoding", value: "identity") }
         if let retryAfterSeconds { all.add(name: "retry-after", value: String(retryAfterSeconds)) }
         if !allowedMethods.isEmpty { all.add(name: "allow", value: allowedMethods.joined(separator: ", ")) }

@@ -227,6 +227,9 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         let keepAlive: Bool = exchange?.keepAlive == true && !gateway.drainTracker.hasBegun
         guard state.beginResponse(keepAlive: keepAlive, closing: closing) else { return }
         var answer = exchange?.mcpCall?.result(from: answer) ?? answer.adapted(to: exchange)
+        if answer.status == .unauthorized, let exchange, exchange.route == .success(.mcp) {
+            answer.challenge = gateway.configuration.mcp?.signIn?.challenge(for: exchange.mcpHeaders)
+        }
         // Only a read can be rejected at this point. Any other request has taken effect.
         if answer.body.count > Self.chunkBytes, exchange?.method == .GET,
             !gateway.buffers.hasRoom(for: answer.body.count, .output)

@@ -47,7 +47,7 @@ final class HTTPExchange {
     private(set) var raw: RawExchange?
     /// The blob upload that consumes `body` as it arrives, or `nil` for other routes.
     private(set) var upload: BlobUpload?
-    /// The request headers for `/mcp`. Empty for other routes.
+    /// The request headers for `/mcp` and its metadata. Empty for other routes.
     private(set) var mcpHeaders = HTTPHeaders()
     /// The MCP tool call that this request performs, if any.
     var mcpCall: MCPCall?
@@ -133,6 +133,9 @@ final class HTTPExchange {
             case .download:
                 (bodyBytesMax, raw) = (defaultMax, RawExchange(head: head, hidesToken: false))
             case .mcp: (bodyBytesMax, mcpHeaders) = (inputMax, head.headers)
+            case .mcpMetadata:
+                bodyBytesMax = defaultMax
+                mcpHeaders = head.headers
             case .admin(let match): bodyBytesMax = match.bodyBytesMax(configured: defaultMax)
             default: bodyBytesMax = defaultMax
             }

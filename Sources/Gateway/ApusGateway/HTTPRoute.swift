@@ -32,6 +32,8 @@ package enum HTTPRoute: Hashable, Sendable {
     case connect
     /// The Model Context Protocol endpoint.
     case mcp
+    /// The metadata with which an MCP client finds the node's identity providers.
+    case mcpMetadata
     case webhook(kind: String, name: String)
 
     /// The error for a request that matches no route or has invalid parameters.
@@ -81,6 +83,8 @@ package enum HTTPRoute: Hashable, Sendable {
                 .parseV2Path(kind: segments[2], key: key, segments[4...])
         case ("connect", 1): self = try Self.readOnly(.connect, method)
         case ("mcp", 1): self = try Self.choose(["POST": .mcp], method)
+        case _ where segments.starts(with: MCPSignIn.metadataSegments):
+            self = try Self.readOnly(.mcpMetadata, method)
         case _ where InspectorPage.all[path] != nil:
             self = try Self.readOnly(.page(path), method)
         default: self = .admin(try AdminMatch.find(method: method, path: path, query: query))
@@ -102,7 +106,7 @@ package enum HTTPRoute: Hashable, Sendable {
     var isPublic: Bool {
         switch self {
         case .admin(let match): match.definition.access == .open
-        case .webhook: true
+        case .webhook, .mcpMetadata: true
         default: false
         }
     }

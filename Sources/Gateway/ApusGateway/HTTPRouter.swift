@@ -77,6 +77,9 @@ struct HTTPRouter {
         case .success(.search), .success(.attributes): search()
         case .success(.bulkCommand): respondingToError(serveBulkCommand)
         case .success(.mcp): respondingToError(serveMCP)
+        case .success(.mcpMetadata):
+            let metadata = gateway.configuration.mcp?.signIn?.metadata(for: exchange.mcpHeaders)
+            respond(metadata ?? GatewayResponse(HTTPRoute.notFoundRejection))
         }
     }
 

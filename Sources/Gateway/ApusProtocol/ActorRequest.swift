@@ -83,6 +83,8 @@ package struct ActorRequest: Sendable {
     /// itself. If this node knows a newer epoch with another owner, it redirects the client instead of
     /// forwarding the request (A60).
     package var assumedEpoch: Epoch?
+    /// Whether a client's call creates an absent actor. If false, the call fails with `actor.not_found`.
+    package var createsAbsentActor: Bool = true
     /// The authenticated sender's identity, to which the idempotency key is bound. `nil` if the sender is
     /// unknown.
     package var caller: String?

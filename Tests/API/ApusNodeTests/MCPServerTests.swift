@@ -1,4 +1,5 @@
 import Apus
+import ApusAgents
 import ApusCLI
 import ApusNode
 import ApusTransport
@@ -39,7 +40,24 @@ private struct Errand: DurableActor, MCPDescribed {
 
 private struct Unlisted: DurableActor {}
 
-private struct Market: Registry { var tally = Tally(), errand = Errand(), unlisted = Unlisted() }
+private struct Desk: ChatAgent {
+    struct Review: Codable { var decision: Approval? }
+    struct Actions: ChatActionGroup {
+        let chat: ChatActions<Desk> = .init()
+        let decideAll: Action<[Approval], NoOutput> = .init { _, _ in }
+    }
+    struct Queues: ChatQueueGroup {
+        let chat: ChatQueues = .init()
+        let reviews: Queue<Review> = .init()
+    }
+}
+
+private struct Market: Registry {
+    var tally: Tally = Tally()
+    var errand: Errand = Errand()
+    var unlisted: Unlisted = Unlisted()
+    var desk: Desk = Desk()
+}
 
 @Suite("MCP server", .timeLimit(.minutes(5)))
 struct MCPServerTests {
@@ -50,11 +68,14 @@ struct MCPServerTests {
         """
 
     private func withNode(
-        _ market: Market = Market(), kinds: [String] = ["tally", "errand"], _ body: (Int) async throws -> Void
+        _ market: Market = Market(), kinds: [String] = ["tally", "errand"], port: Int = 0,
+        issuers: [JWTIssuer] = [], _ body: (Int) async throws -> Void
     ) async throws {
-        var configuration = ApusNode.Configuration(data: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
+        var configuration = ApusNode.Configuration(
+            data: NSTemporaryDirectory() + "apus-\(UUID())", port: port)
         defer { try? FileManager.default.removeItem(atPath: configuration.data) }
         configuration.mcpKinds = kinds
+        configuration.jwtIssuers = issuers
         configuration.operatorToken = Self.operatorToken
         configuration.logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         let node = try await ApusNode.start(market, configuration)
@@ -96,6 +117,78 @@ struct MCPServerTests {
         }
     }
 
+    #if JWT
+    @Test("The official Python client discovers the identity provider and signs in", .systemTier)
+    func officialClientSignsIn() async throws {
+        let port = try FreePorts.take()
+        let url = "http://127.0.0.1:\(port)/mcp"
+        let program = try PythonProgram("mcp_sign_in.py", url)
+        var provider = JWTIssuer(oidc: try await program.readLine(), audiences: [url])
+        provider.scopes = .call
+        provider.keyPatterns = ["{sub}"]
+        try await withNode(port: port, issuers: [provider]) { _ in
+            let output = try await program.finish()
+            #expect(output == "signed in\n")
+        }
+    }
+    #endif
+
+    private struct ListedTool: Decodable {
+        var name: String
+        var annotations: [String: Bool]
+    }
+
+    private func tools(_ port: Int) async throws -> [ListedTool] {
+        struct Listing: Decodable { var result: [String: [ListedTool]] }
+        let body = try await post(request("tools/list"), port).trimmingPrefix("200 ")
+        return try #require(JSONDecoder().decode(Listing.self, from: Data(body.utf8)).result["tools"])
+    }
+
+    @Test("No read-only tool creates an actor, also after its deletion")
+    func readOnlyToolsCreateNothing() async throws {
+        try await withNode(kinds: ["*"]) { port in
+            let http = NodeConnection(NodeLocation(host: "127.0.0.1", port: port), token: Self.operatorToken)
+            _ = try await post(call("tally_start_run", #""key":"a""#), port)
+            _ = try await http.send(.DELETE, "/v2/actors/tally/a", [])
+            let readOnly = try await tools(port).filter { $0.annotations["readOnlyHint"] == true }
+            #expect(readOnly.count == 8)
+            for tool in readOnly {
+                let response = try await post(call(tool.name, #""key":"a""#), port)
+                #expect(response.contains("not_found"), "\(tool.name): \(response)")
+            }
+            for kind in ["tally", "desk"] {
+                let response = try await post(call(kind + "_start_run", #""key":"a""#), port)
+                #expect(response.contains(#"{"created":true}"#))
+            }
+        }
+    }
+
+    @Test("Only the selected operations are served")
+    func onlySelectedOperationsAreServed() async throws {
+        try await withNode(kinds: ["tally.count", "errand.send_approvals", "errand.await_run"]) { port in
+            let names = try await tools(port).map(\.name)
+            #expect(names == ["errand_send_approvals", "errand_await_run", "tally_count"])
+            let response = try await post(call("tally_add", #""key":"a","input":1"#), port)
+            #expect(response.contains("unknown tool"))
+        }
+    }
+
+    @Test(
+        "An operation that takes an approval is served only if it is selected by name",
+        arguments: [["*"], ["desk.*"], ["desk", "desk.approve"], ["desk.send_reviews", "*"]])
+    func approvalsNeedSelectionByName(selection: [String]) async throws {
+        try await withNode(kinds: selection) { port in
+            let names = try await tools(port).map(\.name)
+            #expect(names.contains("desk_prompt"))
+            for operation in ["approve", "decideAll", "send_reviews"] {
+                let isSelected = selection.contains("desk." + operation)
+                #expect(names.contains("desk_" + operation) == isSelected, "\(operation)")
+                let response = try await post(call("desk_" + operation, #""key":"a""#), port)
+                #expect(response.contains("unknown tool") != isSelected, "\(response)")
+            }
+        }
+    }
+
     @Test("A token limits the list and the calls")
     func tokenLimitsTools() async throws {
         try await withNode { port in
@@ -106,6 +199,7 @@ struct MCPServerTests {
                 let response = try await post(call(tool, #""key":"\#(key)""#), port, token: token)
                 #expect(response.hasPrefix("200 ") && response.contains("forbidden"), "\(response)")
             }
+            _ = try await post(call("tally_start_run", #""key":"a""#), port, token: token)
             let expected = """
                 200 {"jsonrpc":"2.0","id":"a",\
                 "result":{"content":[{"type":"text","text":"{\\"output\\":0}"}],\
@@ -152,7 +246,7 @@ struct MCPServerTests {
         }
         var market = Market()
         market.errand.toolDescriptions["aprovals"] = "Approves."
-        for (kind, name) in [("taly", "taly"), ("*", "aprovals")] {
+        for (kind, name) in [("taly", "taly"), ("tally.ad", "ad"), ("tally.", ""), ("*", "aprovals")] {
             let error = await #expect(throws: (any Error).self) {
                 try await withNode(market, kinds: [kind]) { _ in }
             }

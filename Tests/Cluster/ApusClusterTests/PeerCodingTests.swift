@@ -61,6 +61,23 @@ struct PeerCodingTests {
         #expect(older.suffix(4) == [2, 1, 107, 8])
     }
 
+    @Test("A forwarded call keeps whether it may create its actor", arguments: [true, false])
+    func forwardedCallKeepsCreationRule(creates: Bool) throws {
+        var request = ActorRequest(target: try Self.address("a"), operation: .action("q", input: .null))
+        request.context = RequestContext(scopes: .call)
+        request.createsAbsentActor = creates
+        let bytes = PeerCall(id: 1, body: .request(request)).encoded()
+        #expect(bytes.suffix(2) == [creates ? 0x02 : 0x82, 0])
+        guard case .request(let decoded) = try PeerCall.decode(bytes).body else {
+            Issue.record("expected a request")
+            return
+        }
+        #expect(decoded.createsAbsentActor == creates)
+        #expect(decoded.context == request.context)
+        // The flag uses a bit that no scope may have.
+        #expect(AccessScopes(rawValue: 0x80).names.isEmpty)
+    }
+
     private static func calls() throws -> [PeerCall] {
         var calls = try requests().enumerated().map { number, request in
             PeerCall(id: UInt64(number), body: .request(request))

@@ -33,6 +33,9 @@ package struct TrustedIssuers: JWTVerifier {
 
     private var issuers: [Issuer] = []
 
+    /// The issuers that publish a key set, as opposed to backends that sign their own tokens.
+    var providers: [JWTIssuer] { issuers.filter { $0.remoteKeySet != nil }.map(\.rules.issuer) }
+
     /// Reads the configured keys, and starts to download the key sets.
     package init(
         _ configured: [JWTIssuer], timing: Timing = Timing(), logger: Logger,

@@ -25,6 +25,8 @@ package struct MCPServer: Sendable {
     private var tools: [MCPTool] = []
     private var toolIndices: [String: Int] = [:]
     private let serverInfo: JSONValue
+    /// The providers at which clients can sign in, or nil if the node has none.
+    package var signIn: MCPSignIn?
 
     /// Creates a server. Renames tools whose names are duplicates or would be rejected by model providers.
     package init(tools: [MCPTool], version: String) {

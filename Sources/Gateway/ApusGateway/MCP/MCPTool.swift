@@ -20,6 +20,8 @@ package struct MCPTool: Sendable {
     package var name: String
     package let kind: ActorKind
     package let operation: Operation
+    /// The part of the tool's original name after the kind, by which an operator selects the tool.
+    package let operationName: String
     private let description: String
     private let inputSchema: [UInt8]?
     private let outputSchema: [UInt8]?
@@ -59,6 +61,7 @@ package struct MCPTool: Sendable {
                     "Waits for the output of one `\(kind)` run. Call again if the status is `timedOut`."
                 )
             }
+        operationName = suffix
         name = "\(kind)_\(suffix)"
         description = summary.map { "\($0)\n\n\(text)" } ?? text
     }
@@ -144,6 +147,8 @@ package struct MCPTool: Sendable {
             case .awaitRun: .awaitRun
             }
         var request = ActorRequest(target: try address(members["key"]), operation: chosen)
+        // Clients run a read-only tool without confirmation, and creating an actor would start its run.
+        request.createsAbsentActor = !isReadOnly
         if let identity = members["idempotencyKey"] {
             guard let text = identity.string, 1...255 ~= text.utf8.count, !text.utf8.contains(0) else {
                 throw .validation(

@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import ApusCLI
 import NIOHTTP1
 
@@ -42,10 +43,23 @@ struct Actions: Feature {
                 response.body["result"]?["isError"]?.description == "\(actor.isParked)",
                 "an MCP tool runs unless its actor is parked", "\(response)")
             if !actor.isParked { expectedValues.append(id) }
+            try await checkReadOnlyTool(absentKey: "absent-\(id)", actor.world)
         case .appendAndThrow: _ = try await actor.call(Self.self, operation, expecting: 422)
         case .pad:
             if try await actor.call(Self.self, operation) { try await checkDates(actor) }
         }
+    }
+
+    private func checkReadOnlyTool(absentKey key: String, _ world: World) async throws {
+        // Earlier formats cannot forward the restriction to the actor's owner.
+        guard world.deployment.formatVersion >= .v3 else { return }
+        let arguments = #"{"key":"\#(key)","input":"2026-12-31T00:00:00Z"}"#
+        let parameters = #"{"name":"subject_echoDate","arguments":\#(arguments)}"#
+        let response = try await world.send(
+            .POST, "/mcp", #"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":\#(parameters)}"#)
+        try verify(
+            response.body["result"]?["content"]?.description.contains("not_found") == true,
+            "a read-only MCP tool creates no actor", "\(response)")
     }
 
     private func checkDates(_ actor: TestActor) async throws {
