@@ -162,10 +162,10 @@ let package = Package(
         module(
             "ApusNode", in: "API",
             [
-                "Apus", "ApusBackup", "ApusBase", "ApusClientTLS", "ApusClusterCore", "ApusGateway",
-                "ApusMesh", "ApusProtocol", "ApusRuntime", "ApusS3", "ApusServer", "ApusTransport",
-                "CApusTraps", argumentParser, lifecycle, logging, metrics, nioCore, nioPosix, nioTLS,
-                optional("ApusHTTP", trait: "JWT"), optional("ApusTLS", trait: "TLS"),
+                "Apus", "ApusBackup", "ApusBase", "ApusClientTLS", "ApusCluster", "ApusClusterCore",
+                "ApusGateway", "ApusMesh", "ApusProtocol", "ApusRuntime", "ApusS3", "ApusServer",
+                "ApusTransport", "CApusTraps", argumentParser, lifecycle, logging, metrics, nioCore, nioPosix,
+                nioTLS, optional("ApusHTTP", trait: "JWT"), optional("ApusTLS", trait: "TLS"),
             ]),
         module("ApusProviders", in: "API", ["Apus", "ApusBase", "ApusHTTP", "ApusModels"]),
         module(

@@ -47,57 +47,37 @@ public enum ApusNode {
             printError("\(error)")
             exit(1)
         }
-        do { try await serve(registry, command) } catch {
+        // A check uses no settings. It often runs with a node's variables, but without its flags.
+        let options: NodeOptions
+        do {
+            options = try command.options(environment: ProcessInfo.processInfo.environment)
+        } catch { ServeCommand.exit(withError: error) }
+        do { try await serve(registry, options) } catch {
             printError("cannot start: \(error)")
             exit(1)
         }
     }
 
-    private static func serve(_ registry: some Registry, _ command: ServeCommand) async throws {
+    private static func serve(_ registry: some Registry, _ options: NodeOptions) async throws {
         apus_process_buffer_lines()
-        let logger = command.makeLogger()
+        let logger = options.general.makeLogger()
         // Start the threads of HTTP calls now. They would inherit the low priority of an abandoned thread
         // that makes the first call (D57).
         if NIOSingletons.singletonsEnabledSuggestion { _ = MultiThreadedEventLoopGroup.singleton }
-        for warning in ServeCommand.warnings(aboutVariables: ProcessInfo.processInfo.environment.keys) {
-            logger.warning("\(warning)")
-        }
-        let listen = try command.mainAddress
-        var configuration = NodeConfiguration(
-            dataDirectory: command.data, host: listen.host, port: listen.port,
-            cluster: command.membership.configuration)
-        configuration.ownsProcess = true
-        configuration.checksStoredActors = command.isDevelopment
-        try command.threads.apply(to: &configuration)
-        try command.capacity.apply(to: &configuration.settings)
-        configuration.formatVersion = try command.upgrades.formatVersion
-        configuration.diskReserveBytes = try command.disk.reserveBytes
-        configuration.backup = try command.backup.settings()
-        configuration.gateway.origins = try command.origins
-        configuration.mcpKinds = command.mcp
-        configuration.gateway.servesInspector = try command.servesInspector
-        configuration.gateway.tlsListener = try command.secure.listener(
-            isOnlyPort: command.listen.address == nil)
-        configuration.gateway.access = try command.access.policy
-        try await configuration.gateway.access.accept(try command.jwt.issuers, logger: logger)
-        let hosts = [listen.host, configuration.gateway.tlsListener?.host].compactMap { $0 }
-        if let warning = hosts.lazy.compactMap(command.access.warning(listeningOn:)).first {
-            logger.warning("\(warning)")
-        }
-        if let idle = try command.idleOverride { configuration.settings.idleOverride = idle }
-        configuration.settings.pausedKinds = try pausedKinds(of: registry, command.pause)
+        let configuration = try await options.loadConfiguration(logger: logger)
+        try checkPausedKinds(configuration.settings.pausedKinds, of: registry)
         // Install the handlers before the node starts, so that an early signal is not lost.
         let signals = StopSignals()
-        let data = "data in \(command.data)"
+        let data = "data in \(configuration.dataDirectory)"
         let (port, securePort, stop) = try await start(registry, configuration, logger)
-        printLine("listening on \(listen.host):\(port), \(data)")
+        printLine("listening on \(configuration.host):\(port), \(data)")
         if let secure = configuration.gateway.tlsListener, let securePort {
             printLine(
                 "with TLS on \(secure.host):\(securePort)\(secure.isOnlyPort ? ", no plain-text port" : "")")
         }
-        if command.isDevelopment, configuration.gateway.servesInspector {
-            let scheme = command.listen.address == nil ? "https" : "http"
-            let address = ListenAddress(host: listen.host, port: port).meshAddress
+        if options.general.isDevelopment, configuration.gateway.servesInspector {
+            let scheme = options.general.listener.address == nil ? "https" : "http"
+            let address = ListenAddress(host: configuration.host, port: port).meshAddress
             printLine("the inspector is at \(scheme)://\(address)/")
         }
         let name = await signals.next()
@@ -109,13 +89,12 @@ public enum ApusNode {
         printLine("stopped")
     }
 
-    private static func pausedKinds(of registry: some Registry, _ names: [String]) throws -> Set<String> {
+    private static func checkPausedKinds(_ names: Set<String>, of registry: some Registry) throws {
         let known = try RegistryReader.kinds(of: registry).map(\.name)
-        for name in names where name != "*" && !known.contains(name) {
+        for name in names.sorted() where name != "*" && !known.contains(name) {
             let list: String = known.sorted().joined(separator: ", ")
             throw SetupError("unknown kind \"\(name)\" in --pause; expected one of: \(list)")
         }
-        return Set(names)
     }
 
     private static func start(

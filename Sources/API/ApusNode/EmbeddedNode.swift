@@ -114,7 +114,7 @@ extension ApusNode {
                 certificate: $0.certificate,
                 key: $0.key, isOnlyPort: true)
         }
-        node.backup = try BackupOptions.settings(of: configuration)
+        node.backup = try BackupOptions.continuousBackup(of: configuration)
         node.mcpKinds = configuration.mcpKinds
         node.gateway.servesInspector = configuration.servesInspector
         node.gateway.origins = try BrowserOrigins(allowing: configuration.allowedOrigins)

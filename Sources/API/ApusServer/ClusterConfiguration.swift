@@ -1,3 +1,4 @@
+import ApusCluster
 import ApusClusterCore
 import ApusMesh
 
@@ -7,8 +8,6 @@ package struct ClusterConfiguration: Sendable {
     package var mesh: MeshAddress
     /// The mesh address that other nodes connect to, if it differs from `mesh`.
     package var advertisedMesh: MeshAddress?
-    /// The local IP address for outgoing mesh connections, on a machine that has several.
-    package var sourceAddress: String?
     /// The client port's address as clients and other nodes see it, if it differs from the bound address.
     package var advertisedClientAddress: MeshAddress?
     /// Whether the advertised client address uses TLS. If nil, it uses TLS only if the node has no plain-text
@@ -23,8 +22,7 @@ package struct ClusterConfiguration: Sendable {
     /// Overrides how much journal is retained for offline nodes. A node that falls further behind receives
     /// full snapshots.
     package var journalBytesMax: Int?
-    /// Overrides how long this node, as the leader, waits for a down node before it rebuilds its replicas.
-    package var rebuildDelay: Duration?
+    package var overrides: MemberConfiguration.Overrides = .init()
     /// The settings for joining a cluster automatically when the data directory is empty. If nil, the node
     /// waits for an operator.
     package var join: UnattendedJoin?

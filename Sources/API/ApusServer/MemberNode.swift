@@ -176,8 +176,7 @@ package final class MemberNode: Sendable {
             credentials: membership.credentials, listen: settings.cluster.mesh,
             profile: administrator.profile, peers: membership.peers,
             consensusDirectory: directory.consensusDirectory)
-        member.sourceAddress = settings.cluster.sourceAddress
-        if let delay = settings.cluster.rebuildDelay { member.setRebuildDelay(delay) }
+        member.apply(settings.cluster.overrides)
         member.formats = membership.constants.formats
         member.automaticFormatVersion = settings.configuration.formatVersion
         let settings = settings

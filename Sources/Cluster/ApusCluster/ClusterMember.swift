@@ -54,9 +54,21 @@ package struct MemberConfiguration: Sendable {
 }
 
 extension MemberConfiguration {
-    /// Sets how long the leader waits for a down node before it rebuilds the node's replicas.
-    package mutating func setRebuildDelay(_ delay: Duration) {
-        controller?.downGraceTicks = UInt64(delay / ControlDriver.tickInterval)
+    /// The values that an operator sets before the node is a member.
+    package struct Overrides: Sendable {
+        /// The local IP address for outgoing mesh connections, on a machine that has several.
+        package var sourceAddress: String?
+        /// How long the leader waits for a down node before it rebuilds the node's replicas.
+        package var rebuildDelay: Duration?
+
+        package init() {}
+    }
+
+    package mutating func apply(_ overrides: Overrides) {
+        sourceAddress = overrides.sourceAddress
+        if let delay = overrides.rebuildDelay {
+            controller?.downGraceTicks = UInt64(delay / ControlDriver.tickInterval)
+        }
     }
 
     fileprivate func makeTransport(

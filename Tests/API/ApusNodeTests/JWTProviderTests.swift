@@ -29,7 +29,7 @@ struct JWTProviderTests {
         #expect(all.count == 9)
         let permissions = ["--jwt-may", "call", "--jwt-key", "{sub}/*", "--jwt-key", "{o.id}/*"]
         for providers in all.map({ [$0] }) + [all.filter { $0.name != "Google" }] {
-            let issuers = try JWTOptions.parse(providers.flatMap(\.options) + permissions).issuers
+            let issuers = try NodeOptions.parse(providers.flatMap(\.options) + permissions).jwt.issuers()
             var timing = TrustedIssuers.Timing()
             timing.intervalMin = .zero
             let verifier = try await TrustedIssuers(issuers, timing: timing, logger: Logger(label: "test")) {
@@ -59,9 +59,9 @@ struct JWTProviderTests {
         let lines = Mutex<[String]>([])
         let handler = RecordingHandler { line in lines.withLock { $0.append(line) } }
         let logger = Logger(label: "test") { _ in handler }
-        let options = try JWTOptions.parse(["--oidc-issuer", "https://login.test", "--jwt-audience", "a"])
+        let options = try NodeOptions.parse(["--oidc-issuer", "https://login.test", "--jwt-audience", "a"])
         let (downloads, download) = AsyncStream<String>.makeStream()
-        let verifier = try await TrustedIssuers(options.issuers, logger: logger) { url in
+        let verifier = try await TrustedIssuers(options.jwt.issuers(), logger: logger) { url in
             download.yield(url)
             return Array(#"{"issuer":"\#(issuer)","jwks_uri":"https://login.test/keys"}"#.utf8)
         }

@@ -16,25 +16,25 @@ import Testing
             ["--backup-to", "b", "--backup-retention", "6M"],
         ])
     func oddValueIsRejected(arguments: [String]) {
-        #expect(throws: (any Error).self) { try ServeCommand.parse(arguments) }
+        #expect(throws: (any Error).self) { try NodeOptions.parse(arguments) }
     }
 
     @Test("The memory limit never exceeds that of the container or the machine")
     func memoryLimitIsCapped() throws {
         for (size, expected) in [("64M", 64 << 20), ("900T", ProcessMemory().limitBytes)] {
-            var settings = NodeConfiguration(dataDirectory: "data").settings
-            try CapacityOptions.parse(["--max-memory", size]).apply(to: &settings)
+            let settings = try NodeOptions.parse(["--max-memory", size]).node.settings
             #expect(settings.memoryBytesMax == expected)
         }
     }
 
     @Test("A misspelled variable causes a warning, and the variables of other programs do not")
-    func misspelledVariableIsNamed() {
+    func misspelledVariableIsNamed() throws {
         let others = [
             "APUS_DATA", "APUS_NODE", "APUS_PORT", "APUS_SERVICE_HOST", "APUS_ACCESS_TOKEN", "HOME",
         ]
+        let environment = Dictionary(uniqueKeysWithValues: (others + ["APUS_BACKUPS_TO"]).map { ($0, "x") })
         #expect(
-            ServeCommand.warnings(aboutVariables: others + ["APUS_BACKUPS_TO"])
+            try NodeOptions.parse([], environment).warnings
                 == ["the environment variable APUS_BACKUPS_TO is ignored; did you mean APUS_BACKUP_TO?"])
     }
 

@@ -113,6 +113,7 @@ extension ProcessTests {
                     (["serve", "--mesh", "127.0.0.1:1", "--journal-mib", "0"], [:], "journal-mib"),
                     (["serve", "--dial-from", "127.0.0.1"], [:], "--mesh"),
                     ([], ["APUS_JOURNAL_MIB": "much"], "APUS_JOURNAL_MIB"),
+                    ([], ["APUS_JOIN": "127.0.0.1:1", "APUS_TOKEN_FILE": "token"], "APUS_MESH"),
                 ]
                 for (arguments, environment, words) in cases {
                     let base = fixture.environment.merging(["APUS_DATA": fixture.dataDirectory]) { $1 }

@@ -1,0 +1,72 @@
+import ApusGateway
+import ApusServer
+import ArgumentParser
+
+/// The settings for authentication, allowed hosts and rate limits.
+struct AccessOptions: SettingGroup {
+    static let settings: [Setting] = [
+        // An empty variable probably indicates a missing secret, and must not disable authentication.
+        Setting(
+            "--operator-token-file", .secretFile,
+            variables: [.value("APUS_OPERATOR_TOKEN_FILE"), .secret("APUS_OPERATOR_TOKEN")],
+            rejectsEmptyVariables: true,
+            help: """
+                Require a token for every request. The token in this file has full access; create other \
+                tokens with `apus tokens`.
+                """
+        ) { $0.access.operatorToken = $1 },
+        Setting(
+            "--open", .toggle, variables: [.value("APUS_OPEN")],
+            rules: [.excludes("--operator-token-file", advice: "remove one of them")],
+            help: """
+                Accept operator commands from other machines without a token. Use only on a private network.
+                """
+        ) { options, _ in options.node.gateway.access.trustsRemoteClients = true },
+        Setting(
+            "--allow-host", .text("name").repeated, variables: [.list("APUS_ALLOW_HOST")],
+            help: """
+                Without authentication, also accept requests for this domain name, such as apus.example.com \
+                or *.example.com. Repeat for several names.
+                """
+        ) { options, names in
+            for name in names.split(separator: ",") { options.node.gateway.access.hosts.allow(String(name)) }
+        },
+        Setting(
+            "--rate-limit", .number("requests", atLeast: 1), variables: [.value("APUS_RATE_LIMIT")],
+            help: """
+                Maximum requests per second from each caller, identified by token or IP address. \
+                Authenticated operators are exempt.
+                """
+        ) { $0.node.gateway.access.callerRate = $1 },
+        Setting(
+            "--actor-rate-limit", .number("requests", atLeast: 1),
+            variables: [.value("APUS_ACTOR_RATE_LIMIT")],
+            help: "Maximum requests per second to each actor."
+        ) { $0.node.gateway.access.actorRate = $1 },
+    ]
+
+    private var operatorToken: SecretSource?
+
+    /// Reads the operator token, if there is one, and enables authentication.
+    func apply(to policy: inout AccessPolicy) throws {
+        guard let operatorToken else { return }
+        let token = SecretSource.trim(try operatorToken.read(as: "operator token"))
+        do {
+            try policy.require(operatorToken: token)
+        } catch {
+            throw ValidationError("\(operatorToken.location): \(error)")
+        }
+    }
+
+    /// Returns a startup warning if other machines can reach the node without authentication.
+    func warning(listeningOn host: String, with policy: AccessPolicy) -> String? {
+        let isLocal = host == "localhost" || host == "::1" || host.hasPrefix("127.")
+        guard !isLocal, !policy.trustsRemoteClients, operatorToken == nil else { return nil }
+        return """
+            authentication is disabled: anyone who can reach \(host) can call this node's actors. \
+            Operator commands (/cluster, `apus runs cancel` and others) are accepted only from this \
+            machine. Require tokens with --operator-token-file FILE, or pass --open on a private \
+            network
+            """
+    }
+}
