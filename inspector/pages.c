@@ -285,6 +285,9 @@ static const unsigned char virtual_rows_js[] = {
 static const unsigned char words_js[] = {
 #embed "pages/inspector/words.js"
 };
+static const unsigned char work_periods_js[] = {
+#embed "pages/inspector/work-periods.js"
+};
 
 static const struct apus_page pages[] = {
     PAGE("/", HTML, index_html),
@@ -379,6 +382,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/view.js", SCRIPT, view_js),
     PAGE("/inspector/virtual-rows.js", SCRIPT, virtual_rows_js),
     PAGE("/inspector/words.js", SCRIPT, words_js),
+    PAGE("/inspector/work-periods.js", SCRIPT, work_periods_js),
 };
 
 const struct apus_page *apus_pages(size_t *count) {

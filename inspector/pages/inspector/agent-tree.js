@@ -69,7 +69,7 @@ function rewrite(scope, byPath) {
 function answerRow(iteration, byPath) {
   const begin = childNamed(iteration, "begin") ?? childNamed(iteration, "submit")
   const number = begin?.name === "begin" ? begin.entry?.value : undefined
-  iteration.caption = `iteration ${count(Number(iteration.name.slice(1)) + 1)}`
+  iteration.caption = `iteration ${iteration.name}`
   iteration.label = !begin ? "waiting for a prompt" : begin.name === "submit" ? "answer"
     : number ? `answer ${count(number)}` : "no prompt to answer"
   if (!begin && isOpen(iteration.status)) iteration.status = "waiting"

@@ -131,17 +131,22 @@ export function groupLabel(scope, group) {
   if (scope.kind !== "loop") return `${several(group.length, "branch", "branches")}${rest}`
   const first = firstOf(scope, group) === firstKey ? 0 : numberOf(group[0])
   const last = numberOf(group[group.length - 1])
-  if (first === last) return `iteration ${count(first + 1)}${rest}`
-  return `iterations ${count(first + 1)} to ${count(last + 1)}${rest}`
+  if (first === last) return `iteration #${first}${rest}`
+  return `iterations #${first} to #${last}${rest}`
 }
 
 /**
- * The display name of an operation.
+ * The display name of an operation. Its number is that of its path, which commands and logs use.
  * @param {Operation} operation
  */
-export function labelOf({ kind, name, label }) {
+export function labelOf({ kind, name, label, children }) {
   if (label) return label
-  if (kind === "iteration") return `iteration ${count(Number(name.slice(1)) + 1)}`
+  if (kind === "iteration") return `iteration ${name}`
+  if (kind === "branch" && /^\d+$/.test(name)) {
+    // The history has only the position of a `forEach` item. The actor that it calls often identifies it.
+    const target = children.find(({ entry }) => entry?.to)?.entry.to
+    return target ? `item ${name} → ${target}` : `item ${name}`
+  }
   if (kind === "rollback") return "compensation"
   if (kind === "completion") return "reply to the sender"
   return name

@@ -20,7 +20,7 @@ export class KindList extends View {
 
   render() {
     const kinds = permittedKinds(this.#kinds)
-    return kinds.length > 0 && h("section.card", h("h2", "Kinds"), h("p.kinds",
+    return kinds.length > 0 && h("section.card", h("h2", "Kinds"), h("p.kind-links",
       kinds.map(kind => h("a", { href: link({ query: { kind } }) }, kind)),
       may("call") && h("button", { onclick: () => chooseAddress(kinds) }, "Create an actor…")))
   }

@@ -1,7 +1,7 @@
 import { h } from "./dom.js"
 import { appendSample, metricsPolling, quantiles, rates, windowsMs } from "./metrics.js"
 import { link } from "./route.js"
-import { groupOf, groups } from "./statuses.js"
+import { groupOf, groups, titleInCensus } from "./statuses.js"
 import { View } from "./view.js"
 import { clock, count, duration } from "./words.js"
 
@@ -115,7 +115,7 @@ function kindRow([kind, counts]) {
       h("span", { key: group, class: group, style: { "flex-grow": String(counts[group] / total) } }))),
     h("span.counts",
       present.map(group => h("a", { key: group, class: group, href: link({ query: { kind, group } }) },
-      `${count(counts[group])} ${groups[group].title}`))))
+      `${count(counts[group])} ${titleInCensus(group, counts)}`))))
 }
 
 customElements.define("node-activity", NodeActivity)

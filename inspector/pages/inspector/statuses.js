@@ -21,6 +21,18 @@ const groupOfStatus = new Map(
 /** @param {string | undefined} status of a run or an operation */
 export const groupOf = status => groupOfStatus.get(status ?? "") ?? "none"
 
+/**
+ * The title of a group in the counts of one kind. The node counts an actor without a workflow as completed,
+ * so that word is used only if another count shows that the kind has a workflow.
+ * @param {string} group
+ * @param {Record<string, number>} counts the kind's actors, by group
+ * @returns {string}
+ */
+export function titleInCensus(group, counts) {
+  const hasWorkflow = ["failed", "retrying", "waiting", "cancelled"].some(other => counts[other] > 0)
+  return group === "ended" && !hasWorkflow ? "without an open run" : groups[group].title
+}
+
 /** A symbol that carries the same information as the color. @param {string | undefined} status */
 export const iconOf = status => status === "timedOut" ? "◔" : groups[groupOf(status)]?.icon ?? "·"
 

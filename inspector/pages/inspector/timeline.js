@@ -4,9 +4,10 @@ import { captionOf, fold, isFailureOrigin, isFocusOf } from "./folding.js"
 import { icon } from "./parts.js"
 import { groupOf, isOpen as isInProgress } from "./statuses.js"
 import { makeScale } from "./timescale.js"
-import { busyPeriodsOf, durationOf, hasAttempts, segmentsOf } from "./tree-times.js"
+import { durationOf, hasAttempts, segmentsOf } from "./tree-times.js"
 import { View } from "./view.js"
 import { brief, clock, duration, messageOf, several, short } from "./words.js"
+import { isIdleDuring, moment, workOf } from "./work-periods.js"
 import "./virtual-rows.js"
 
 /**
@@ -84,21 +85,20 @@ export class RunTimeline extends View {
     }
     const now = Date.now()
     const marks = this.#marks()
-    const { ticks, begin } = this.#scale
-    const busy = busyPeriodsOf(this.tree)
+    const { ticks, begin = 0, end = 0 } = this.#scale
+    const { tree } = this
     // A fold can contain the work of rows that are off the screen or no longer in the history.
-    const folds = this.#scale.folds.map(fold => ({
-      ...fold, isIdle: !busy.some(({ start = now, end = now }) => start < fold.end && end > fold.start),
-    }))
+    const folds = this.#scale.folds.map(fold => ({ ...fold, isIdle: isIdleDuring(tree, fold, now) }))
     return [
       h("div.axis", h("span.from", this.tree.failures > 0 && h("button.quiet.failed", {
         title: "Go to the next failure", onclick: () => this.#nextFailure(),
-      }, `✕ ${several(this.tree.failures, "failure")}`), h("span", begin && clock(begin, now))),
+      }, `✕ ${several(this.tree.failures, "failure")}`), h("span", begin > 0 && clock(begin, now))),
       h("div.ticks", { "aria-hidden": "true" },
         ticks.map(({ place, label }) => h("span", { style: { left: percent(place) } }, label)),
         folds.map(({ from, to, label, isIdle }) => h("span.folded", {
           title: `${label}${isIdle ? " of idle time" : ""}, not to scale`, style: extent(from, to),
-        }, h("b", label), isIdle && h("i", " idle"))))),
+        }, h("b", label), isIdle && h("i", " idle")))),
+      h("span.time", { title: "Length of the time axis" }, end > begin && short(end - begin))),
       h("virtual-rows", {
         id: "operations", ".role": "tree", ".label": "Operations", ".rows": rows, ".selected": this.#current,
         ".prepare": seen => this.#measure(seen), ".draw": row => drawRow(row, this.#scale, marks, now),
@@ -152,32 +152,10 @@ export class RunTimeline extends View {
 
 /** @typedef {import("./activity.js").Mark} Mark */
 
-/** A collapsed row with more periods of work than this is drawn as one period. */
-const collapsedPeriodsMax = 200
-
 const percent = part => `${(part * 100).toFixed(3)}%`
 
 /** @param {number} from @param {number} to positions from 0 to 1 */
 const extent = (from, to) => ({ left: percent(from), width: percent(Math.max(0, to - from)) })
-
-/** @param {number | undefined} time */
-const moment = time => ({ start: time, end: time })
-
-/**
- * The periods of a row that the axis must not fold: its two ends, and its attempts or those that it hides.
- * @param {import("./folding.js").Row} row
- * @param {number} now
- * @returns {{ start?: number, end?: number }[]}
- */
-function workOf({ operation, group, period, isOpen }, now) {
-  const { start, end } = operation ?? period ?? {}
-  const ends = [moment(start), moment(operation && isInProgress(operation.status) ? now : end)]
-  if (!operation || !hasAttempts(operation.kind)) {
-    const hidden = isOpen === false ? (operation ? [operation] : group ?? []).flatMap(busyPeriodsOf) : []
-    return hidden.length > collapsedPeriodsMax ? [...ends, { start, end }] : [...ends, ...hidden]
-  }
-  return [...ends, ...segmentsOf(operation).filter(({ type }) => type !== "retry")]
-}
 
 const segmentTitles = { failed: "Failed attempt", attempt: "Attempt", retry: "Backoff and final attempt" }
 

@@ -7,10 +7,13 @@ import { short } from "./words.js"
  * @property {(time: number) => number} at
  * @property {{ from: number, to: number, label: string, start: number, end: number }[]} folds the positions
  *   and the times of folded periods
- * @property {{ place: number, label: string }[]} ticks times since the start, up to the first fold
+ * @property {{ place: number, label: string }[]} ticks times since the start
  * @property {number} [begin] milliseconds since 1970
  * @property {number} [end]
  */
+
+/** The share of the axis that the label of a tick needs. */
+const labelWidth = 0.1
 
 /**
  * Creates an axis that is linear except in its folds. A fold is always wider than the longest piece of work,
@@ -43,8 +46,14 @@ export function makeScale(work, now) {
     const part = to > from ? Math.min(1, Math.max(0, (time - from) / (to - from))) : 0
     return places[index] + part * (places[index + 1] - places[index])
   }
+  const ticks = ticksOf(pieces[0], places[1], at)
+  for (const [index, { from, isFold }] of pieces.entries()) {
+    const hasRoom = places[index + 1] - places[index] > labelWidth
+    const label = `+${short(from - pieces[0].from)}`
+    if (index > 0 && !isFold && hasRoom) ticks.push({ place: places[index], label })
+  }
   return {
-    at, begin: pieces[0].from, end: pieces[pieces.length - 1].to, ticks: ticksOf(pieces[0], places[1], at),
+    at, begin: pieces[0].from, end: pieces[pieces.length - 1].to, ticks,
     folds: pieces.flatMap(({ from, to, isFold }, index) =>
       isFold ? [{ from: places[index], to: places[index + 1], label: short(to - from), start: from, end: to }]
         : []),
@@ -84,7 +93,7 @@ function ticksOf({ from, to }, width, at) {
   for (let time = step; from + time < to && ticks.length <= wanted; time += step) {
     ticks.push({ place: at(from + time), label: `+${short(time)}` })
   }
-  return ticks.filter(({ place }) => place < width - 0.1)
+  return ticks.filter(({ place }) => place < width - labelWidth)
 }
 
 const tickSteps = [

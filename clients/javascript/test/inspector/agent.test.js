@@ -7,7 +7,7 @@ const { summarizeAgents } = await import(`${pages}/agent-tree.js`)
 const { captionOf, fold } = await import(`${pages}/folding.js`)
 const { explain, glance } = await import(`${pages}/sentence.js`)
 const { buildTree } = await import(`${pages}/tree.js`)
-const { busyPeriodsOf } = await import(`${pages}/tree-times.js`)
+const { busyPeriodsOf } = await import(`${pages}/work-periods.js`)
 
 const begin = Date.parse("2026-03-01T12:00:00Z")
 const time = seconds => new Date(begin + 1_000 * seconds).toISOString()
@@ -42,7 +42,7 @@ test("a chat shows model calls with tokens, and tools by name", () => {
     [`${steps}/#1/model`, "step", success({ response: { message: message("pay") } })],
     ["chat/#0/answer/#0/approval/#0/read", "turn", "awaitingApproval"])
   assert.deepEqual(rows(waiting, entries).slice(1), [
-    "  answer 1 (iteration 1)", "    model call (m · 1,200 in, 8 out tokens)", "    tools (parallel)",
+    "  answer 1 (iteration #0)", "    model call (m · 1,200 in, 8 out tokens)", "    tools (parallel)",
     "      look (tool)", "      note (tool) failed",
     "    model call (1,200 in, 8 out tokens)", "    pay (tool)", "      approval ()",
   ])

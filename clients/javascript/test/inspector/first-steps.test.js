@@ -41,6 +41,17 @@ test("the home page creates a counter, which opens on its live state and its act
   assert.deepEqual(page.complaints, [])
 })
 
+test("the home page gives each kind's counts a row, and calls no counter completed", async context => {
+  const { nodes, page } = await open(context, "TemplateApp", "#/")
+  await ask(`${nodes.urls[0]}/actors/counter/a`, "PUT")
+  await page.shows(/counter\s+1 without an open run/)
+  await page.call("Emulation.setDeviceMetricsOverride",
+    { width: 800, height: 600, deviceScaleFactor: 1, mobile: false })
+  const [list, row] = await page.evaluate(
+    "['ul.kinds', 'ul.kinds li'].map(selector => document.querySelector(selector).clientWidth)")
+  assert.equal(row, list)
+})
+
 test("the labels of the time axis stay whole and apart after many attempts", async context => {
   const { nodes, page } = await open(context, "shop-node", "#/actors/order/a")
   const order = `${nodes.urls[0]}/actors/order/a`

@@ -40,17 +40,17 @@ test("rows stand in the order of the code", () => {
 test("iterations without news are one row", () => {
   const entries = loop(9_980, 9_998, number => number === 9_998 ? "failed" : "completed")
   assert.deepEqual(rows(run("failed"), entries),
-    ["jobs", "  iterations 1 to 9,998", "  iteration 9,999", "    work"])
+    ["jobs", "  iterations #0 to #9997", "  iteration #9998", "    work"])
 })
 
 test("an iteration in the middle that has failed parts the others", () => {
   assert.deepEqual(rows(run("completed"), loop(0, 9, number => number === 4 ? "failed" : "completed")),
-    ["jobs", "  iterations 1 to 4", "  iteration 5", "    work", "  iterations 6 to 10"])
+    ["jobs", "  iterations #0 to #3", "  iteration #4", "    work", "  iterations #5 to #9"])
 })
 
 test("what somebody looks at is not folded when it ends", () => {
   assert.deepEqual(rows(run(), loop(0, 9), new Map(), "jobs/#8/work").slice(0, 4),
-    ["jobs", "  iterations 1 to 8", "  iteration 9", "    work"])
+    ["jobs", "  iterations #0 to #7", "  iteration #8", "    work"])
 })
 
 test("the row of a fold stays the same when a loop goes on and its history is cut", () => {
@@ -64,8 +64,8 @@ test("what goes on and is in no history has a row", () => {
     [run("waiting", { waitingFor: 'a message in "bids"' }), [load],
       ["load", 'Waits for a message in "bids"']],
     [run("running", { waitingFor: 'step "pay/card", attempt 2' }), [load], ["load", "pay", "  card"]],
-    [run("waiting", { waitingFor: 'a message in "jobs"' }), loop(0, 0), ["jobs", "  iteration 1", "    work",
-      "  iteration 2", '    Waits for a message in "jobs"']],
+    [run("waiting", { waitingFor: 'a message in "jobs"' }), loop(0, 0), ["jobs", "  iteration #0", "    work",
+      "  iteration #1", '    Waits for a message in "jobs"']],
     [run("sleeping"), history("nap sleeping sleep"), ["nap"]],
     [run("completed", { waitingFor: 'a message in "bids"' }), [load], ["load"]],
   ]
