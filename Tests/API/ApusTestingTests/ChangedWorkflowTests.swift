@@ -295,7 +295,7 @@ struct ChangedWorkflowTests {
 
     @Test(
         "Replaying after each operation names the nondeterministic operation",
-        arguments: ["turn", "name", "send"])
+        arguments: ["turn", "name", "send", "input"])
     func replayNamesNondeterministicOperation(place: String) async throws {
         let test = try #require(Test.current)
         try await withKnownIssue {
