@@ -43,7 +43,7 @@ struct BucketUsageTests {
         var writer = HeartbeatWriter(timeline, node: 1)
         for time: UInt64 in 1...2_000 {
             if random.next() % 100 == 0 { writer = HeartbeatWriter(timeline, node: 1) }
-            try await writer.write(heartbeat(at: time), hasOlderReaders: false)
+            try await writer.write(heartbeat(at: time), rotatesFiles: true)
             try #require(try await timeline.heartbeats()[1]?.time == time)
         }
         #expect(bucket.state.withLock { $0.versions.values.sorted() } == [200, 900, 900])
@@ -58,36 +58,24 @@ struct BucketUsageTests {
         var writer = HeartbeatWriter(timeline, node: 1)
         var stored: [UInt64?] = []
         for time: UInt64 in 1...9 {
-            try? await writer.write(heartbeat(at: time), hasOlderReaders: false)
+            try? await writer.write(heartbeat(at: time), rotatesFiles: true)
             stored.append(try await timeline.heartbeats()[1]?.time)
         }
         #expect(stored == [1, 2, 3, 3, 5, 6, 7, 7, 9])
     }
 
-    @Test("A node updates its first heartbeat file only while a node of release 0.6 runs")
-    func olderNodesFindHeartbeats() async throws {
-        let history = try await BackupHistory()
-        let timeline = history.nodes[0].timeline
-        let bucket = MeteredBucket(history.folder.copy())
-        var heartbeats = try await timeline.heartbeats()
-        heartbeats[1]?.sequence = HeartbeatWriter.writesPerFile
-        heartbeats[2]?.sequence = nil
-        for (id, heartbeat) in heartbeats {
-            let bytes = Array(try JSONEncoder().encode(heartbeat))
-            bucket.folder.write(bytes, to: timeline.file(Heartbeat.File(node: id)))
+    @Test("A node keeps its first heartbeat file in an older format, and leaves it at the upgrade")
+    func olderFormatKeepsFirstFile() async throws {
+        let folder = MemoryBackupStore()
+        let timeline = Timeline(store: folder, name: "a.b")
+        var writer = HeartbeatWriter(timeline, node: 1)
+        for time: UInt64 in 1...1_000 {
+            try await writer.write(heartbeat(at: time), rotatesFiles: false)
         }
-        let node = history.start(0, in: bucket)
-        defer { node.stop() }
-        history.serve(0, on: node)
-        var auditor = Auditor(node)
-        for (seconds, isOlderNodeRunning) in [(UInt64(5), true), (600, false)] {
-            history.advance(seconds: seconds)
-            try await history.ship([node])
-            try await auditor.run()
-            try await history.ship([node])
-            let first = try await bucket.read(timeline.file(Heartbeat.File(node: 1)))
-            #expect(first.flatMap(Heartbeat.decode)?.time == (isOlderNodeRunning ? history.now : nil))
-        }
+        #expect(folder.names == ["continuous/a.b/nodes/1.json"])
+        try await writer.write(heartbeat(at: 1_001), rotatesFiles: true)
+        #expect(folder.names == ["continuous/a.b/nodes/1-1.json"])
+        #expect(try await timeline.heartbeats()[1]?.time == 1_001)
     }
 
     @Test("Only heartbeats are overwritten, and the requests of an audit do not grow with the backup")

@@ -77,9 +77,6 @@ struct Auditor {
         let start = changed.values.compactMap(\.base?.time).min() ?? generation.time
         let clock = backup.clock()
         let catalog = try await Catalog(timeline, chainsSince: start)
-        backup.hasOlderNodes = catalog.heartbeats.values.contains { heartbeat in
-            heartbeat.sequence == nil && heartbeat.time + Timeline.skewMax > clock.now
-        }
         let isIntact = try await checkFiles(entries, changed: Array(changed.keys), since: start, in: catalog)
         let isCovered = checkPartitions(catalog, at: clock.now)
         checkForSecondWriter(as: generation.node, in: catalog)

@@ -52,7 +52,6 @@ package final class ContinuousBackup: Sendable {
         var shipped: (generation: Generation.Name, entries: [Int: Generation.Entry])?
         var uploadedSegments: [Segment.Name: Int] = [:]
         var repair: Repair?
-        var hasOlderNodes: Bool = false
         /// The instant at which each problem was last seen, by its summary.
         var problems: [String: ContinuousClock.Instant] = [:]
         /// A cached encoding of `progress.tokens`.
@@ -243,7 +242,7 @@ package final class ContinuousBackup: Sendable {
         for await request in requests where !Task.isCancelled {
             do {
                 if let heartbeat = request.heartbeat {
-                    try await writer.write(heartbeat, hasOlderReaders: hasOlderNodes)
+                    try await writer.write(heartbeat, rotatesFiles: request.rotatesFiles)
                 }
                 state.withLock { $0.progress.heartbeatAt = request.roundStart }
             } catch {
@@ -307,12 +306,6 @@ package final class ContinuousBackup: Sendable {
 
     var isFinishing: Bool { state.withLock { $0.isFinishing } }
     var awaitsHeartbeat: Bool { state.withLock { $0.progress.awaitsHeartbeat } }
-
-    /// Whether the last audit found a running node that reads only the first heartbeat file of each node.
-    var hasOlderNodes: Bool {
-        get { state.withLock { $0.hasOlderNodes } }
-        set { state.withLock { $0.hasOlderNodes = newValue } }
-    }
 
     /// Returns the sizes of the segments that were uploaded since the previous call.
     func takeUploadedSegments() -> [Segment.Name: Int] {

@@ -129,6 +129,8 @@ package struct Generation: Codable, Sendable {
     var mapVersion: UInt64?
 
     var hasHeartbeats: Bool { supports(.v5) }
+    /// Whether heartbeats and expiry times move to new files instead of replacing one file indefinitely.
+    var rotatesFiles: Bool { supports(.v7) }
 
     /// Whether the generation may use the features of a format version.
     func supports(_ format: FormatVersion) -> Bool {

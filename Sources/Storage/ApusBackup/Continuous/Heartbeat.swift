@@ -3,7 +3,7 @@ import Foundation
 /// A node's periodic statement of how far its partitions have been shipped. It distinguishes an idle node
 /// from one whose uploads are missing (D65). `HeartbeatWriter` uploads it.
 package struct Heartbeat: Codable, Sendable {
-    /// Identifies one of the files that a node uses in turn. Releases up to 0.6 know only number 0.
+    /// Identifies one of the files that a node uses in turn. Numbers above 0 need format version 7.
     struct File: Hashable, Sendable {
         var node: UInt64
         var number: UInt64 = 0
@@ -20,7 +20,7 @@ package struct Heartbeat: Codable, Sendable {
     /// Whether the node has shipped all of its records and stopped.
     var isFinal: Bool
     var marks: [Int: ShippingMark]
-    /// Counts the node's heartbeats across restarts, and determines the file. Nil up to release 0.6.
+    /// Counts the node's heartbeats across restarts, and determines the file. Needs format version 7.
     var sequence: UInt32?
 
     /// Decodes a heartbeat file. Returns nil if the file is damaged.

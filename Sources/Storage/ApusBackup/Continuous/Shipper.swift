@@ -103,7 +103,8 @@ struct Shipper {
         if isHeartbeatDue || backup.awaitsHeartbeat {
             let isFullyShipped = hasAllBases && !hasMoreRecords
             let heartbeat = makeHeartbeat(at: now, isFinal: isFinishing && isFullyShipped)
-            heartbeats.yield(HeartbeatWriter.Request(heartbeat: heartbeat, roundStart: start))
+            let rotatesFiles = generation?.contents.rotatesFiles == true
+            heartbeats.yield(.init(heartbeat: heartbeat, rotatesFiles: rotatesFiles, roundStart: start))
             nextHeartbeat = start + backup.settings.uploadInterval * Self.uploadIntervalsPerHeartbeat
         }
         return hasMoreRecords

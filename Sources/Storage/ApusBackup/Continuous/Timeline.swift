@@ -12,7 +12,7 @@ package struct Timeline: Sendable {
 
         var format: Int = currentFormat
         var startedAt: UInt64
-        /// The time before which releases up to 0.6 may have deleted files. See `earliestTime(marker:)`.
+        /// The earliest time that can be restored, before format version 7. See `earliestTime(marker:)`.
         var earliest: UInt64 = 0
     }
 
@@ -166,21 +166,18 @@ package struct Timeline: Sendable {
         return found.sorted { $0.numbers.lexicographicallyPrecedes($1.numbers) }
     }
 
-    /// Reads the newest intact heartbeat of each node.
+    /// Reads the last heartbeat of each node, if it is intact.
     func heartbeats() async throws -> [UInt64: Heartbeat] {
         var newest: [UInt64: Heartbeat] = [:]
         // A node can replace its file with the next one between the listing and the read.
         for _ in 0..<Self.heartbeatListingsMax {
             let byNode = Dictionary(grouping: try await heartbeatFiles(), by: \.node)
-            // A node uses its last file, or file 0 after a rollback. Others remain if their deletion failed.
-            let files = byNode.values.flatMap { own in own.filter { $0.number == 0 || $0 == own.last } }
+            let files = byNode.values.compactMap(\.last)
             let contents = try await files.mapConcurrently(width: Self.concurrentRequestsMax) {
                 try await readUnlessDamaged(file($0))
             }
             for (file, bytes) in zip(files, contents) {
-                guard let heartbeat = bytes.flatMap(Heartbeat.decode) else { continue }
-                if let known = newest[file.node], known.time > heartbeat.time { continue }
-                newest[file.node] = heartbeat
+                newest[file.node] = bytes.flatMap(Heartbeat.decode)
             }
             if !contents.contains(nil) { break }
         }
