@@ -174,7 +174,7 @@ export const awaitsChatSignal = run => run.waitingFor !== undefined
 export function nameOf(path) {
   const parts = path.split("/")
   const iteration = parts.findLast(part => /^#\d+$/.test(part))
-  return `“${parts.at(-1)}”${iteration ? ` of iteration ${Number(iteration.slice(1)) + 1}` : ""}`
+  return `“${parts.at(-1)}”${iteration ? ` of iteration ${iteration}` : ""}`
 }
 
 /** The same in few words, for lists. @param {any} run */

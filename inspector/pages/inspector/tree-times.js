@@ -122,25 +122,3 @@ export function segmentsOf({ entry, open, start, end, status }) {
 
 /** @param {string} [kind] @returns {boolean} */
 export const hasAttempts = kind => kind === "step" || kind === "rollback"
-
-/** @type {WeakMap<Operation, { start?: number, end?: number }[]>} */
-const busyPeriods = new WeakMap()
-
-/**
- * The periods in which an operation may have been working: the attempts in its subtree, and the loop
- * iterations that the history has dropped.
- * @param {Operation} operation
- * @returns {{ start?: number, end?: number }[]} `end` is absent while the period lasts
- */
-export function busyPeriodsOf(operation) {
-  let periods = busyPeriods.get(operation)
-  if (periods) return periods
-  const { kind, children, start } = operation
-  periods = [...hasAttempts(kind) ? segmentsOf(operation).filter(({ type }) => type !== "retry") : [],
-    ...children.flatMap(busyPeriodsOf)]
-  if (kind === "loop" && children.length > 0 && children[0].name !== "#0") {
-    periods.push({ start, end: children[0].start ?? periods[0]?.start ?? children[0].end })
-  }
-  busyPeriods.set(operation, periods)
-  return periods
-}

@@ -29,7 +29,7 @@ test("a sentence says what a run waits for, since when, and who can end that", (
       /^Sleeping until .*4 Mar/, "The run wakes in 3 d.", "cancel"],
     [{ status: "retrying", waitingFor: 'the next attempt of step "jobs/#4/pay"' },
       [{ status: "retrying", path: "jobs/#4/pay", attempts: 7, startedAt: time(-120), retryAt: time(30) }],
-      "Step “pay” of iteration 5 has failed 7 times in 2 min.", /starts in 30 s/, "retry"],
+      "Step “pay” of iteration #4 has failed 7 times in 2 min.", /starts in 30 s/, "retry"],
     [{ status: "running", waitingFor: 'step "pay", attempt 3' }, [],
       "Running step “pay” (attempt 3) for 1 h.", /returns/, "pause"],
     [{ status: "paused", reason: "ada has paused it: prices" }, [],
