@@ -36,7 +36,11 @@ enum NumberText {
 
     /// Repeats `decode` with conversions, for a value that a client may have written.
     static func accepting<Value>(_ decode: () throws -> Value) throws -> Value {
-        do { return try decode() } catch { return try retry(after: error, decode) }
+        do {
+            return try decode()
+        } catch {
+            return try retry(after: error, decode)
+        }
     }
 
     private static func retry<Value>(after first: any Error, _ decode: () throws -> Value) throws -> Value {
@@ -45,7 +49,11 @@ enum NumberText {
         while let next = Declaration(failure), !declarations.contains(next) {
             guard declarations.count < declarationsMax else { break }
             declarations.insert(next)
-            do { return try $converted.withValue(declarations, operation: decode) } catch { failure = error }
+            do {
+                return try $converted.withValue(declarations, operation: decode)
+            } catch {
+                failure = error
+            }
         }
         throw failure
     }
