@@ -183,7 +183,7 @@ struct RunComponentTests {
         host.advance(by: .milliseconds(250))
         let created = ReplyRecord.encode(.output(Payload("true")))
         #expect(
-            try host.run.calls.receiveResponse(to: 1, from: PartitionID(rawValue: 0), reply: created) {
+            try host.run.receiveResponse(to: 1, from: PartitionID(rawValue: 0), reply: created) {
                 .wake(at: nil)
             })
         host.settle()
