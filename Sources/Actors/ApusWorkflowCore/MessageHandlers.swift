@@ -22,7 +22,8 @@ package struct MessageHandlers {
 
     package func hasFailedRollback(under scope: Node) -> Bool {
         contains(under: scope.index) { entry in
-            if case .rollback(.failed, _, _, _) = entry.operation { true } else { false }
+            guard case .rollback(.failed, _, _, _) = entry.operation else { return false }
+            return true
         }
     }
 

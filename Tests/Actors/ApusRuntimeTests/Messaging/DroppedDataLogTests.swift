@@ -53,7 +53,7 @@ struct DroppedDataLogTests {
     static let cases: [(String, [ActorRequest.Operation])] = [
         (#"expired in queue "brief" of desk/a: 1"#, [chore, chore]),
         ("desk/a was destroyed with unread messages: 1", [chore, .destroy]),
-        ("failed its last attempt and was deleted", [.send(queue: "failing", body: Payload("1"))]),
+        ("new dead letters in queue", [.send(queue: "failing", body: Payload("1"))]),
         ("the input from desk/a is ignored", [.action("createAgain", input: Payload("1"))]),
         (#"action "plan" of desk/a ignored the members ["due_at"]"#, [.action("plan", input: misspelled)]),
         (#"queue "brief" of desk/a ignored the members"#, [.send(queue: "brief", body: misspelled)]),

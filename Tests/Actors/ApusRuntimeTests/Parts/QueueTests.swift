@@ -240,7 +240,7 @@ struct QueueTests {
             guard case .document(let found) = try await node.perform("lab", "a", .describe) else {
                 return [] as [String?]
             }
-            seen.append("\(found.text.contains(#""queues":{"failures":1}"#))")
+            seen.append("\(found.text.contains(#""queues":{"chores:failed":1,"failures":1}"#))")
             return seen + [try await node.call("lab", "a", "count")]
         }
     }

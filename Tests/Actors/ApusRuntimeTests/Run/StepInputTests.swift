@@ -204,19 +204,19 @@ struct StepInputTests {
 
     @Test("A workflow can tell hibernation from a failure")
     func hibernationThrowsRunClosed() async throws {
-        let seen: [String] = try await runLive { workflow, log in
+        let harness = labHarness { workflow, log in
             do {
                 _ = try await workflow.next("end", from: \.jobs)
             } catch {
                 log.record(error is RunClosed ? "closed" : "failed")
                 throw error
             }
-        } _: { node in
+        }
+        let seen = try await harness.run(.hibernatedAtEveryWait) { node -> [String] in
             try await node.create()
-            try await node.hibernate("a")
             try await node.waitFor("the end of the execution") { !node.effects.entries.isEmpty }
             return node.effects.distinctNames
         }
-        #expect(seen == ["closed"])
+        #expect(seen.observation == ["closed"])
     }
 }

@@ -84,6 +84,7 @@ struct ManualSagaTests {
         let faults = FakeVendor.Fault.allCases.map { Schedule(fault: ($0, requestCount - 1)) }
         for base in [Schedule()] + faults {
             let size = try run(base)
+            try run(Schedule(fault: base.fault, disturbance: .cancellation, round: size.rounds / 2))
             var schedules = (1...size.records).map { Schedule(fault: base.fault, crashRecord: $0) }
             for round in 0..<size.rounds {
                 for disturbance in disturbances {

@@ -62,6 +62,13 @@ struct RefusedRequestTests {
                         of: \IncompatibleRegistry.order, "b")
                 })
             try await node.create("order", "a")
+            let isQueued = status == "failed"
+            try await node.waitFor("the target's queue") {
+                guard case .document(let found) = try await node.perform("lab", "e", .describe) else {
+                    return false
+                }
+                return found.text.contains(#""numbers":1"#) == isQueued
+            }
             try await node.waitFor("it comes back") {
                 guard case .document(let found) = try await node.perform("order", "a", .describe) else {
                     return false
@@ -86,7 +93,9 @@ struct RefusedRequestTests {
         ("failed", { workflow, _ in throw Oops("at once") }),
     ]
 
-    @Test("A31: a finished run rejects messages from any sender", arguments: endingScripts)
+    @Test(
+        "A31: a finished run rejects messages, except that a failed one queues those of other actors",
+        arguments: endingScripts)
     func finishedRunRejectsMessages(status: String, script: @escaping LabActor.Script) async throws {
         try await inAllModes(expecting: [status, status, "actor.run_ended", "actor.run_ended"], script) {
             node in
@@ -105,7 +114,8 @@ struct RefusedRequestTests {
                 guard case .document(let found) = try await node.perform("lab", "a", .describe) else {
                     return false
                 }
-                return found.text.contains(#""undelivered":{"count":2"#) && found.text.contains("run_ended")
+                return found.text.contains(#""undelivered":{"count":\#(isQueued ? 1 : 2)"#)
+                    && found.text.contains("run_ended")
             }
             return seen
         }

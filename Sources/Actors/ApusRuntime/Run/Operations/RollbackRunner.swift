@@ -108,7 +108,7 @@ struct RollbackRunner {
 
     // MARK: Turns
 
-    /// What a call, a send or a turn has done.
+    /// The outcome of a call, a send or a turn.
     private enum Effect {
         case happened(result: [UInt8])
         case none
