@@ -139,7 +139,8 @@ def test_generated_values_return_unchanged(values_client: apus.Client, sample: d
 
 
 def test_the_same_values_pass_through_javascript(values_node: Node) -> None:
-    samples = list(EXTREMES)
+    # The node sends the long text in pieces, which must not split a character.
+    samples = [*EXTREMES, {"text": "a\u00e9\U0001f600" * 10_000}]
 
     @seeded(80)
     @given(SAMPLES)
