@@ -35,7 +35,7 @@ extension ApusNode {
         /// Whether the node serves the inspector at `/`.
         public var servesInspector = true
         /// The kinds whose operations the node serves as MCP tools at `/mcp`. Use `*` for all kinds, or
-        /// `KIND.OPERATION` for one operation. An agent's approval is served only if it is named in that form.
+        /// `KIND.OPERATION` for one operation. An agent's approval is served only if you name it this way.
         public var mcpKinds: [String] = []
         /// The free disk space below which the node rejects new data. The default is a tenth of the disk, and
         /// at most 1 GiB.

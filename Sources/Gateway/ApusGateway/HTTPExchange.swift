@@ -121,6 +121,7 @@ final class HTTPExchange {
                 upload = try BlobUpload(to: target, head.headers)
             }
             self.route = .success(route)
+            if route.isMCP { mcpHeaders = head.headers }
             switch route {
             case .webhook(let kind, let name):
                 bodyBytesMax = gateway.configuration.webhook(name, of: kind)?.bodyBytesMax ?? defaultMax
@@ -132,10 +133,7 @@ final class HTTPExchange {
             case .upload: bodyBytesMax = Blob.bytesMax
             case .download:
                 (bodyBytesMax, raw) = (defaultMax, RawExchange(head: head, hidesToken: false))
-            case .mcp: (bodyBytesMax, mcpHeaders) = (inputMax, head.headers)
-            case .mcpMetadata:
-                bodyBytesMax = defaultMax
-                mcpHeaders = head.headers
+            case .mcp: bodyBytesMax = inputMax
             case .admin(let match): bodyBytesMax = match.bodyBytesMax(configured: defaultMax)
             default: bodyBytesMax = defaultMax
             }

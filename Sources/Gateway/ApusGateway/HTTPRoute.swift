@@ -111,6 +111,13 @@ package enum HTTPRoute: Hashable, Sendable {
         }
     }
 
+    var isMCP: Bool {
+        switch self {
+        case .mcp, .mcpMetadata: true
+        default: false
+        }
+    }
+
     /// Parses a query string. If a parameter occurs more than once, its first value is used.
     static func parameters(_ query: Substring) -> [String: String] {
         query.split(separator: "&").reversed().reduce(into: [:]) { values, pair in
