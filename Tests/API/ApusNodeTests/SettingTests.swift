@@ -6,6 +6,7 @@ import ApusMesh
 import ApusRuntime
 import ApusServer
 import ArgumentParser
+import TestTiers
 import Testing
 
 @testable import ApusNode
@@ -74,7 +75,7 @@ extension NodeOptions {
         }
     }
 
-    @Test("A variable acts like its flag, or is rejected, or is named in a warning")
+    @Test("A variable acts like its flag, or is rejected, or is named in a warning", .systemTier)
     func noVariableIsSilentlyIgnored() throws {
         var random = SplitMix64(seed: 1)
         var chosen: [Setting] = []
