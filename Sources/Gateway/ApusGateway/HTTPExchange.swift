@@ -117,23 +117,20 @@ final class HTTPExchange {
             case .webhook(let kind, let name): try gateway.configuration.requireWebhook(name, of: kind)
             default: if headers.hasModifier { checksums = try head.checkModifiers() }
             }
-            if case .upload(let target) = route {
-                upload = try BlobUpload(to: target, head.headers)
-            }
+            if case .upload(let target) = route { upload = try BlobUpload(to: target, head.headers) }
             self.route = .success(route)
             if route.isMCP { mcpHeaders = head.headers }
             switch route {
             case .webhook(let kind, let name):
                 bodyBytesMax = gateway.configuration.webhook(name, of: kind)?.bodyBytesMax ?? defaultMax
                 raw = RawExchange(head: head, hidesToken: false)
-            case .actor(_, .action, _), .actor(_, .getOrCreate, _): bodyBytesMax = inputMax
+            case .actor(_, .action, _), .actor(_, .getOrCreate, _), .mcp: bodyBytesMax = inputMax
             case .actor(_, .request, _):
                 bodyBytesMax = inputMax
                 raw = RawExchange(head: head, hidesToken: gateway.configuration.access.operatorDigest != nil)
             case .upload: bodyBytesMax = Blob.bytesMax
             case .download:
                 (bodyBytesMax, raw) = (defaultMax, RawExchange(head: head, hidesToken: false))
-            case .mcp: bodyBytesMax = inputMax
             case .admin(let match): bodyBytesMax = match.bodyBytesMax(configured: defaultMax)
             default: bodyBytesMax = defaultMax
             }

@@ -116,7 +116,8 @@ def _converter(kind: Any) -> Callable[[Any], object]:
 def _refuse(value: object) -> object:
     if hasattr(value, "get_secret_value"):
         return rejection_placeholder(SECRET_ADVICE, TypeError)
-    return rejection_placeholder(f"is a {type(value).__name__}; use a dataclass or a plain value", TypeError)
+    problem = f"is unsupported: cannot encode {type(value).__name__} as JSON; use a dataclass or plain value"
+    return rejection_placeholder(problem, TypeError)
 
 
 @dataclasses.dataclass
