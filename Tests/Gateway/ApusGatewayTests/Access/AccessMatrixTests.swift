@@ -156,6 +156,7 @@ struct AccessMatrixTests {
         ("DELETE", "/access/nobody", nil, ["cluster"]), ("POST", "/verify", "{}", ["cluster"]),
         ("POST", "/mcp", #"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#, ["call", "operate"]),
         ("POST", "/mcp", toolCall, ["call", "operate"]),
+        ("GET", "/.well-known/oauth-protected-resource", nil, []),
     ]
 
     private static let toolCall =
