@@ -20,8 +20,8 @@ extension Workflow {
     /// }
     /// ```
     ///
-    /// `rollback` receives the action's output, and does not run if the action failed. If the call is still in
-    /// flight, the rollback first waits for its outcome.
+    /// `rollback` receives the action's output, and does not run if the action failed. If the call is still
+    /// in flight, the rollback first waits for its outcome.
     /// - Throws: The `ActorError` that the other actor returns, which is recorded like a result.
     @discardableResult
     public mutating func call<R: Registry, Other: DurableActor, Output: Codable & Sendable>(

@@ -126,11 +126,11 @@ extension Workflow {
     /// Takes a message and applies it to the actor exactly once.
     ///
     /// ```swift
-    /// try await branch.next("payment", from: \.payments, commit: { turn, cents in turn.state.paid += cents })
+    /// try await branch.next("payment", from: \.payments, commit: { $0.state.paid += $1 })
     /// ```
     ///
-    /// The turn `commit` also settles the message, so that neither a lost race nor a later error returns it to
-    /// its queue. The turn `rollback` reverses `commit` if the run is rolled back.
+    /// The turn `commit` also settles the message, so that neither a lost race nor a later error returns it
+    /// to its queue. The turn `rollback` reverses `commit` if the run is rolled back.
     @discardableResult
     public mutating func next<Body>(
         _ name: String, from queue: KeyPath<Definition.Queues, Queue<Body>>,

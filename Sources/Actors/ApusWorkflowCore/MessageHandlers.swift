@@ -9,8 +9,8 @@ package struct MessageHandlers {
 
     package init(in history: WorkflowCore) { self.history = history }
 
-    /// Returns the sequence numbers of the pending compensations of the handlers below `scope`. Such a handler
-    /// has not succeeded, because success discards its compensations.
+    /// Returns the sequence numbers of the pending compensations of the handlers below `scope`. Such a
+    /// handler has not succeeded, because success discards its compensations.
     package func pendingRollbacks(under scope: Node) -> Set<UInt64> {
         let inHandlers = history.rollbacks(under: scope).filter { rollback in
             sequence(first: rollback, next: history.parent).prefix { $0 != scope }.contains {

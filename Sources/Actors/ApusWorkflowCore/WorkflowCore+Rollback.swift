@@ -30,7 +30,8 @@ extension WorkflowCore {
 
     func belongsToUnfinishedStep(_ rollback: Int32) -> Bool {
         guard let operation = items[Int(items[Int(rollback)].parent)].entry?.operation else { return false }
-        // A call in flight is not interrupted. It counts as completed, and its compensation awaits its outcome.
+        // A call in flight is not interrupted. It counts as completed, and its compensation awaits its
+        // outcome.
         return operation.kind == .step && operation.isOpen
     }
 

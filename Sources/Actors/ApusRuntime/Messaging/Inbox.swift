@@ -205,11 +205,22 @@ final class Inbox {
             shard.liveActors.capacity.deferredStarts.trackCreation(in: partition)
         }
         guard actor.lifecycle.isActive, actor.turnSite == nil else { return .busy(actor) }
+        return try deliver(
+            message, place, to: actor, isDeclared: missing == nil, isBatchOverdue: isBatchOverdue)
+    }
+
+    /// Passes a request to its target, which is active and outside a turn.
+    private func deliver(
+        _ message: ActorMessage, _ place: InboxPosition, to actor: LiveActor, isDeclared: Bool,
+        isBatchOverdue: Bool
+    ) throws -> DeliveryOutcome {
+        let address = message.target
+        let kind = actor.kind
         actor.parts.retention.markUsed(actor)
         switch message.content {
         case .send(let queue, let body, let delivery):
             actor.run.add(caller: message.sender)
-            if missing != nil { actor.commit.awaitsDeploy = true }
+            if !isDeclared { actor.commit.awaitsDeploy = true }
             // A lack of memory only delays each batch, because the consumer may need a later message.
             let savesMemory: Bool =
                 shard.liveActors.capacity.isShortOfMemory && !isBatchOverdue && mayBlock(place)

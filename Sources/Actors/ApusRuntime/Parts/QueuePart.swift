@@ -305,8 +305,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         )
     }
 
-    /// Whether a dead-letter queue accepts more messages. Only a default one is bounded, because it uses memory
-    /// that the program has not asked for.
+    /// Whether a dead-letter queue accepts more messages. Only a default one is bounded, because it uses
+    /// memory that the program has not asked for.
     func canKeepDeadLetters(in queue: String, _ host: any PartHost) -> Bool {
         if host.kind.queues[queue] != nil { return true }
         return host.admission.version >= .v7

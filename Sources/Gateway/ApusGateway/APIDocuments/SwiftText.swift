@@ -1,6 +1,7 @@
 import ApusBase
 
-/// Generates a registry for the Swift client. Its kinds have the program's declarations, but none of its code.
+/// Generates a registry for the Swift client. Its kinds have the program's declarations, but none of its
+/// code.
 package struct SwiftText {
     /// A property of a group of declarations.
     private struct Member {

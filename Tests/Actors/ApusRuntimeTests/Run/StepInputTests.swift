@@ -24,7 +24,8 @@ struct StepInputTests {
 
     private static let hourly: RetryPolicy = RetryPolicy(retries: nil, initial: .hours(1), cap: .hours(1))
 
-    /// Deploys `new` after the first attempt of `old`. Returns the final status and the deploy check's findings.
+    /// Deploys `new` after the first attempt of `old`. Returns the final status and the deploy check's
+    /// findings.
     private func change(
         from old: @escaping LabActor.Script, to new: @escaping LabActor.Script,
         at version: FormatVersion = .current

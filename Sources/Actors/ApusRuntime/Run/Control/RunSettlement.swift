@@ -3,7 +3,8 @@ import ApusWorkflowCore
 
 /// Brings a run to a consistent point after each event and each turn (W150), and handles its timer.
 ///
-/// Operations only change state. The entry points of the run call `settle`, which finds the work that follows.
+/// Operations only change state. The entry points of the run call `settle`, which finds the work that
+/// follows.
 struct RunSettlement {
     struct State {
         /// The run's phase when it was last settled, or nil before that.

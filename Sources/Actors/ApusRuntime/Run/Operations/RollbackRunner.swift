@@ -127,7 +127,8 @@ struct RollbackRunner {
         }
     }
 
-    /// Advances the compensation at `node` and resumes `call`. If it is still pending, the caller tries again.
+    /// Advances the compensation at `node` and resumes `call`. If it is still pending, the caller tries
+    /// again.
     private func reverse(
         _ name: String, by rollback: TurnCompensation, at node: Node, in scope: Node,
         resuming call: OpenOperation<OperationResult>

@@ -49,9 +49,8 @@ struct RunHandlers {
         try recorder.requireOpen(scope)
         host.addToCommit([recorder.addEntry(.attempt(record), at: scope)])
         taken.release(takenIn: scope, because: failure)
-        host.logger.warning(
-            "\"\(recorder.path(of: iteration))\" of \(host.address) failed to handle a message: \(record.summary)"
-        )
+        let path = recorder.path(of: iteration)
+        host.logger.warning("\"\(path)\" of \(host.address) failed to handle a message: \(record.summary)")
         return failure
     }
 

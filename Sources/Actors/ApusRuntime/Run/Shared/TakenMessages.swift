@@ -87,8 +87,8 @@ struct TakenMessages {
         shared.core.visitCompletion(at: node, index: index)
     }
 
-    /// Fails the senders that still await a reply to the handled messages of a scope. Returns nil if there are
-    /// no such messages.
+    /// Fails the senders that still await a reply to the handled messages of a scope. Returns nil if there
+    /// are no such messages.
     func failUnanswered(in scope: Node) -> RunChange? {
         var operations: [TurnOperation] = []
         var numbers: [UInt64] = []
