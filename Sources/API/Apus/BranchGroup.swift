@@ -90,6 +90,7 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
                 "all items of \"\(reader.name)\" have new UUIDs, and continue the branches by position"
             let advice = "compute the items in a step or a turn"
             reader.driver.reportFinding?(DeployFinding(reason, .undecided(reader.name), advice: advice))
+            reader.driver.warn("\(reason); \(advice)")
         }
         return try await runByPosition(
             items, order: order, recording: ItemIdentity.identities(order.map { items[$0] }), body)

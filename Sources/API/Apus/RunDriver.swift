@@ -91,6 +91,8 @@ package protocol RunDriver: AnyObject, Sendable {
     @concurrent func endScope(
         _ scope: WorkflowCore.Node, _ failure: (any Error)?, rollsBack: Bool
     ) async throws
+    /// Logs a warning about the run.
+    func warn(_ message: String)
     /// Ends the scope in which `consume` handles its messages. After a failure, compensates the scope and
     /// then releases the messages. Returns whether the messages were handled successfully.
     @concurrent func endHandler(_ scope: WorkflowCore.Node, _ failure: (any Error)?) async throws -> Bool

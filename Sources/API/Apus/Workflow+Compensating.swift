@@ -67,26 +67,27 @@ extension Workflow {
     /// `rollback` receives the reply, for which it waits if necessary. It does not run if the request failed.
     public mutating func request<R: Registry, Other: DurableActor, Body, Reply>(
         _ name: String, _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>,
-        of kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., delay: Duration = .zero,
-        priority: UInt8 = 0, deduplicationKey: String? = nil,
+        of kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., priority: UInt8 = 0,
         rollback: @escaping @Sendable (inout Turn<Definition>, Reply) throws -> Void
     ) async throws -> Reply {
         let post = try OutgoingPost(
-            body, to: queue, of: ActorAddress.of(kind, key), delay: delay,
-            options: MessageOptions(priority: priority, deduplicationKey: deduplicationKey))
+            body, to: queue, of: ActorAddress.of(kind, key), delay: .zero,
+            options: MessageOptions(priority: priority))
         return try await perform(OutgoingCall(post), named: name, rollback: rollback)
     }
 
     /// Sends a message to another actor, and runs the turn `rollback` if the run is rolled back.
+    ///
+    /// It has no `delay`, which would let the reversal overtake the message, and no `deduplicationKey`, with
+    /// which the run could not know whether the message took effect.
     public mutating func send<R: Registry, Other: DurableActor, Body, Reply>(
         _ name: String, _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>,
-        of kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., delay: Duration = .zero,
-        priority: UInt8 = 0, deduplicationKey: String? = nil,
+        of kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., priority: UInt8 = 0,
         rollback: @escaping @Sendable (inout Turn<Definition>) throws -> Void
     ) async throws {
         let post = try OutgoingPost(
-            body, to: queue, of: ActorAddress.of(kind, key), delay: delay,
-            options: MessageOptions(priority: priority, deduplicationKey: deduplicationKey))
+            body, to: queue, of: ActorAddress.of(kind, key), delay: .zero,
+            options: MessageOptions(priority: priority))
         try await driver.send(name, in: scope, post, rollback: turnCompensation(rollback))
     }
 

@@ -27,11 +27,47 @@ package struct MessageHandlers {
         }
     }
 
+    /// Returns the handler of the messages that `next` has taken, once all of them are completed.
+    package func answeredHandler(of next: Node) -> Node? {
+        guard let handler = history.parent(of: next).flatMap(handler(in:)),
+            case .next(_, let messages?)? = history.recordedOperation(at: next)
+        else { return nil }
+        return history.items[Int(next.index)].children.count == messages.count ? handler : nil
+    }
+
+    /// Whether an iteration has a handler that must be compensated before its messages are requeued.
+    package func needsCompensation(_ iteration: Node) -> Bool {
+        handler(in: iteration) != nil && history.lastRollback(under: iteration) != nil
+    }
+
+    /// Returns the iterations below `scope` whose handlers have neither succeeded nor released their
+    /// messages.
+    package func unsettledIterations(under scope: Node) -> [Node] {
+        var found: [Node] = []
+        var unvisited: [Int32] = [scope.index]
+        while let index = unvisited.popLast() {
+            unvisited += history.items[Int(index)].children.values
+            guard history.isHandler(index) else { continue }
+            let iteration = history.node(history.items[Int(index)].parent)
+            if !unsettledMessages(in: iteration).isEmpty { found.append(iteration) }
+        }
+        return found.sorted { $0.index < $1.index }
+    }
+
+    /// Returns the messages that a scope has taken, and neither completed nor released.
+    package func unsettledMessages(in scope: Node) -> [TakenMessage] {
+        history.takenMessages(in: scope).compactMap { next, index, message in
+            history.items[Int(next.index)].children[.iteration(UInt64(index))] == nil ? message : nil
+        }
+    }
+
+    private func handler(in iteration: Node) -> Node? { history.node(named: Self.scopeName, in: iteration) }
+
     /// Whether the scope of a `next` operation has completed a later operation that can change something.
     /// The handler of `consume` is exempt, because it is compensated when its message is requeued.
     package func hasEffects(after next: Node) -> Bool {
         guard let scope = history.parent(of: next), let received = history.sequence(of: next),
-            history.node(named: Self.scopeName, in: scope) == nil
+            handler(in: scope) == nil
         else { return false }
         return contains(under: scope.index) { entry in
             switch entry.operation {
@@ -50,6 +86,16 @@ package struct MessageHandlers {
 
 extension WorkflowCore {
     func isHandler(_ index: Int32) -> Bool { items[Int(index)].component == .name(MessageHandlers.scopeName) }
+
+    /// Whether a scope belongs to a handler whose failure is recorded.
+    package func isInFailedHandler(_ scope: Node) -> Bool {
+        var index = scope.index
+        while index > 0 {
+            if isHandler(index), case .attempt(.some)? = items[Int(index)].entry?.operation { return true }
+            index = items[Int(index)].parent
+        }
+        return false
+    }
 
     /// Whether `consume` has successfully handled the messages of an iteration.
     func isHandled(_ iteration: Int32) -> Bool {

@@ -6,8 +6,7 @@ struct SwiftName {
         as associatedtype await break case catch class continue default defer deinit do else enum extension \
         fallthrough false fileprivate for func guard if import in internal is nil operator precedencegroup \
         private protocol public repeat rethrows return static struct subscript super switch throw throws \
-        true \
-        try typealias where while
+        true try typealias where while
         """.split(separator: " "))
     /// The words that cannot be both a property and an argument label.
     private static let unusable: Set<String> = ["init", "self", "inout", "let", "var", "hashValue"]

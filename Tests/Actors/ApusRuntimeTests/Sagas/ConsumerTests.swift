@@ -125,6 +125,98 @@ struct ConsumerTests {
         #expect(try node.bodies(in: "chores:failed", of: "lab/e") == ["a"])
     }
 
+    @Test("A reply makes the work before it final")
+    func replyIsFinal() throws {
+        let node = try start(["a"], in: "asks") { workflow, _ in
+            try await workflow.consume("asks", from: \.asks) { scope, ask in
+                try await scope.turn("count") {
+                    $0.state.count += 1
+                } rollback: {
+                    $0.state.count -= 1
+                }
+                try await ask.complete("ok")
+                try await scope.sleep("long", for: .days(1))
+            }
+        }
+        try node.command(.cancel(rollback: true), on: "lab/e")
+        #expect(try node.json("state", "count", of: "lab/e") == "1")
+    }
+
+    @Test(
+        "An interrupted message returns only after its rollback, and is kept if that is abandoned",
+        arguments: [false, true])
+    func messageWaitsForRollback(isAbandoned: Bool) throws {
+        let node = try start(["a"]) { workflow, _ in
+            try await workflow.withDeadline("limit", in: .minutes(5)) { (work) -> Void in
+                try await work.consume("jobs", from: \.jobs) { scope, _ in
+                    try await scope.step("book") {
+                    } rollback: {
+                        try Self.failOnce()
+                    }
+                    try await scope.sleep("long", for: .days(1))
+                }
+            }
+        }
+        try node.run(for: .minutes(6))
+        #expect(try node.bodies(in: "jobs", of: "lab/e") == [])
+        if isAbandoned { try node.command(.cancel(rollback: false), on: "lab/e") }
+        try node.run(for: .hours(2))
+        #expect(try node.bodies(in: isAbandoned ? "jobs:failed" : "jobs", of: "lab/e") == ["a"])
+    }
+
+    private static func failOnce() throws {
+        if StepAttempt.current?.number == 1 { throw RetryAfter(.hours(1), "busy") }
+    }
+
+    @Test("Corrected code does not continue a handler that is being compensated")
+    func failedHandlerStaysFailed() throws {
+        let node = try start(["a"]) { workflow, log in
+            try await workflow.consume("jobs", from: \.jobs) { scope, _ in
+                try await scope.step("charge") {
+                } rollback: {
+                    try Self.failOnce()
+                }
+                if log.names.isEmpty { throw Oops("bug") }
+                try await scope.step("ship") { log.record("shipped") }
+            }
+        }
+        log.record("corrected")
+        try node.run(for: .hours(2))
+        #expect(log.names == ["corrected"])
+        #expect(try node.bodies(in: "jobs:failed", of: "lab/e") == ["a"])
+    }
+
+    @Test("A rewind compensates the work of a handler that it repeats")
+    func rewindCompensatesHandler() throws {
+        let node = try start(["a"]) { workflow, _ in
+            try await workflow.consume("jobs", from: \.jobs) { scope, _ in
+                try await scope.turn("count") {
+                    $0.state.count += 1
+                } rollback: {
+                    $0.state.count -= 1
+                }
+                try await scope.sleep("long", for: .days(1))
+            }
+        }
+        try node.command(.rewind(step: "next", isPreview: false), on: "lab/e")
+        #expect(try node.json("state", "count", of: "lab/e") == "1")
+    }
+
+    @Test("A rewind into a failed handler takes back the queued retry")
+    func rewindRecallsRetry() throws {
+        let node = try start(["a"], in: "tasks") { workflow, log in
+            try await workflow.consume("tasks", from: \.tasks) { scope, _ in
+                try await scope.step("work") {
+                    log.record("work")
+                    if log.names.count == 1 { throw Unretryable("not yet") }
+                }
+            }
+        }
+        try node.command(.rewind(step: "work", isPreview: false), on: "lab/e")
+        try node.run(for: .minutes(1))
+        #expect(log.names == ["work", "work"])
+    }
+
     @Test("A plain loop keeps its failed message, warns of earlier rollbacks, and queues for its recovery")
     func plainLoopKeepsMessages() throws {
         let node = try start(["a", "b", "bad"]) { workflow, _ in

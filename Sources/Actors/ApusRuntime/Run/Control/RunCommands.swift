@@ -247,7 +247,9 @@ struct RunCommands {
             summary(discarding: interrupted) + Self.describe(plan) + childRunSummary(for: discarded)
         let outcome = "\"\(plan.target)\"" + consequences
         if isPreview { return .unchanged(detail: "the run would be rewound to \(outcome)") }
-        let command = PendingCommand(.rewind(to: "\(plan.target)"), after: try rollbacks(of: interrupted))
+        let discardedWork = handlerRollbacks.intersection(plan.recovery.deletedSequences)
+        let due = try rollbacks(of: interrupted).union(discardedWork)
+        let command = PendingCommand(.rewind(to: "\(plan.target)"), after: due)
         try claimActor(needsCode: true)
         run.interruptions.interrupt(isFinal: true)
         try perform(command, outcome: "rewound to \(outcome)")
@@ -278,11 +280,7 @@ struct RunCommands {
         let outcome =
             (input == nil ? "" : " with new input") + summary(discarding: interrupted)
             + childRunSummary(for: entries)
-        var due = try rollbacks(of: interrupted)
-        if !hasEnded, status != .stalled {
-            // The restarted run handles the requeued messages of its consumers again.
-            due.formUnion(MessageHandlers(in: shared.core.history).pendingRollbacks(under: .root))
-        }
+        let due = try rollbacks(of: interrupted).union(handlerRollbacks)
         let command = PendingCommand(.restart(input: input), after: due)
         try claimActor(needsCode: true)
         if let parent = request.parent { shared.core.link(to: parent, isNew: false) }
@@ -325,6 +323,12 @@ struct RunCommands {
             throw .upgradePending("compensating an interrupted step before a rewind or a restart", needs: .v3)
         }
         return rollbacks
+    }
+
+    /// The pending compensations of the consumers, whose messages a rewind or a restart handles again.
+    private var handlerRollbacks: Set<UInt64> {
+        guard !status.hasEnded, status != .stalled else { return [] }
+        return MessageHandlers(in: shared.core.history).pendingRollbacks(under: .root)
     }
 
     /// Returns the sequence numbers of the pending compensations of the interrupted steps.

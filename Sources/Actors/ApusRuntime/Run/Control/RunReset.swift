@@ -39,7 +39,7 @@ struct RunReset {
     /// Discards the history from `step` onward, and requeues the messages that it had received.
     private func rewind(to step: String) throws -> [TurnOperation] {
         let rewind = try plan(rewindTo: step, in: shared.core.history.entries)
-        let recovery = recallingDeadLetters(for: rewind.recovery)
+        let recovery = recallingRetries(for: recallingDeadLetters(for: rewind.recovery))
         try resumeStreams(for: recovery)
         host.execution.close(isCancelled: true)
         shared.core.recordRewind()
@@ -88,6 +88,19 @@ struct RunReset {
         let reopened = ReopenedMessages(in: shared.core.history, by: recovery)
         for (message, completion) in reopened.all(where: { deadLetterNumber(of: $0) != nil }) {
             if let number = deadLetterNumber(of: message) { extended.reclaimedMessages.insert(number) }
+            extended.deletedSequences.insert(completion.sequence)
+        }
+        return extended
+    }
+
+    /// Extends `recovery` to take back the queued retries of the messages whose failed scopes it reopens.
+    private func recallingRetries(for recovery: RunRecovery) -> RunRecovery {
+        var extended = recovery
+        let queued = host.queues.mailbox.numbers
+        let reopened = ReopenedMessages(in: shared.core.history, by: recovery)
+        for (message, completion) in reopened.all(where: { queued.contains($0.number) })
+        where !recovery.deletedSequences.contains(completion.sequence) {
+            extended.reclaimedMessages.insert(message.number)
             extended.deletedSequences.insert(completion.sequence)
         }
         return extended

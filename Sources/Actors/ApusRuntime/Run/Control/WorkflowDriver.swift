@@ -3,6 +3,7 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
+import Logging
 
 /// Implements `RunDriver` for one execution of a run. It moves each workflow operation to the shard's thread
 /// and passes it to the responsible component.
@@ -41,6 +42,8 @@ final class WorkflowDriver: RunDriver {
         // Do not wait for the stall. The shard runs this job before the workflow's next operation.
         host.onShard { [run] in if run.recorder.isOpen(scope) { run.recorder.stall(reason) } }
     }
+
+    func warn(_ message: String) { host.logger.warning("\(address): \(message)") }
 
     func replacement(ofTask name: String) -> RemoteJob.Replacement? {
         host.settings.taskReplacement?(name)
@@ -182,7 +185,6 @@ final class WorkflowDriver: RunDriver {
     }
 
     @concurrent func endHandler(_ scope: Node, _ failure: (any Error)?) async throws -> Bool {
-        if let failure, failure is RunClosed { throw failure }
         let handlers = RunHandlers(
             shared: shared, recorder: run.recorder, scheduler: run.scheduler, taken: run.taken,
             compensations: run.compensations, rollbacks: run.rollbacks)
@@ -252,6 +254,11 @@ final class WorkflowDriver: RunDriver {
         if !end.interrupted.isEmpty {
             try await run.rollbacks.compensate(
                 end.node, among: end.interrupted, initiator: .workflowCode)
+        }
+        if end.holdsMessages {
+            try await run.scheduler.performImmediately { [self] in
+                try run.taken.releaseCompensated(under: end.node)
+            }
         }
         return end.results
     }

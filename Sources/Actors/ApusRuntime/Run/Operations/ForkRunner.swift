@@ -7,8 +7,11 @@ import DequeModule
 /// Runs the branches of joins and races (W41, W42).
 struct ForkRunner {
     typealias Node = WorkflowCore.Node
-    /// The outcome of a fork, and the compensations of the steps that it interrupted.
-    typealias ForkResult = (results: [BranchResult], node: Node, interrupted: Set<UInt64>)
+    /// The outcome of a fork, and the compensations of the work that it interrupted. `holdsMessages` is true
+    /// if a consumer must then requeue its messages.
+    typealias ForkResult = (
+        results: [BranchResult], node: Node, interrupted: Set<UInt64>, holdsMessages: Bool
+    )
 
     /// `@unchecked Sendable`: used only on the shard's thread.
     final class State: @unchecked Sendable {
@@ -68,6 +71,7 @@ struct ForkRunner {
     private var catchUp: CatchUp { CatchUp(host, shared) }
     private var waits: RunWaits { RunWaits(host, shared) }
     private var stopGate: StopGate { StopGate(host, shared) }
+    private var handlers: MessageHandlers { MessageHandlers(in: shared.core.history) }
     private var taken: TakenMessages { TakenMessages(host, shared) }
     private var awaitedRuns: AwaitedRuns { AwaitedRuns(host, shared) }
 
@@ -78,7 +82,10 @@ struct ForkRunner {
     var activeScopes: [Node] {
         let endedBranches = state.activeForks.values.flatMap { scopes(of: $0, ended: true) }
         let ended = Set(endedBranches.flatMap { shared.core.history.openScopes(in: $0) })
-        return shared.core.history.openScopes(in: .root).filter { !ended.contains($0) }
+        let open = shared.core.history.openScopes(in: .root).filter { !ended.contains($0) }
+        // A cancelled consumer holds its messages until it is compensated.
+        let known = Set(open)
+        return open + handlers.unsettledIterations(under: .root).filter { !known.contains($0) }
     }
 
     /// Returns the scopes of the branches that have ended, or of those that are still running.
@@ -329,7 +336,7 @@ struct ForkRunner {
     /// Returns the messages of running branches to their queues, and records their steps as interrupted.
     private func interruptUnfinishedBranches(of fork: Execution) -> [TurnOperation] {
         let unfinished = scopes(of: fork, ended: false).flatMap { shared.core.history.openScopes(in: $0) }
-        let requeued = taken.requeue(from: unfinished)
+        let requeued = taken.requeue(from: unfinished.filter { !handlers.needsCompensation($0) })
         if !unfinished.isEmpty { steps.leases.revokeUnopened(under: fork.node, as: .cancelled) }
         let interrupted = shared.core.interruptSteps(under: fork.node, at: host.now, isFinal: true)
         let unused = shared.core.removeUnusedRollbacks(under: fork.node)
@@ -345,9 +352,10 @@ struct ForkRunner {
             return
         }
         let interrupted = shared.core.history.rollbacksOfOpenSteps(under: node)
-        // The messages of a cancelled consumer have returned to their queue, and will be handled again.
-        let handlers = MessageHandlers(in: shared.core.history).pendingRollbacks(under: node)
-        fork.call.resume(.success((results, node, interrupted.union(handlers))))
+        // The messages of a cancelled consumer will be handled again.
+        let due = interrupted.union(handlers.pendingRollbacks(under: node))
+        let holdsMessages = !handlers.unsettledIterations(under: node).isEmpty
+        fork.call.resume(.success((results, node, due, holdsMessages)))
     }
 
     /// Cancels the tasks of a fork's branches, and makes their operations throw (W45).

@@ -29,11 +29,17 @@ struct RunHandlers {
     /// Records the outcome before any compensation, so that no replay can succeed after a partial rollback.
     /// - Returns: The error of the handler, or nil if it has succeeded.
     private func recordOutcome(of scope: Node, failure: (any Error)?) throws -> (any Error)? {
+        try recorder.requireOpen(scope)
+        // `RunClosed` also stops the replay of a failed handler at an operation that it never reached.
+        let isStopped = failure is RunClosed
+        if isStopped, !shared.core.history.isInFailedHandler(scope) { throw RunClosed() }
         try recorder.leave(scope)
         if case .attempt(let recorded)? = shared.core.history.recordedOperation(at: scope) {
             recorder.leaveRecordedScope(scope)
-            return recorded.map { failure ?? recorder.error(at: scope, failure: $0) }
+            let thrown = isStopped ? nil : failure
+            return recorded.map { thrown ?? recorder.error(at: scope, failure: $0) }
         }
+        if isStopped { throw RunClosed() }
         let iteration = try iteration(of: scope)
         guard let failure else {
             let replies = taken.failUnanswered(in: iteration)
@@ -58,12 +64,12 @@ struct RunHandlers {
         of scope: Node, because error: any Error, resuming call: OpenOperation<Void>
     ) throws {
         let iteration = try iteration(of: scope)
-        if let queue = taken.fullDeadLetterQueue(for: iteration) {
+        // Another attempt would repeat an effect that was not reversed.
+        let isReversed = !MessageHandlers(in: shared.core.history).hasFailedRollback(under: scope)
+        if let queue = taken.fullDeadLetterQueue(for: iteration, mayRedeliver: isReversed) {
             throw recorder.stall(
                 "queue \"\(queue)\" has no room for another dead letter; redeliver some, and recover the run")
         }
-        // Another attempt would repeat an effect that was not reversed.
-        let isReversed = !MessageHandlers(in: shared.core.history).hasFailedRollback(under: scope)
         taken.release(takenIn: iteration, because: error, mayRedeliver: isReversed, then: call.succeed)
     }
 

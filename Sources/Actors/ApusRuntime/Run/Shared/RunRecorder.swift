@@ -94,6 +94,10 @@ struct RunRecorder {
             rejections.noteRejection(of: name, in: scope)
             throw RunClosed()
         }
+        // Changed code must not continue a handler whose work is already being reversed.
+        if scope != .root, shared.core.history.isInFailedHandler(scope), !contains(name, in: scope) {
+            throw RunClosed()
+        }
         // Trim a full history only after the replay, which needs all of its entries.
         let isFull = shared.core.history.entryCount >= host.options.historyMax
         if isFull, shared.core.history.unvisitedEntryCount == 0 {

@@ -21,6 +21,7 @@ struct TakenMessages {
 
     private var recorder: RunRecorder { RunRecorder(host, shared) }
     private var offers: MessageOffers { MessageOffers(host, shared) }
+    private var handlers: MessageHandlers { MessageHandlers(in: shared.core.history) }
     private var queues: QueuePart { host.queues }
 
     /// Dequeues messages and adds them to the history in the same record (W31).
@@ -76,7 +77,10 @@ struct TakenMessages {
         let result = ActorReply.completed(Payload(reply))
         let entry = recorder.addEntry(.completion(message: message.number), at: place.node)
         let storedReply = queues.storeReply(message.requester, .success(result), host)
-        return RunChange(operations: [entry] + storedReply) {
+        // A reply of `consume` confirms the work to the sender, so that work is final.
+        let handler = handlers.answeredHandler(of: taken.node)
+        let deletions = handler.map(CompensationTable(host, shared).removeAll(under:)) ?? []
+        return RunChange(operations: [entry] + storedReply + deletions) {
             host.notifyWaiters(of: message.number, .success(result))
         }
     }
@@ -107,11 +111,20 @@ struct TakenMessages {
     }
 
     /// Returns the dead-letter queue of a scope's messages if it cannot keep them.
-    func fullDeadLetterQueue(for scope: Node) -> String? {
-        guard let message = shared.core.history.takenMessages(in: scope).first?.message else { return nil }
+    func fullDeadLetterQueue(for scope: Node, mayRedeliver: Bool) -> String? {
+        let message = handlers.unsettledMessages(in: scope).first {
+            !mayRedeliver || retryRules(for: $0) == nil
+        }
+        guard let message else { return nil }
         let queue = host.kind.deadLetters.queue(for: message.queue)
         queues.expire(in: [queue], host)
         return queues.canKeepDeadLetters(in: queue, host) ? nil : queue
+    }
+
+    /// Returns the rules of a message's queue, or nil if the message has no attempts left.
+    private func retryRules(for message: TakenMessage) -> QueueRules? {
+        guard let rules = host.kind.queues[message.queue]?.rules else { return nil }
+        return message.deliveryCount < UInt64(rules.attemptsMax) ? rules : nil
     }
 
     // MARK: Releasing
@@ -136,8 +149,24 @@ struct TakenMessages {
         return operations
     }
 
+    /// Requeues the messages of the handlers that a fork has cancelled and compensated. If a compensation has
+    /// failed, they become dead letters instead.
+    func releaseCompensated(under fork: Node) throws(RunClosed) {
+        try recorder.requireOpen(fork)
+        guard !shared.core.history.isReplayOnly(fork) else { return }
+        let iterations = handlers.unsettledIterations(under: fork)
+        for iteration in iterations {
+            if handlers.hasFailedRollback(under: iteration) {
+                let error = Unretryable("the handler was cancelled, and its rollback failed")
+                release(takenIn: iteration, because: error, mayRedeliver: false)
+            } else {
+                host.record(requeue(from: [iteration]))
+            }
+        }
+    }
+
     private func warnIfApplied(_ message: TakenMessage, at node: Node) {
-        guard MessageHandlers(in: shared.core.history).hasEffects(after: node) else { return }
+        guard handlers.hasEffects(after: node) else { return }
         host.logger.warning(
             """
             message \(message.number) returns to queue "\(message.queue)" of \(host.address), although the \
@@ -157,7 +186,9 @@ struct TakenMessages {
         takenIn scope: Node, because error: any Error, mayRedeliver: Bool = true,
         then: @escaping () -> Void = {}
     ) {
-        let change = release(scope, because: error, mayRedeliver: mayRedeliver) + RunChange(onCommit: then)
+        let change =
+            release(scope, because: error, mayRedeliver: mayRedeliver, keepsAll: true)
+            + RunChange(onCommit: then)
         guard !change.operations.isEmpty else {
             then()
             return
@@ -173,7 +204,12 @@ struct TakenMessages {
         // branch.
         var held: [RunChange] = []
         for scope in activeScopes {
-            held.append(release(scope, because: error, mayRedeliver: false))
+            // Outside a loop, a message is part of the run's own input, and stays in its history.
+            let isInLoop = recorder.path(of: scope).components.contains { component in
+                guard case .iteration = component else { return false }
+                return true
+            }
+            held.append(release(scope, because: error, mayRedeliver: false, keepsAll: isInLoop))
         }
         let requeued = queues.removeRedelivered().map(TakenMessage.init)
         let operations = held.flatMap(\.operations) + requeued.map { .deleteMessage($0.number) }
@@ -185,19 +221,20 @@ struct TakenMessages {
     }
 
     /// Requeues a scope's uncompleted messages if they may be delivered again, and discards the others.
-    private func release(_ scope: Node, because error: any Error, mayRedeliver: Bool) -> RunChange {
+    /// - Parameter keepsAll: Whether to include the messages of queues without replies, retries or
+    /// `deadLetter`.
+    private func release(
+        _ scope: Node, because error: any Error, mayRedeliver: Bool, keepsAll: Bool
+    ) -> RunChange {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
         for (node, index, message) in shared.core.history.takenMessages(in: scope) {
-            // A message at the top level is part of the run's own input, and stays in its history.
-            let isKept = scope != .root && host.formatVersion >= .v7
+            let isKept = keepsAll && host.formatVersion >= .v7
             guard isKept || queues.requiresCompletion(message, host) else { continue }
             let settled = markReleased(message, at: node, index: index)
             guard let settled else { continue }
             operations.append(settled)
-            if mayRedeliver, let rules = host.kind.queues[message.queue]?.rules,
-                message.deliveryCount < UInt64(rules.attemptsMax)
-            {
+            if mayRedeliver, let rules = retryRules(for: message) {
                 let redelivery = queues.reinsert(
                     message, after: rules.visibilityTimeout, delivery: message.deliveryCount + 1, host)
                 operations.append(redelivery)
