@@ -62,13 +62,6 @@ struct RefusedRequestTests {
                         of: \IncompatibleRegistry.order, "b")
                 })
             try await node.create("order", "a")
-            let isQueued = status == "failed"
-            try await node.waitFor("the target's queue") {
-                guard case .document(let found) = try await node.perform("lab", "e", .describe) else {
-                    return false
-                }
-                return found.text.contains(#""numbers":1"#) == isQueued
-            }
             try await node.waitFor("it comes back") {
                 guard case .document(let found) = try await node.perform("order", "a", .describe) else {
                     return false
@@ -110,6 +103,13 @@ struct RefusedRequestTests {
             // undelivered.
             _ = try await node.call("lab", "a", "post", #""own""#)
             _ = try await node.call("lab", "a", "tell", "5")
+            let isQueued = status == "failed"
+            try await node.waitFor("the target's queue") {
+                guard case .document(let found) = try await node.perform("lab", "e", .describe) else {
+                    return false
+                }
+                return found.text.contains(#""numbers":1"#) == isQueued
+            }
             try await node.waitFor("it comes back") {
                 guard case .document(let found) = try await node.perform("lab", "a", .describe) else {
                     return false
