@@ -18,6 +18,9 @@ struct PromptOriginTests {
         let step = Tool<Support>.step("step", "") { (_: NoInput, origin) in origin.summary }
         return try await TestNode(model: model(calls)) {
             $0.extraTools = [
+                .step("fields", "") { (_: NoInput, origin: PromptOrigin) -> String in
+                    "\(origin.summary) \(origin.extraFields?["token"] == "SECRET") \(origin.omittedFields)"
+                },
                 step, .turn("turn", "") { (_, _: NoInput, origin) in origin.summary },
                 .workflow("flow", "", needsApproval: true) { (_, _: NoInput, origin) in origin.summary },
                 .agent("agent", "", model: model(.call("step")), tools: [step]),
@@ -56,20 +59,52 @@ struct PromptOriginTests {
         #expect(try await node.chat.column("SELECT id FROM agent_exchanges WHERE origin NOTNULL") == [])
     }
 
-    @Test("The extra fields of useChat become metadata, which is bounded and cannot name the caller")
-    func extraFieldsBecomeMetadata() async throws {
-        let node = try await start()
+    @Test("A regeneration by the run keeps the caller, and one by an anonymous client does not")
+    func runKeepsTheCaller() async throws {
+        let model = ScriptedModel(.text("One."), .call("redo"), .text("Two."), .text("Three."))
+        let node = try await TestNode(model: model) {
+            $0.extraTools = [.turn("redo", "") { (turn, _: NoInput) in try turn.regenerateAnswer(id: "m") }]
+        }
+        let ada = try await node.user("ada")
+        _ = try await ada.client.support("a").request(Prompt("Go", id: "m"), to: \.prompts)
+        _ = try await node.chat.prompt("Again")
+        let repeated = try await node.exchange("m")
+        #expect(repeated.answer.text == "Two." && repeated.askedBy == "jwt:ada")
+        try await node.chat.regenerateAnswer("m")
+        #expect(try await node.exchange("m").askedBy == nil)
+    }
+
+    @Test("Only tools receive the extra fields of useChat, and oversized fields are omitted and named")
+    func extraFieldsReachOnlyTools() async throws {
+        let node = try await start(calling: .call("fields"))
         let page = ChatPage(node)
         let part: RawJSON = ["type": "text", "text": "Go"]
-        let message: RawJSON = ["id": "m", "role": "user", "parts": [part], "metadata": ["page": 7]]
-        _ = try await HTTP.send(page.call("POST", "", ["id": "chat", "message": message, "askedBy": "ada"]))
-        #expect(try await node.exchange("m").answer.text == #"anonymous {"askedBy":"ada","page":7}"#)
-        let shown = try await page.messages()["messages"]?.elements?.first?["metadata"]
+        let long = RawJSON.string(String(repeating: "x", count: 20_000))
+        let deep = (0..<20).reduce(RawJSON.integer(1)) { inner, _ in .array([inner]) }
+        let metadata: RawJSON = ["page": 7, "askedBy": "ada", "long": long]
+        let message: RawJSON = ["id": "m", "role": "user", "parts": [part], "metadata": metadata]
+        let body: RawJSON = ["id": "chat", "message": message, "long": long, "deep": deep, "token": "SECRET"]
+        _ = try await HTTP.send(page.call("POST", "", body))
+        let exchange = try await node.exchange("m")
+        #expect(exchange.answer.text == #"anonymous {"page":7} true ["deep", "long", "metadata.long"]"#)
+        let messages = try await page.messages()
+        #expect(!"\(exchange) \(messages)".contains("SECRET"))
+        let shown = messages["messages"]?.elements?.first?["metadata"]
         #expect(shown?["page"]?.integer == 7 && shown?["askedBy"] == nil)
+        let bob = try await node.user("bob")
+        try await bob.client.support("a").regenerateAnswer("m")
+        #expect(try await node.exchange("m").answer.text == #"bob {"page":7} false []"#)
         var large = Prompt("Go")
-        large.metadata = PromptMetadata(.string(String(repeating: "x", count: 20_000)))
+        large.metadata = PromptMetadata(long)
         let error = await #expect(throws: ActorError.self) { try await node.chat.prompt(large) }
         #expect(error?.code == "invalid_prompt")
+    }
+
+    @Test("Fields that JavaScript can send are stored or named", arguments: [#""\ud83d""#, "1e308", "null"])
+    func unusualFieldsCanBeStored(value: String) throws {
+        let origin = ClientFields(body: Array(#"{"a":\#(value)}"#.utf8)).origin(caller: nil)
+        let stored = try PayloadCoding.decode(PromptOrigin.self, from: PayloadCoding.encode(origin))
+        #expect((stored.extraFields == nil) == !stored.omittedFields.isEmpty)
     }
 
     @Test("Pending calls keep the encoding of earlier releases, and the schema allows any metadata")

@@ -1,4 +1,3 @@
-import ApusAgents
 import ApusBase
 import ApusClient
 import ApusHTTP
@@ -8,6 +7,7 @@ import Synchronization
 import TestTiers
 import Testing
 
+@testable import ApusAgents
 @testable import ApusTesting
 
 private func providerError(_ code: String, _ status: Int?, _ message: String = "SECRET") -> ModelError {
@@ -101,9 +101,94 @@ struct ProviderReplyTests {
             return .text($0.messages.count == 1 ? "Bad" : "Fine.")
         }
         let node = try await TestNode(model: model)
-        for number in 1...5 { try await node.ask("\(number)") }
-        #expect(model.requests.map { $0.messages.last?.text } == ["1", "2", "3", "4", "5"])
-        #expect(model.requests.last?.messages.map(\.text) == ["1", "4", "Fine.", "5"])
+        for number in 1...7 { try await node.ask("\(number)") }
+        #expect(model.requests.map { $0.messages.last?.text } == ["1", "2", "3", "4", "5", "6", "7"])
+        #expect(model.requests.last?.messages.map(\.text) == ["1", "4", "Fine.", "6", "Fine.", "7"])
+    }
+
+    @Test("Harmless messages return after a series of refused prompts", arguments: [false, true])
+    func harmlessMessagesReturn(isFromEarlierRelease: Bool) async throws {
+        let model = ScriptedModel {
+            if $0.messages.contains(.user("Bad")) { throw providerError("content_filter", 400) }
+            return .text("Fine.")
+        }
+        let node = try await TestNode(model: model)
+        for prompt: Prompt in ["Fact", "Bad", "Bad", "Bad", "Hello"] { try await node.ask(prompt) }
+        if isFromEarlierRelease {
+            try await node.chat.execute("UPDATE agent_exchanges SET notes = NULL WHERE number = 5")
+        } else {
+            try await node.ask("Hello")
+        }
+        for prompt: Prompt in ["Bad", "Check"] { try await node.ask(prompt) }
+        #expect(model.requests.last?.messages.prefix(3).map(\.text) == ["Fact", "Fine.", "Hello"])
+    }
+
+    @Test("Reasoning returns after an unknown rejection", arguments: [307, 400, 404])
+    func unknownRejectionKeepsReasoning(status: Int) async throws {
+        let model = ScriptedModel { _ in .reasoning("Hm.") + .text("Fine.") }
+        let node = try await TestNode(model: model)
+        try await node.ask("Fact")
+        model.fail(with: providerError("new_code", status))
+        #expect(try await node.ask("Hello").answer.usage.attempts == (status == 400 ? 2 : 1))
+        #expect(try await node.ask("Check").answer.omissions == nil)
+    }
+
+    @Test("A refused summary is not requested again, and compaction continues when the context is full")
+    func refusedSummaryIsNotRepeated() async throws {
+        let model = ScriptedModel {
+            if $0.messages.count > 7 { throw providerError("context_length_exceeded", 400) }
+            return .text("Fine.")
+        }
+        let summarizer = ScriptedModel {
+            if $0.messages[0].text.contains("Bad") { throw providerError("content_filter", 400) }
+            return .text("Summary.")
+        }
+        let node = try await TestNode(model: model) {
+            $0.chatOptions.compaction = Compaction(thresholdTokens: 2, model: summarizer)
+        }
+        for prompt: Prompt in ["Bad news", "Two", "Three", "Four"] {
+            #expect(try await node.ask(prompt).answer.omissions == nil)
+        }
+        let answer = try await node.ask("Five").answer
+        #expect(answer.status == .completed)
+        #expect(Set(answer.omissions?.map(\.kind) ?? []) == [.messages, .summarized])
+        #expect(summarizer.requests.count { $0.messages[0].text.contains("Bad") } == 1)
+    }
+
+    @Test("The primary model keeps a tool that a fallback model rejects")
+    func primaryModelKeepsItsTools() async throws {
+        let model = ScriptedModel { _ in .text("Fine.") }
+        model.fail(with: providerError("overloaded_error", 529))
+        let fallback = ScriptedModel { request in
+            if let index = request.tools.firstIndex(where: { $0.name == "bad" }) {
+                throw providerError("invalid_request_error", 400, "tools.\(index).custom")
+            }
+            return .call("weather", ["city": "Rome"])
+        }
+        let set = Tool<Support>.set("server") {
+            "bad"
+        } tools: { name in
+            [.step(name, "") { (_: NoInput) in "" }]
+        }
+        let node = try await TestNode(model: model) {
+            $0.extraTools = [set]
+            $0.chatOptions.model.fallbacks = [fallback]
+        }
+        #expect(try await node.ask("Go").answer.omittedTools == ["bad"])
+        #expect(model.requests.map { $0.tools.map(\.name).contains("bad") } == [true, true])
+    }
+
+    @Test("The primary model keeps reasoning that a fallback model rejects")
+    func primaryModelKeepsItsReasoning() throws {
+        var retries = RetryState()
+        var outage = AttemptFailureReason(providerError("overloaded_error", 529))
+        outage.hasFallback = true
+        _ = try retries.nextDelay(after: outage, policy: ModelOptions().retry, jitter: 0)
+        retries.omitReasoning()
+        #expect(!retries.sendsReasoning)
+        outage.hasFallback = nil
+        _ = try retries.nextDelay(after: outage, policy: ModelOptions().retry, jitter: 0)
+        #expect(retries.sendsReasoning)
     }
 
     @Test("A listed tool that the provider rejects is omitted and reported", arguments: [false, true])

@@ -39,6 +39,17 @@ struct ReplyTableTests {
         }
     }
 
+    @Test("An invalid attachment is recognized without a code")
+    func invalidAttachmentIsContent() {
+        for message in [
+            "Could not process image", "messages.2.content.0.image.source.base64: image exceeds 5 MB maximum",
+            "Provided image is not valid.", "Unable to process input image.",
+        ] {
+            let found = error(#"{"message":"\#(message)"}"#, status: 400)
+            #expect(found.code == .invalidRequest && found.cause == .content, "\(message)")
+        }
+    }
+
     @Test("Gemini's safety stops are refusals, and a response that violates its schema is discarded")
     func finishReasonsAreClassified() throws {
         for name in ["PROHIBITED_CONTENT", "content_filter: RECITATION", "SPII", "MODEL_ARMOR"] {

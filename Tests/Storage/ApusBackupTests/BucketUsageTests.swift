@@ -35,6 +35,36 @@ struct BucketUsageTests {
         #expect(try await node.timeline.heartbeats()[1]?.time == history.now)
     }
 
+    @Test("Heartbeats continue while the deletion of an earlier file hangs, and a damaged file is named")
+    func hangingCleanupDelaysNoHeartbeat() async throws {
+        let history = try await BackupHistory()
+        let bucket = MeteredBucket()
+        let node = history.start(0, in: bucket)
+        defer { node.stop() }
+        for partition in BackupHistory.partitions { history.serve(partition, on: node) }
+        try await history.ship([node])
+        let first = node.timeline.file(Heartbeat.File(node: 1))
+        bucket.state.withLock {
+            $0.versions[first] = .max
+            $0.hangsDeletions = true
+        }
+        for _ in 0..<2 {
+            history.advance(seconds: 20)
+            while try await node.timeline.heartbeats()[1]?.time != history.now {
+                _ = await node.flush(within: .zero)
+                try await Task.sleep(for: .milliseconds(1))
+            }
+        }
+        #expect(bucket.folder.names.contains(first))
+        bucket.state.withLock { $0.hangsDeletions = false }
+        while bucket.folder.names.contains(first) { try await Task.sleep(for: .milliseconds(1)) }
+
+        let damaged = bucket.folder.copy()
+        damaged.write([0], to: node.timeline.file(Heartbeat.File(node: 1, number: 1)))
+        let report = try await BackupFolder(store: damaged).restorePoint(at: nil, of: nil).verify().report
+        #expect(report.damagedFiles.map { $0.hasSuffix("/nodes/1-1.json") } == [true])
+    }
+
     @Test("Readers get the last heartbeat, and no key exceeds its writes across restarts", arguments: seeds)
     func heartbeatVersionsAreBounded(seed: UInt64) async throws {
         var random = SplitMix64(seed: seed)
@@ -47,6 +77,7 @@ struct BucketUsageTests {
             try #require(try await timeline.heartbeats()[1]?.time == time)
         }
         #expect(bucket.state.withLock { $0.versions.values.sorted() } == [200, 900, 900])
+        try await timeline.deleteHeartbeats(before: try #require(writer.currentFile))
         #expect(bucket.folder.names == ["continuous/a.b/nodes/1-2.json"])
     }
 
@@ -74,6 +105,7 @@ struct BucketUsageTests {
         }
         #expect(folder.names == ["continuous/a.b/nodes/1.json"])
         try await writer.write(heartbeat(at: 1_001), rotatesFiles: true)
+        try await timeline.deleteHeartbeats(before: try #require(writer.currentFile))
         #expect(folder.names == ["continuous/a.b/nodes/1-1.json"])
         #expect(try await timeline.heartbeats()[1]?.time == 1_001)
     }

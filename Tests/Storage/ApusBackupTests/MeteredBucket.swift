@@ -13,6 +13,8 @@ final class MeteredBucket: BackupStore {
         var attributeReads: Int = 0
         /// Uploads to this directory wait until it is reset.
         var hangingDirectory: String?
+        /// Whether deletions wait until this is reset.
+        var hangsDeletions: Bool = false
     }
 
     let folder: MemoryBackupStore
@@ -24,7 +26,13 @@ final class MeteredBucket: BackupStore {
 
     func create() {}
     func sync(_ directory: String) {}
-    func delete(_ name: String) { folder.delete(name) }
+
+    func delete(_ name: String) async {
+        while state.withLock({ $0.hangsDeletions }), !Task.isCancelled {
+            try? await Task.sleep(for: .milliseconds(2))
+        }
+        folder.delete(name)
+    }
 
     func read(_ name: String, range: Range<Int>?) throws(OperatorFailure) -> [UInt8]? {
         try folder.read(name, range: range)

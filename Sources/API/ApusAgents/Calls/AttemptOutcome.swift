@@ -116,7 +116,9 @@ extension AttemptFailureReason {
         publicMessage = known == nil ? "the model's client threw an error" : known?.publicMessage
         let mayBeContent =
             switch cause {
-            case .content, .unknown: true
+            case .content: true
+            // An error inside a stream has no status.
+            case .unknown: [400, 422, nil].contains(known?.status)
             case .refusal, .account: false
             case nil: [400, 422].contains(known?.status) || message.text.contains("image input")
             }
@@ -152,6 +154,12 @@ struct RetryState: Codable, Sendable {
     /// process.
     private static let interruptionsMax = 10
 
+    /// The parts of a request that a fallback model has rejected. Other models still receive them.
+    struct FallbackOmissions: Codable, Sendable {
+        var omitsReasoning: Bool = false
+        var tools: [String] = []
+    }
+
     private var failures = 0
     private var interruptions = 0
 
@@ -166,16 +174,30 @@ struct RetryState: Codable, Sendable {
     /// The reason why the last output was invalid. The next request includes it, so that the model can
     /// correct its output.
     private(set) var correction: String?
-    /// Whether requests omit signed reasoning, because the provider has rejected it.
-    var omitsReasoning: Bool?
-    /// The tools that requests omit, because the provider has rejected their definitions.
-    private(set) var rejectedTools: [String]?
+    /// Whether requests omit signed reasoning, because the primary model has rejected it.
+    private var omitsReasoning: Bool?
+    /// The tools that requests omit, because the primary model has rejected their definitions.
+    private var rejectedTools: [String]?
+    /// The omissions for the current fallback model, or nil for the primary model.
+    private(set) var fallbackOmissions: FallbackOmissions?
 
+    var sendsReasoning: Bool { omitsReasoning != true && fallbackOmissions?.omitsReasoning != true }
+    var omittedTools: [String] { (rejectedTools ?? []) + (fallbackOmissions?.tools ?? []) }
     var attemptCount: Int { failures + interruptions + (redirections ?? 0) }
 
     /// Counts a failed attempt without using up a retry, because the next attempt changes the request or the
     /// model.
     mutating func countRedirection() { redirections = (redirections ?? 0) + 1 }
+
+    mutating func omitReasoning() {
+        if fallbackOmissions == nil { omitsReasoning = true }
+        fallbackOmissions?.omitsReasoning = true
+    }
+
+    private mutating func omit(tool: String) {
+        if fallbackOmissions == nil { rejectedTools = (rejectedTools ?? []) + [tool] }
+        fallbackOmissions?.tools.append(tool)
+    }
 
     /// Counts a failed attempt, and returns the delay before the next one.
     /// - Parameter chance: A number in `0..<1` that determines the jitter, unless `reason` has one.
@@ -190,16 +212,18 @@ struct RetryState: Codable, Sendable {
             if interruptions < Self.interruptionsMax { return .zero }
         } else if let tool = reason.rejectedTool {
             countRedirection()
-            rejectedTools = (rejectedTools ?? []) + [tool]
+            omit(tool: tool)
             return .zero
         } else if reason.hasFallback == true {
             countRedirection()
             fallback = (fallback ?? -1) + 1
+            fallbackOmissions = FallbackOmissions()
             if reason.isRetryable { transient = reason }
             return .zero
         } else {
             if !reason.isRetryable, reason.cause != .refusal, let transient { reason = transient }
             fallback = nil
+            fallbackOmissions = nil
             transient = nil
             failures += 1
             if reason.isRetryable, !policy.isExhausted(after: UInt64(failures)) {

@@ -65,7 +65,7 @@ extension Workflow {
                 where reason.isReasoningRejected
                     && request.messages.contains { $0.withoutProviderData != $0 }:
                     retries.countRedirection()
-                    retries.omitsReasoning = true
+                    retries.omitReasoning()
                     return .again
                 case .failure(let reason):
                     do {
@@ -88,8 +88,8 @@ extension Workflow {
 extension ModelRequest {
     fileprivate func revised(after retries: RetryState) -> ModelRequest {
         var request = self
-        request.tools.removeAll { retries.rejectedTools?.contains($0.name) == true }
-        if retries.omitsReasoning == true {
+        request.tools.removeAll { retries.omittedTools.contains($0.name) }
+        if !retries.sendsReasoning {
             request.messages = messages.map(\.withoutProviderData).filter { !$0.parts.isEmpty }
         }
         if let correction = retries.correction {

@@ -71,13 +71,18 @@ struct AnswerNotes: Codable, Sendable {
     var overtakes: Bool?
     /// The cause of the latest failed request, if a built-in provider classified it.
     var failureCause: ModelError.Cause?
-    /// The tools that the provider rejected by name. The rest of the answer omits them.
+    /// The tools that the primary model rejected by name. The rest of the answer omits them.
     var rejectedTools: [String]?
+    /// The tools that a fallback model rejected before it responded.
+    var fallbackRejectedTools: [String]?
+    /// The last message of a request for a summary that ended with a safety stop.
+    var refusedSummaryEnd: MessageKey?
     /// The optional tool sets that could not be listed.
     var unavailableSets: [String]?
 
     var omittedTools: [String]? {
-        let names = [unavailableSets, rejectedTools, accepted?.exclusions.tools].flatMap { $0 ?? [] }
+        let names = [unavailableSets, rejectedTools, fallbackRejectedTools, accepted?.exclusions.tools]
+            .flatMap { $0 ?? [] }
         return names.isEmpty ? nil : Set(names).sorted()
     }
 
@@ -104,6 +109,18 @@ struct AnswerNotes: Codable, Sendable {
         var notes = try Transcript(db: db).exchange(exchange)?.notes ?? Self()
         try change(&notes)
         try db.execute("UPDATE agent_exchanges SET notes = \(notes) WHERE number = \(exchange)")
+    }
+
+    /// Returns the messages of `context` that a model has refused to summarize, or nil if there are none.
+    static func refusedSummary(of context: ModelContext, in db: Database) throws -> Range<MessageKey>? {
+        guard let first = context.recentMessages.first?.key else { return nil }
+        let condition: SQL = """
+            number >= \(first.exchange) AND json_extract(notes, '$.refusedSummaryEnd') IS NOT NULL
+            AND \(ExchangeRow.isNotDeleted) ORDER BY number DESC LIMIT 1
+            """
+        let row = try db.first(ExchangeRow.self, ExchangeRow.query(where: condition))
+        guard let last = row?.notes?.refusedSummaryEnd, first <= last else { return nil }
+        return first..<MessageKey(exchange: last.exchange, position: last.position + 1)
     }
 
     /// Returns the latest request of the chat that the provider accepted, ignoring deleted exchanges.

@@ -218,12 +218,19 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                     let tokens = response.message.hasServerToolParts ? nil : response.usage.inputTokens
                     try noteAcceptance(of: attempt, reportedTokens: tokens, in: turn.db)
                 }
-                if let tools = progress.repair?.exclusions?.tools {
-                    turn.count(
-                        .toolsOmitted(message: "the provider rejects one of \(tools.count) listed tools"))
-                }
+                try reportOmittedTools(progress, in: &turn)
                 try store(reply, at: key, in: &turn)
             })
+    }
+
+    private func reportOmittedTools(_ progress: CallProgress, in turn: inout Turn<Definition>) throws {
+        if let tools = progress.repair?.exclusions?.tools {
+            turn.count(.toolsOmitted(message: "the provider rejects one of \(tools.count) listed tools"))
+        }
+        guard let tools = progress.retries.fallbackOmissions?.tools, !tools.isEmpty else { return }
+        try AnswerNotes.update(of: exchange, in: turn.db) { notes in
+            notes.fallbackRejectedTools = Set(tools).union(notes.fallbackRejectedTools ?? []).sorted()
+        }
     }
 
     /// Records that the provider has responded, and lists the files that the request could not include.
@@ -239,12 +246,13 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         try AnswerNotes.update(of: exchange, in: db) { notes in
             // The primary model may accept content that a fallback model cannot process.
             notes.failureCause = isFallback && reason.cause != .refusal ? .unknown : reason.cause
-            if let tool = reason.rejectedTool { notes.rejectedTools = (notes.rejectedTools ?? []) + [tool] }
+            guard let tool = reason.rejectedTool, !isFallback else { return }
+            notes.rejectedTools = (notes.rejectedTools ?? []) + [tool]
         }
     }
 
     /// Tells clients why the answer waits, and when the next attempt starts.
-    @Sendable private func noteWait(
+    private func noteWait(
         _ turn: inout Turn<Definition>, _ reason: AttemptFailureReason, _ delay: Duration
     ) throws {
         guard delay > .zero, let row = try runningExchange(turn.db) else { return }
@@ -296,7 +304,12 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         let options = planner.options
         let result: AttemptOutcome<String>.Result = try await workflow.send(
             attempt, id: id, to: options.compaction?.model ?? model, options.model, after: progress.retries,
-            onFailure: noteWait,
+            onFailure: { [self] turn, reason, delay in
+                if reason.cause == .refusal {
+                    try AnswerNotes.update(of: exchange, in: turn.db) { $0.refusedSummaryEnd = last }
+                }
+                try noteWait(&turn, reason, delay)
+            },
             accept: { response, _ in
                 if let failure = response.failure { throw failure }
                 let text = response.message.answerText
@@ -328,7 +341,9 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         if isTooLong, reason.isBodyTooLarge != true || !canReduce, progress.shrink(from: contextTokens) {
             return
         }
-        if canReduce, isTooLong || reason.blamesContent == true, progress.retries.fallback == nil {
+        // A summary is permanent, so an unknown error reduces it only if the conversation no longer fits.
+        let mayOmit = reason.blamesContent == true && (reason.cause != .unknown || progress.hasOverflowed)
+        if canReduce, isTooLong || mayOmit, progress.retries.fallback == nil {
             progress.summaryRejections = (progress.summaryRejections ?? 0) + 1
             return
         }

@@ -33,7 +33,7 @@ public struct ChatActions<Definition: ChatAgent>: ChatActionGroup {
 
     /// Answers the prompt with the given ID again, and deletes all later exchanges.
     public let regenerateAnswer: ActorAction<Definition, String, NoOutput> = .init { turn, id in
-        try turn.regenerateAnswer(id: id)
+        try turn.regenerateAnswer(id: id, origin: PromptOrigin(caller: turn.caller))
     }
 
     let subAgent: ActorAsyncAction<Definition, SubAgentRequest, SubAgentRequest.Status> = .init(

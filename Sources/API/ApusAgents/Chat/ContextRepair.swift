@@ -25,6 +25,8 @@ struct ContextRepair: Codable, Sendable {
     private(set) var exclusions: Exclusions?
     /// The index of `exclusions` among the candidates.
     private var rank: Int?
+    /// Whether the cause of the rejection is unknown, in which case omitted reasoning returns after the answer.
+    private(set) var isSpeculative: Bool?
 
     private var step: MessageKey { MessageKey(exchange: exchange, position: position) }
 
@@ -48,7 +50,7 @@ struct ContextRepair: Codable, Sendable {
 
     /// Keeps omitted reasoning out of all later requests, whose signatures depend on its absence.
     func storeReasoningCutoff(in db: Database) throws {
-        guard exclusions?.reasoningBefore != nil else { return }
+        guard exclusions?.reasoningBefore != nil, isSpeculative != true else { return }
         try AgentSchema.repairs.create(in: db)
         try db.execute("INSERT INTO agent_repairs VALUES (\(exchange), \(position), \(omitsFrom))")
     }
@@ -71,7 +73,9 @@ struct ContextRepair: Codable, Sendable {
             if position > 1 { exclusions.tools = tried.tools }
             guard exclusions.tools != tried.tools || context.applying(exclusions).messages() != rejected
             else { continue }
-            return Self(at: step, exclusions, rank: rank)
+            var repair = Self(at: step, exclusions, rank: rank)
+            if reason.cause == .unknown, !reason.isReasoningRejected { repair.isSpeculative = true }
+            return repair
         }
         return nil
     }

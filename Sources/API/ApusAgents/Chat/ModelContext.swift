@@ -43,7 +43,10 @@ struct ModelContext {
             AND \(ExchangeRow.isNotDeleted)
             """
         let rows = try db.query(ExchangeRow.self, ExchangeRow.query(where: condition))
-        exclusions.messages = suspects(ofRefused: Set(rows.filter(\.wasRefused).map(\.number)))
+        let refused = Set(rows.filter(\.wasRefused).map(\.number))
+        exclusions.messages = try suspects(ofRefused: refused).filter {
+            try Self.remainsSuspect($0, refused: refused, db: db)
+        }
         for row in rows {
             let last = MessageKey(exchange: row.number, position: row.position - 1)
             guard let index = recentMessages.firstIndex(where: { $0.key >= last }),
@@ -79,6 +82,27 @@ struct ModelContext {
             let start = first < 0 ? MessageKey.start(of: 0) : keys[first]
             return start..<MessageKey.start(of: last.exchange + 1)
         }
+    }
+
+    /// Whether to omit messages that may have caused a series of refusals.
+    ///
+    /// They return after one completed answer. If the next answer is refused, they are omitted permanently.
+    private static func remainsSuspect(
+        _ messages: Range<MessageKey>, refused: Set<Int>, db: Database
+    ) throws -> Bool {
+        let condition: SQL = """
+            number >= \(messages.upperBound.exchange) AND status = 'completed' AND \(ExchangeRow.isNotDeleted)
+            ORDER BY number LIMIT 2
+            """
+        let completed = try db.query(ExchangeRow.self, ExchangeRow.query(where: condition))
+        guard let first = completed.first else { return true }
+        // An answer of an earlier release may have received the messages, which shows that they are harmless.
+        let oldest = max(1, messages.lowerBound.exchange)
+        let wereOmitted = (first.notes?.omissions ?? []).contains {
+            $0.kind == .messages && $0.firstExchange <= oldest && oldest <= $0.lastExchange
+        }
+        let second = completed.dropFirst().first?.number ?? Int.max
+        return wereOmitted && refused.contains { first.number < $0 && $0 < second }
     }
 
     var firstExchange: Int { recentMessages.first?.key.exchange ?? 1 }

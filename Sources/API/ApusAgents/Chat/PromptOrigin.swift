@@ -14,16 +14,26 @@ public struct PromptOrigin: Hashable, Sendable {
     /// anonymous, or if a run or another actor submitted the prompt.
     public let caller: RequestContext?
     /// The client's metadata. The client controls it, so do not use it to grant access.
-    public let metadata: PromptMetadata?
+    public internal(set) var metadata: PromptMetadata?
+    /// The extra fields in the body of a `useChat` request. The transcript does not show them.
+    public let extraFields: PromptMetadata?
+    /// The names of up to 32 fields of a `useChat` request that were omitted because they exceed the limits.
+    /// A field of the metadata has the prefix `metadata.`, and `*` means all fields.
+    public let omittedFields: [String]
 
     /// Creates an origin, for example to test a tool.
-    public init(caller: RequestContext? = nil, metadata: PromptMetadata? = nil) {
+    public init(
+        caller: RequestContext? = nil, metadata: PromptMetadata? = nil, extraFields: PromptMetadata? = nil,
+        omittedFields: [String] = []
+    ) {
         var identity = caller?.name == nil && caller?.claims == nil ? nil : caller
         identity?.connection = nil
         identity?.deadline = nil
         identity?.trace = nil
         self.caller = identity
         self.metadata = metadata
+        self.extraFields = extraFields
+        self.omittedFields = omittedFields
     }
 
     func store(for exchange: Int, in db: Database) throws {
@@ -37,15 +47,21 @@ extension PromptOrigin: Codable {
     private struct Stored: Codable {
         var caller: Data?
         var metadata: PromptMetadata?
+        var extraFields: PromptMetadata?
+        var omittedFields: [String]?
     }
 
     public init(from decoder: any Decoder) throws {
         let stored = try Stored(from: decoder)
         self.init(
-            caller: try stored.caller.map { try RequestContext.decode(Array($0)) }, metadata: stored.metadata)
+            caller: try stored.caller.map { try RequestContext.decode(Array($0)) }, metadata: stored.metadata,
+            extraFields: stored.extraFields, omittedFields: stored.omittedFields ?? [])
     }
 
     public func encode(to encoder: any Encoder) throws {
-        try Stored(caller: caller.map { Data($0.encoded()) }, metadata: metadata).encode(to: encoder)
+        try Stored(
+            caller: caller.map { Data($0.encoded()) }, metadata: metadata, extraFields: extraFields,
+            omittedFields: omittedFields.isEmpty ? nil : omittedFields
+        ).encode(to: encoder)
     }
 }

@@ -59,6 +59,9 @@ struct CallProgress: Codable, Sendable {
         return true
     }
 
+    /// Whether the provider has rejected the conversation of the current step as too long.
+    var hasOverflowed: Bool { rejectedTokens < .max }
+
     private var haveFallbacksFailed: Bool {
         guard case .fallbacksFailed = detour else { return false }
         return true
@@ -153,10 +156,13 @@ struct StepPlanner: Sendable {
         }
         var exclusions = repair?.exclusions ?? earlier
         var context = whole.applying(exclusions).withinFileLimits
-        let summaries = summaryRequests(whole, last, progress).dropFirst(progress.summaryRejections ?? 0)
+        let summaries = try summaryRequests(whole, last, progress, db).dropFirst(
+            progress.summaryRejections ?? 0)
         let summary = summaries.first
         if summary == nil, let limit = progress.contextTokensMax { context.clipResults(toFit: limit) }
-        let omitted = (exclusions.tools ?? []) + (row.notes?.rejectedTools ?? [])
+        let omitted = [exclusions.tools, row.notes?.rejectedTools, progress.retries.omittedTools].flatMap {
+            $0 ?? []
+        }
         let tools = toolbox.definitions.filter { !omitted.contains($0.name) }
         let request = try summary?.request ?? request(context, tools, at: step, db)
         // Count a summary as a retry, so that it uses the token budget but not the step budget.
@@ -166,7 +172,7 @@ struct StepPlanner: Sendable {
         switch admission {
         case .denied(let error): return try fail(row, error.description, &turn)
         case .admitted(let id):
-            exclusions.reasoningBefore = nil
+            if repair?.isSpeculative != true { exclusions.reasoningBefore = earlier.reasoningBefore }
             let pending = AnswerNotes.Request(
                 step: step, exclusions: exclusions, contextTokens: whole.tokenEstimate,
                 estimatedTokens: request.estimatedInputTokens)
@@ -200,8 +206,8 @@ struct StepPlanner: Sendable {
     /// Returns the requests to try for a summary, starting with the most complete, or none if no summary is
     /// due.
     private func summaryRequests(
-        _ context: ModelContext, _ last: AnswerNotes.Request?, _ progress: CallProgress
-    ) -> [SummaryRequest] {
+        _ context: ModelContext, _ last: AnswerNotes.Request?, _ progress: CallProgress, _ db: Database
+    ) throws -> [SummaryRequest] {
         guard let compaction = options.compaction, !progress.skipsCompaction, progress.rejection == nil
         else { return [] }
         var threshold = compaction.thresholdTokens
@@ -216,18 +222,23 @@ struct StepPlanner: Sendable {
             threshold = min(threshold, 1 << 30) * estimate / (estimate + missed)
         }
         threshold = min(threshold, progress.contextTokensMax ?? .max)
+        // The whole conversation determines whether a summary is due, even if a reduced one would fit.
+        guard context.tokenEstimate > threshold else { return [] }
+        let refused = try AnswerNotes.refusedSummary(of: context, in: db)
+        // Summarize without the refused messages only if the conversation cannot continue otherwise.
+        guard refused == nil || progress.hasOverflowed else { return [] }
+        let allowed = refused.map { context.applying(Exclusions(messages: [$0])) } ?? context
         func request(_ exclusions: Exclusions) -> SummaryRequest? {
             SummaryRequest(
-                context.applying(exclusions), thresholdTokens: threshold,
+                allowed.applying(exclusions), thresholdTokens: threshold,
                 truncates: progress.contextTokensMax != nil, instructions: compaction.instructions)
         }
-        // The whole conversation determines whether a summary is due, even if a reduced one would fit.
-        guard context.tokenEstimate > threshold, let complete = request(Exclusions()) else { return [] }
+        guard let complete = request(Exclusions()) else { return [] }
         let messages = last?.exclusions.messages ?? []
         let files = last?.exclusions.files ?? []
         var reductions = [Exclusions(messages: messages, files: files + context.imageKeys)]
         // Summarize without a document only if the conversation cannot continue otherwise.
-        if progress.rejectedTokens < .max {
+        if progress.hasOverflowed {
             reductions.append(Exclusions(messages: messages, files: context.fileGroups.flatMap(\.self)))
         }
         return reductions.compactMap(request).reduce(into: [complete]) { if $0.last != $1 { $0.append($1) } }

@@ -21,16 +21,15 @@ extension Turn where Definition: ChatAgent {
     ///   If the run has ended, the turn fails with `actor.run_ended`.
     @discardableResult
     public mutating func submit(_ prompt: Prompt) throws -> String {
-        try submit(prompt, from: caller)
+        try submit(prompt, origin: PromptOrigin(caller: caller, metadata: prompt.metadata))
     }
 
     @discardableResult
-    mutating func submit(_ prompt: Prompt, from sender: RequestContext?) throws -> String {
+    mutating func submit(_ prompt: Prompt, origin: PromptOrigin) throws -> String {
         try Self.validate(prompt)
         try AgentSchema.chat.create(in: db)
         let transcript = Transcript(db: db)
         let message = try message(of: prompt)
-        let origin = PromptOrigin(caller: sender, metadata: prompt.metadata)
         if let withdrawn = try prompt.id.flatMap(transcript.exchange(id:)),
             try transcript.prompt(of: withdrawn) == nil
         {

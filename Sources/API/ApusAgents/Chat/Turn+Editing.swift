@@ -14,21 +14,23 @@ extension Turn where Definition: ChatAgent {
     /// Answers a prompt again, and deletes all later exchanges.
     ///
     /// A failed answer continues after its last tool results, so those tools do not run again.
+    /// In a turn without a caller, such as a turn of the run, the prompt keeps its ``PromptOrigin``.
     /// - Throws: The `ActorError` `unknown_message`.
     public mutating func regenerateAnswer(id: String) throws {
-        try regenerateAnswer(id: id, metadata: nil)
+        // A client replaces the original caller, so that no user can run tools as another user.
+        let original = caller == nil ? try exchange(id).origin : nil
+        try regenerateAnswer(id: id, origin: original ?? PromptOrigin(caller: caller))
     }
 
-    /// Answers a prompt again. If `metadata` is nil, the prompt keeps its metadata.
-    mutating func regenerateAnswer(id: String, metadata: PromptMetadata?) throws {
+    /// Answers a prompt again. If `origin` has no metadata, the prompt keeps its metadata.
+    mutating func regenerateAnswer(id: String, origin: PromptOrigin) throws {
         let old = try exchange(id)
         let messages = try Transcript(db: db).messages(where: "exchange = \(old.number)")
         try deleteExchanges(old.number...Int.max)
         let prompt = messages.first?.message
-        var repeated = Prompt(prompt?.text ?? "", files: prompt?.files ?? [], id: old.id)
-        repeated.metadata = metadata ?? old.origin?.metadata
-        // The current caller replaces the original one, so that no user can run tools as another user.
-        try submit(repeated)
+        var origin = origin
+        origin.metadata = origin.metadata ?? old.origin?.metadata
+        try submit(Prompt(prompt?.text ?? "", files: prompt?.files ?? [], id: old.id), origin: origin)
         let kept = messages.dropFirst().prefix { message in
             guard message.key == old.step else { return true }
             return !message.calls.isEmpty && old.finishReason == nil

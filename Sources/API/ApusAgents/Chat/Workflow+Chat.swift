@@ -83,7 +83,7 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
         let id: String
         do {
             id = try await workflow.turn("submit") {
-                try $0.submit(prompt, from: sender)
+                try $0.submit(prompt, origin: PromptOrigin(caller: sender, metadata: prompt.metadata))
             }
         } catch let failure as StepFailure {
             let error = failure.error(as: ActorError.self)?.message ?? failure.message

@@ -9,7 +9,6 @@ struct ChatRequest: Codable, Sendable {
         var id: String
         var role: String
         var parts: [Part]
-        var metadata: PromptMetadata?
     }
 
     struct Part: Codable, Sendable {
@@ -44,22 +43,7 @@ struct ChatRequest: Codable, Sendable {
     var messageId: String?
     var whenBusy: Prompt.BusyPolicy?
 
-    private static let protocolFields: Set<String> = [
-        "id", "messages", "message", "trigger", "messageId", "whenBusy",
-    ]
-
-    /// Combines a message's metadata with the extra fields of the request body, which take precedence.
-    private static func metadata(of message: Message, in body: [UInt8]) -> PromptMetadata? {
-        let extra = (RawJSON(bytes: body)?.members ?? []).filter { !protocolFields.contains($0.name) }
-        let json = message.metadata?.json ?? [:]
-        // A message that the client loaded from the transcript also has the chat's own fields.
-        let own = json.members?.filter { !UIMessage.promptFields.contains($0.name) } ?? [("metadata", json)]
-        let all = RawJSON.object(own.map { ($0, $1) }).merging(.object(extra.map { ($0, $1) }))
-        return all == [:] ? nil : PromptMetadata(all)
-    }
-
-    /// Interprets the request. `body` is the JSON from which it was decoded.
-    func command(body: [UInt8]) throws(ActorError) -> Command {
+    func command() throws(ActorError) -> Command {
         guard let last = message ?? messages?.last else {
             throw Self.unsupportedError("the request has no message")
         }
@@ -70,7 +54,6 @@ struct ChatRequest: Codable, Sendable {
             }
             let content = last.parts.compactMap(\.text).joined(separator: "\n")
             var prompt = Prompt(content, id: last.id, whenBusy: whenBusy)
-            prompt.metadata = Self.metadata(of: last, in: body)
             let files = last.parts.filter { $0.type == "file" }
             if trigger == "regenerate-message" { return .regenerate(prompt, files: files) }
             if messageId == last.id { prompt.replacing = last.id }

@@ -35,7 +35,7 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
     private var staysOpenForApproval: Bool { request.query("hold") == "true" }
 
     func handlePost() async throws -> ActorHTTPResponse {
-        switch try request.decode(ChatRequest.self).command(body: request.body) {
+        switch try request.decode(ChatRequest.self).command() {
         case .submit(let prompt, let files): return try await submit(prompt, files, regenerates: false)
         case .regenerate(let prompt, let files): return try await submit(prompt, files, regenerates: true)
         case .decide(let approvals):
@@ -52,7 +52,11 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
     private func submit(
         _ prompt: Prompt, _ files: [ChatRequest.Part], regenerates: Bool
     ) async throws -> ActorHTTPResponse {
+        let origin = ClientFields(body: request.body).origin(caller: reader.context.caller)
         let id: String = try await reader.context.turn { turn in
+            if !origin.omittedFields.isEmpty {
+                turn.audit("omit oversized prompt fields \(origin.omittedFields)", by: origin.caller?.name)
+            }
             var prompt = prompt
             try AgentSchema.chat.create(in: turn.db)
             let transcript = Transcript(db: turn.db)
@@ -69,14 +73,14 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
                 if regenerates || prompt.replacing != nil, stored?.text == prompt.content,
                     stored?.files == prompt.files
                 {
-                    try turn.regenerateAnswer(id: known.id, metadata: prompt.metadata)
+                    try turn.regenerateAnswer(id: known.id, origin: origin)
                     return try overtake(known.id, prompt, in: &turn)
                 }
                 if regenerates { prompt.replacing = known.id }
             } else {
                 prompt.replacing = nil
             }
-            let id = try turn.submit(prompt)
+            let id = try turn.submit(prompt, origin: origin)
             return try overtake(id, prompt, in: &turn)
         }
         return stream(try await reader.exchange(id: id))

@@ -65,6 +65,11 @@ enum ReplyTable {
                 "image_too_large", "image_too_small", "image_parse_error", "invalid_image_mode",
                 "image_file_too_large", "unsupported_image_media_type", "empty_image_file",
                 "failed_to_download_image", "image_file_not_found",
+            ],
+            phrases: [
+                "could not process image", "image exceeds", "image dimensions exceed", ".image.source.",
+                "could not process pdf", ".pdf.source.", ".document.source.", "unable to process input image",
+                "provided image is not valid", "the document has no pages", "unsupported image",
             ]),
         Row(code: .rateLimited, statuses: [429]),
         outage,

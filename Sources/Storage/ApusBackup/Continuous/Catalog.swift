@@ -51,6 +51,8 @@ package struct Catalog: Sendable {
     /// The earliest time that is still within retention. Files for earlier times may have been deleted.
     private(set) var earliestTime: UInt64 = 0
     let heartbeats: [UInt64: Heartbeat]
+    /// The last heartbeat file of each node whose heartbeat could not be read.
+    private(set) var damagedHeartbeats: [UInt64: Heartbeat.File] = [:]
     private(set) var generations: [(name: Generation.Name, contents: Generation)] = []
     /// The generations whose files are damaged, or are missing although a segment or a heartbeat refers to
     /// them.
@@ -86,6 +88,10 @@ package struct Catalog: Sendable {
         for name in names where generationEndTimes[name] == nil {
             let last = try await timeline.segments(of: name).last?.end ?? name.time
             lastUploads[name.node] = max(last, heartbeats[name.node]?.time ?? last)
+        }
+        guard names.contains(where: { heartbeats[$0.node] == nil }) else { return }
+        for file in try await timeline.heartbeatFiles() where heartbeats[file.node] == nil {
+            damagedHeartbeats[file.node] = file
         }
     }
 

@@ -239,7 +239,10 @@ package final class ContinuousBackup: Sendable {
     /// Uploads the shipper's heartbeats until the task is cancelled.
     private func writeHeartbeats(_ requests: AsyncStream<HeartbeatWriter.Request>) async {
         var writer = HeartbeatWriter(timeline, node: store.identity.node.rawValue)
+        let newFiles = AsyncStream<Heartbeat.File>.makeStream(bufferingPolicy: .bufferingNewest(1))
+        async let cleanup: Void = deleteHeartbeats(before: newFiles.stream)
         for await request in requests where !Task.isCancelled {
+            let previous = writer.currentFile
             do {
                 if let heartbeat = request.heartbeat {
                     try await writer.write(heartbeat, rotatesFiles: request.rotatesFiles)
@@ -247,6 +250,20 @@ package final class ContinuousBackup: Sendable {
                 state.withLock { $0.progress.heartbeatAt = request.roundStart }
             } catch {
                 report("cannot update the heartbeat of the continuous backup", error: error)
+            }
+            if let file = writer.currentFile, file != previous { newFiles.continuation.yield(file) }
+        }
+        newFiles.continuation.finish()
+        await cleanup
+    }
+
+    /// Deletes outdated heartbeat files. It has its own task, so that it cannot fail or delay a heartbeat.
+    private func deleteHeartbeats(before newFiles: AsyncStream<Heartbeat.File>) async {
+        for await file in newFiles where !Task.isCancelled {
+            do {
+                try await timeline.deleteHeartbeats(before: file)
+            } catch {
+                report("cannot delete outdated heartbeats of the continuous backup", error: error)
             }
         }
     }

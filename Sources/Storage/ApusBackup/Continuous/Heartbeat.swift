@@ -21,7 +21,7 @@ package struct Heartbeat: Codable, Sendable {
     var isFinal: Bool
     var marks: [Int: ShippingMark]
     /// Counts the node's heartbeats across restarts, and determines the file. Needs format version 7.
-    var sequence: UInt32?
+    var sequence: UInt64?
 
     /// Decodes a heartbeat file. Returns nil if the file is damaged.
     package static func decode(_ bytes: [UInt8]) -> Heartbeat? {

@@ -13,21 +13,21 @@ struct HeartbeatWriter {
         var roundStart: ContinuousClock.Instant
     }
 
-    static let writesPerFile: UInt32 = 900
+    static let writesPerFile: UInt64 = 900
 
     private let timeline: Timeline
     private let node: UInt64
     /// The sequence number of the next heartbeat, or nil until the node's last heartbeat has been read.
-    private var nextSequence: UInt32?
-    /// The file whose predecessors have been deleted.
-    private var currentFile: Heartbeat.File?
+    private var nextSequence: UInt64?
+    /// The file of the last numbered heartbeat that was uploaded. Earlier files are outdated.
+    private(set) var currentFile: Heartbeat.File?
 
     init(_ timeline: Timeline, node: UInt64) {
         self.timeline = timeline
         self.node = node
     }
 
-    /// Uploads a heartbeat, and then deletes the node's outdated files.
+    /// Uploads a heartbeat.
     /// - Parameters:
     ///   - heartbeat: The heartbeat, without its sequence number.
     ///   - rotatesFiles: Whether the format version allows files other than the first.
@@ -40,7 +40,7 @@ struct HeartbeatWriter {
         var numbered = heartbeat
         numbered.sequence = sequence
         let number = sequence / Self.writesPerFile
-        let file = Heartbeat.File(node: node, number: UInt64(number))
+        let file = Heartbeat.File(node: node, number: number)
         do {
             try await upload(numbered, to: file)
             nextSequence = sequence &+ 1
@@ -49,22 +49,19 @@ struct HeartbeatWriter {
             nextSequence = (number + 1) &* Self.writesPerFile
             throw error
         }
-        guard file != currentFile else { return }
-        // A failed deletion is repeated only with the next file, so that it cannot delay every heartbeat.
         currentFile = file
-        try await timeline.deleteHeartbeats { $0.node == node && $0 != file }
     }
 
     private func upload(_ heartbeat: Heartbeat, to file: Heartbeat.File) async throws {
         try await timeline.write(Array(JSONEncoder().encode(heartbeat)), to: timeline.file(file))
     }
 
-    private func sequenceToWrite() async throws -> UInt32 {
+    private func sequenceToWrite() async throws -> UInt64 {
         if let nextSequence { return nextSequence }
         if let last = try await timeline.heartbeats()[node]?.sequence { return last &+ 1 }
         // After damage or an upgrade, the last file's number of versions is unknown, so start the next file.
         let lastFile = try await timeline.heartbeatFiles().last { $0.node == node }
         guard let lastFile else { return 0 }
-        return UInt32(truncatingIfNeeded: lastFile.number + 1) &* Self.writesPerFile
+        return (lastFile.number + 1) &* Self.writesPerFile
     }
 }

@@ -184,6 +184,11 @@ package struct Timeline: Sendable {
         return newest
     }
 
+    /// Deletes a node's files before `current`. Later files remain, because the node may have moved on.
+    func deleteHeartbeats(before current: Heartbeat.File) async throws {
+        try await deleteHeartbeats { $0.node == current.node && $0.number < current.number }
+    }
+
     func deleteHeartbeats(where isOutdated: (Heartbeat.File) -> Bool) async throws {
         for heartbeat in try await heartbeatFiles() where isOutdated(heartbeat) {
             try await store.delete(file(heartbeat))

@@ -98,7 +98,9 @@ struct CompletenessReview {
         let owners = Set(partitions.compactMap { catalog.currentChain(of: $0)?.lastGeneration })
         return owners.sorted()
             .filter { catalog.hasHeartbeats($0) && catalog.heartbeats[$0.node] == nil }
-            .map { catalog.timeline.file(Heartbeat.File(node: $0.node)) }
+            .map {
+                catalog.timeline.file(catalog.damagedHeartbeats[$0.node] ?? Heartbeat.File(node: $0.node))
+            }
     }
 
     /// The earliest time at which a node started a generation while its previous one was still being written.
