@@ -19,7 +19,9 @@ struct PagedFanOut<Definition: DurableActor, Item: Codable & Sendable, Cursor: C
 
     func run(_ name: String, from first: Cursor, in workflow: inout Workflow<Definition>) async throws -> Int
     {
-        try await workflow.loop(name, state: Position(cursor: first, count: 0), keepsIterations: false) {
+        try await LoopRunner.run(
+            name, in: workflow, state: Position(cursor: first, count: 0), keepsIterations: false
+        ) {
             (loop, position) -> LoopStep<Int> in
             let cursor = position.cursor
             // Load the page in a single-branch join, which records it, so that every replay sees the same
@@ -40,7 +42,7 @@ struct PagedFanOut<Definition: DurableActor, Item: Codable & Sendable, Cursor: C
     private func process(
         _ items: [Item], firstNumber: Int, in workflow: inout Workflow<Definition>
     ) async throws {
-        _ = try await workflow.loop("slices", state: 0, keepsIterations: false) {
+        _ = try await LoopRunner.run("slices", in: workflow, state: 0, keepsIterations: false) {
             (loop, start) -> LoopStep<NoOutput> in
             let slice = Array(items.dropFirst(start).prefix(Self.sliceSize))
             let group = BranchGroup("items", in: loop, .all(failFast: failFast), limit: concurrencyLimit)

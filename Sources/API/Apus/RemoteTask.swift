@@ -109,7 +109,7 @@ extension Workflow {
         retryIf: (@Sendable (String) -> Bool)? = nil
     ) async throws -> Output {
         let job = RemoteJob(task, input, nil, limit)
-        return try await step(name, formerly, job, retry, retryIf, timeout, commit, rollback)
+        return try await job.run(in: self, name, formerly, retry, retryIf, timeout, commit, rollback)
     }
 
     /// Performs a step on a worker, and appends the values that the worker emits to the stream `progress`.
@@ -126,34 +126,38 @@ extension Workflow {
             try PayloadCoding.encode(PayloadCoding.decodeInput(Value.self, from: $0))
         }
         let job = RemoteJob(task, input, (progress.settings, normalize), limit)
-        return try await step(name, formerly, job, retry, retryIf, timeout, commit, rollback)
+        return try await job.run(in: self, name, formerly, retry, retryIf, timeout, commit, rollback)
     }
+}
 
-    private func step<Output: Codable & Sendable>(
-        _ name: String, _ formerly: String?, _ job: RemoteJob, _ retry: RetryPolicy,
+extension RemoteJob {
+    fileprivate func run<Definition, Output: Codable & Sendable>(
+        in workflow: borrowing Workflow<Definition>, _ name: String, _ formerly: String?,
+        _ retry: RetryPolicy,
         _ retryIf: (@Sendable (String) -> Bool)?, _ timeout: Duration?,
         _ commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)?,
         _ rollback: (@Sendable (Output) async throws -> Void)?
     ) async throws -> Output {
         // A test can replace the task with a closure. The step is then local, and runs `effect`.
-        let replacement: RemoteJob.Replacement? = job.queue.task.flatMap(driver.replacement)
-        let effect: @Sendable () async throws -> RecordedValue = {
+        let replacement: RemoteJob.Replacement? = queue.task.flatMap(workflow.driver.replacement)
+        let effect: @Sendable () async throws -> RecordedValue = { [self] in
             guard let replacement else { throw Unretryable("a remote step runs only on workers") }
-            return try job.decodeOutput(await replacement(job.encodeInput(), .requiredCurrent))
+            return try decodeOutput(await replacement(encodeInput(), .requiredCurrent))
         }
         let allowsRetry: @Sendable (any Error) -> Bool = { error in
             guard let retryIf else { return true }
             // A worker's error arrives as a `StepFailure`, but a replacement throws its own type.
             return retryIf((error as? StepFailure)?.type ?? "\(type(of: error))")
         }
-        let result: OperationResult = try await driver.step(
+        let erasure = workflow.erasure
+        let result: OperationResult = try await workflow.driver.step(
             StepRequest(
-                name: name, scope: scope, retry: retry,
+                name: name, scope: workflow.scope, retry: retry,
                 retryIf: allowsRetry,
                 timeout: timeout, ephemeral: false, effect: effect,
-                commit: commit.map { erasedCommit($0, of: name) },
-                rollback: compensation(rollback, of: name), limit: job.limit, formerName: formerly,
-                job: replacement == nil ? job : nil))
-        return try recordReader(for: name).value(of: result, as: Output.self)
+                commit: commit.map { erasure.commit($0, of: name) },
+                rollback: erasure.compensation(rollback, of: name), limit: limit, formerName: formerly,
+                job: replacement == nil ? self : nil))
+        return try workflow.recordReader(for: name).value(of: result, as: Output.self)
     }
 }

@@ -30,7 +30,7 @@ extension Workflow {
         rollback: @escaping @Sendable (inout Turn<Definition>, Output) throws -> Void
     ) async throws -> Output {
         let call = try OutgoingCall(action(ActionsOf()), of: ActorAddress.of(kind, key))
-        return try await perform(call, named: name, rollback: rollback)
+        return try await CompensatedCall(name: name, call: call, rollback: rollback).perform(in: self)
     }
 
     /// Calls another actor, and returns `nil` if `timeout` elapses first.
@@ -44,22 +44,8 @@ extension Workflow {
         rollback: @escaping @Sendable (inout Turn<Definition>, Output) throws -> Void
     ) async throws -> Output? {
         let call = try OutgoingCall(action(ActionsOf()), of: ActorAddress.of(kind, key))
-        let calling = Branch<Definition, TimedCall<Output>>("call") { branch in
-            do {
-                return .answered(try await branch.perform(call, named: name, rollback: rollback))
-            } catch let error as ActorError {
-                return .rejected(error)
-            }
-        }
-        let timer = Branch<Definition, TimedCall<Output>>("timer") { branch in
-            try await branch.sleep("timeout", for: timeout)
-            return .timedOut
-        }
-        switch try await race(name, calling, timer) {
-        case .answered(let output): return output
-        case .rejected(let error): throw error
-        case .timedOut: return nil
-        }
+        return try await CompensatedCall(name: name, call: call, rollback: rollback).perform(
+            in: &self, within: timeout)
     }
 
     /// Sends a request to another actor's queue, and reverses it if the run is rolled back.
@@ -73,7 +59,8 @@ extension Workflow {
         let post = try OutgoingPost(
             body, to: queue, of: ActorAddress.of(kind, key), delay: .zero,
             options: MessageOptions(priority: priority))
-        return try await perform(OutgoingCall(post), named: name, rollback: rollback)
+        return try await CompensatedCall(name: name, call: OutgoingCall(post), rollback: rollback).perform(
+            in: self)
     }
 
     /// Sends a message to another actor, and runs the turn `rollback` if the run is rolled back.
@@ -88,7 +75,7 @@ extension Workflow {
         let post = try OutgoingPost(
             body, to: queue, of: ActorAddress.of(kind, key), delay: .zero,
             options: MessageOptions(priority: priority))
-        try await driver.send(name, in: scope, post, rollback: turnCompensation(rollback))
+        try await driver.send(name, in: scope, post, rollback: erasure.turnCompensation(rollback))
     }
 
     /// Changes the actor in one turn. If the run is rolled back, the turn `rollback` receives the result.
@@ -98,7 +85,8 @@ extension Workflow {
         rollback: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void
     ) async throws -> Value {
         let request = TurnRequest(
-            name: name, scope: scope, body: erasedBody(body), rollback: turnCompensation(rollback, of: name))
+            name: name, scope: scope, body: erasure.turn(body),
+            rollback: erasure.turnCompensation(rollback, of: name))
         return try recordReader(for: name).value(of: try await driver.turn(request), as: Value.self)
     }
 
@@ -109,41 +97,7 @@ extension Workflow {
     ) async throws {
         _ = try await driver.turn(
             TurnRequest(
-                name: name, scope: scope, body: erasedVoidTurn(body), rollback: turnCompensation(rollback)))
+                name: name, scope: scope, body: erasure.voidTurn(body),
+                rollback: erasure.turnCompensation(rollback)))
     }
-
-    private func perform<Output: Codable & Sendable>(
-        _ call: OutgoingCall, named name: String,
-        rollback: @escaping @Sendable (inout Turn<Definition>, Output) throws -> Void
-    ) async throws -> Output {
-        var call = call
-        call.rollback = turnCompensation(rollback, of: name)
-        // The result is never nil, because the call has no timeout.
-        let output = try await driver.call(name, in: scope, call, within: nil) ?? []
-        return try recordReader(for: name).read(Output.self, from: output)
-    }
-
-    func turnCompensation(
-        _ rollback: @escaping @Sendable (inout Turn<Definition>) throws -> Void
-    ) -> TurnCompensation {
-        TurnCompensation { [instance] _, now in try instance.runTurn(now: now) { try rollback(&$0) }.effects }
-    }
-
-    private func turnCompensation<Value: Codable & Sendable>(
-        _ rollback: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void, of name: String
-    ) -> TurnCompensation {
-        // Use the root scope, because the operation's own scope may have ended before the compensation runs.
-        let record = RecordReader(driver: driver, scope: .root, path: path, name: name)
-        return TurnCompensation { [instance] result, now in
-            let value = try record.read(Value.self, from: result)
-            return try instance.runTurn(now: now) { try rollback(&$0, value) }.effects
-        }
-    }
-}
-
-/// The recorded outcome of a compensated call with a timeout. Only a successful branch ends a race.
-private enum TimedCall<Output: Codable & Sendable>: Codable, Sendable {
-    case answered(Output)
-    case rejected(ActorError)
-    case timedOut
 }

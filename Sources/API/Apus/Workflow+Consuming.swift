@@ -26,9 +26,9 @@ extension Workflow {
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
         _ body: ConsumerBody<Message<Body, Reply>, Void>
     ) async throws -> Never {
-        let source = ConsumedQueue(queue: try queueName(queue))
+        let consumer = QueueConsumer(queue: try queueName(queue))
         try await loop(name) { iteration in
-            _ = try await iteration.handleNext(from: source) { try await body(&$0, $1[0]) }
+            _ = try await consumer.handleNext(in: iteration) { try await body(&$0, $1[0]) }
         }
     }
 
@@ -39,9 +39,9 @@ extension Workflow {
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
         _ body: ConsumerBody<Message<Body, Reply>, LoopStep<Result>>
     ) async throws -> Result {
-        let source = ConsumedQueue(queue: try queueName(queue))
+        let consumer = QueueConsumer(queue: try queueName(queue))
         return try await loop(name) { (iteration) -> LoopStep<Result> in
-            try await iteration.handleNext(from: source) { try await body(&$0, $1[0]) } ?? .again
+            try await consumer.handleNext(in: iteration) { try await body(&$0, $1[0]) } ?? .again
         }
     }
 
@@ -55,8 +55,8 @@ extension Workflow {
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, upTo limit: Int,
         window: Duration = .zero, _ body: ConsumerBody<[Message<Body, Reply>], Void>
     ) async throws -> Never {
-        let source = ConsumedQueue(queue: try queueName(queue), limit: max(1, limit), window: window)
-        try await loop(name) { iteration in _ = try await iteration.handleNext(from: source, body) }
+        let consumer = QueueConsumer(queue: try queueName(queue), limit: max(1, limit), window: window)
+        try await loop(name) { iteration in _ = try await consumer.handleNext(in: iteration, body) }
     }
 
     /// Handles the messages of a queue in batches, until `body` returns `.done`.
@@ -66,9 +66,9 @@ extension Workflow {
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, upTo limit: Int,
         window: Duration = .zero, _ body: ConsumerBody<[Message<Body, Reply>], LoopStep<Result>>
     ) async throws -> Result {
-        let source = ConsumedQueue(queue: try queueName(queue), limit: max(1, limit), window: window)
+        let consumer = QueueConsumer(queue: try queueName(queue), limit: max(1, limit), window: window)
         return try await loop(name) { (iteration) -> LoopStep<Result> in
-            try await iteration.handleNext(from: source, body) ?? .again
+            try await consumer.handleNext(in: iteration, body) ?? .again
         }
     }
 
@@ -94,33 +94,6 @@ extension Workflow {
         let _: NoOutput = try await consume(name, from: queue, upTo: limit, window: window, body)
     }
 
-    /// Takes the next messages and handles them in a final scope. Returns nil if that has failed.
-    private func handleNext<Body, Reply, Value>(
-        from source: ConsumedQueue, _ body: (inout Workflow, [Message<Body, Reply>]) async throws -> Value
-    ) async throws -> Value? {
-        let request = MessageWaitRequest(
-            name: "next", scope: scope, queues: [source.queue], limit: source.limit,
-            batchWindow: source.window, isolatesRetries: true)
-        let (node, taken) = try await driver.nextMessages(request)
-        let reader = recordReader(for: request.name)
-        if source.window == nil, taken.count > 1 {
-            throw reader.stallOnMismatch("the history has a batch, but the code reads one message")
-        }
-        let messages = try taken.enumerated().map {
-            try Message<Body, Reply>($1, node: node, index: $0, reader)
-        }
-        var handler = try await enterScope(MessageHandlers.scopeName)
-        let value: Value
-        do {
-            value = try await body(&handler, messages)
-        } catch {
-            _ = try await driver.endHandler(handler.scope, error)
-            return nil
-        }
-        let isHandled = try await driver.endHandler(handler.scope, nil)
-        return isHandled ? value : nil
-    }
-
     // MARK: Taking a message with a turn
 
     /// Takes a message and applies it to the actor exactly once.
@@ -140,7 +113,8 @@ extension Workflow {
     ) async throws -> Message<Body, Never> {
         let filter = isWanted.map { MessageFilter($0) }
         let (node, taken) = try await takeMessages(name, from: [try queueName(queue)], within: nil, filter)
-        return try await settle(taken[0], at: node, name: name, commit: commit, rollback: rollback)
+        return try await MessageCommit(name: name, commit: commit, rollback: rollback).apply(
+            taken[0], at: node, in: self)
     }
 
     /// Takes a message and applies it to the actor exactly once. Returns `nil` after `timeout`.
@@ -155,29 +129,7 @@ extension Workflow {
         let (node, taken) = try await takeMessages(
             name, from: [try queueName(queue)], within: timeout, filter)
         guard let message = taken.first else { return nil }
-        return try await settle(message, at: node, name: name, commit: commit, rollback: rollback)
+        return try await MessageCommit(name: name, commit: commit, rollback: rollback).apply(
+            message, at: node, in: self)
     }
-
-    private func settle<Body: Codable & Sendable>(
-        _ taken: TakenMessage, at node: WorkflowCore.Node, name: String,
-        commit: @escaping @Sendable (inout Turn<Definition>, Body) throws -> Void,
-        rollback: (@Sendable (inout Turn<Definition>, Body) throws -> Void)?
-    ) async throws -> Message<Body, Never> {
-        let message = try Message<Body, Never>(taken, node: node, index: 0, recordReader(for: name))
-        let body = message.body
-        var request = TurnRequest(
-            name: "\(name) (commit)", scope: scope, body: erasedVoidTurn { try commit(&$0, body) },
-            messageToComplete: (taken, node, 0))
-        if let rollback { request.rollback = turnCompensation { try rollback(&$0, body) } }
-        _ = try await driver.turn(request)
-        return message
-    }
-}
-
-/// The queue of a consumer, and the size of its batches.
-private struct ConsumedQueue: Sendable {
-    let queue: String
-    var limit: Int = 1
-    /// Nil if the consumer handles single messages.
-    var window: Duration?
 }

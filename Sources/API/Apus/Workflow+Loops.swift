@@ -35,17 +35,7 @@ extension Workflow {
     public mutating func loop(
         _ name: String, _ body: LoopBody<Void>
     ) async throws -> Never {
-        var place = try await driver.enterLoop(name, in: scope, state: [])
-        while true {
-            var iteration = iteration(place.iteration, of: name, scope: place.scope)
-            do { try await body(&iteration) } catch {
-                try await driver.failScope(place.scope, error)
-                throw error
-            }
-            place.scope = try await driver.nextIteration(
-                of: place.loop, after: place.iteration, scope: place.scope, state: [], keepsIterations: true)
-            place.iteration += 1
-        }
+        try await LoopRunner.runForever(name, in: self, body)
     }
 
     /// Repeats the body until it returns `.done`, and records `state` after each iteration.
@@ -54,7 +44,7 @@ extension Workflow {
     public mutating func loop<LoopState: Codable & Sendable, Result: Codable & Sendable>(
         _ name: String, state: LoopState, _ body: StatefulLoopBody<LoopState, LoopStep<Result>>
     ) async throws -> Result {
-        try await loop(name, state: state, keepsIterations: true, body)
+        try await LoopRunner.run(name, in: self, state: state, keepsIterations: true, body)
     }
 
     /// Repeats a body that has no result, and records `state` after each iteration.
@@ -66,43 +56,7 @@ extension Workflow {
     public mutating func loop<LoopState: Codable & Sendable>(
         _ name: String, state: LoopState, _ body: StatefulLoopBody<LoopState, LoopStep<NoOutput>>
     ) async throws -> NoOutput {
-        try await loop(name, state: state, keepsIterations: true, body)
-    }
-
-    /// Runs a loop. If `keepsIterations` is false, each finished iteration is removed from the history.
-    mutating func loop<LoopState: Codable & Sendable, Result: Codable & Sendable>(
-        _ name: String, state: LoopState, keepsIterations: Bool,
-        _ body: (inout Workflow<Definition>, inout LoopState) async throws -> LoopStep<Result>
-    ) async throws -> Result {
-        var coding = EvolvingValue<LoopState>()
-        var place = try await driver.enterLoop(name, in: scope, state: try coding.encode(state))
-        let record = recordReader(for: name)
-        if let result = place.result { return try record.read(Result.self, from: result) }
-        var state = try record.read(LoopState.self) { try coding.load(place.state) }
-        record.check(place.state, as: LoopState.self, isLoopState: true)
-        while true {
-            var iteration = iteration(place.iteration, of: name, scope: place.scope)
-            let step: LoopStep<Result>
-            do { step = try await body(&iteration, &state) } catch {
-                try await driver.failScope(place.scope, error)
-                throw error
-            }
-            switch step {
-            case .done(let result):
-                try await driver.endLoop(
-                    place.loop, iteration: place.iteration, scope: place.scope,
-                    result: try PayloadCoding.encode(result), keepsIterations: keepsIterations)
-                return result
-            case .again:
-                place.state = try coding.encode(state)
-                place.scope = try await driver.nextIteration(
-                    of: place.loop, after: place.iteration, scope: place.scope, state: place.state,
-                    keepsIterations: keepsIterations)
-                place.iteration += 1
-                // Decode the state from its JSON, so that this execution and a replay see the same value.
-                state = try record.read(LoopState.self) { try coding.decode(place.state) }
-            }
-        }
+        try await LoopRunner.run(name, in: self, state: state, keepsIterations: true, body)
     }
 
     /// Repeats the body until it returns `.done`.
@@ -121,6 +75,8 @@ extension Workflow {
     public mutating func loop<Result: Codable & Sendable>(
         _ name: String, _ body: LoopBody<LoopStep<Result>>
     ) async throws -> Result {
-        try await loop(name, state: NoInput(), keepsIterations: true) { loop, _ in try await body(&loop) }
+        try await LoopRunner.run(name, in: self, state: NoInput(), keepsIterations: true) { loop, _ in
+            try await body(&loop)
+        }
     }
 }

@@ -24,8 +24,9 @@ extension Workflow {
         let result = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
-                ephemeral: ephemeral, effect: Self.erasedBody(effect), commit: nil,
-                rollback: failureCompensation(rollback, of: name), rollsBackFailure: rollbackOnFailure,
+                ephemeral: ephemeral, effect: EffectErasure.effect(effect), commit: nil,
+                rollback: erasure.failureCompensation(rollback, of: name),
+                rollsBackFailure: rollbackOnFailure,
                 limit: limit, formerName: formerly))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
@@ -58,8 +59,10 @@ extension Workflow {
         let result = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
-                ephemeral: false, effect: Self.erasedBody(effect), commit: erasedCommit(commit, of: name),
-                rollback: failureCompensation(rollback, of: name), rollsBackFailure: rollbackOnFailure,
+                ephemeral: false, effect: EffectErasure.effect(effect),
+                commit: erasure.commit(commit, of: name),
+                rollback: erasure.failureCompensation(rollback, of: name),
+                rollsBackFailure: rollbackOnFailure,
                 limit: limit, formerName: formerly))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
@@ -78,13 +81,5 @@ extension Workflow {
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             rollbackOnFailure: rollbackOnFailure, { try await effect(.requiredCurrent) }, commit: commit,
             rollback: rollback)
-    }
-
-    func failureCompensation<Value: Codable & Sendable>(
-        _ rollback: @escaping @Sendable (Value?) async throws -> Void, of name: String
-    ) -> @Sendable (OperationResult?) async throws -> Void {
-        // Use the root scope, because the step's own scope may have ended before the compensation runs.
-        let record = RecordReader(driver: driver, scope: .root, path: path, name: name)
-        return { result in try await rollback(try result.map { try record.value(of: $0, as: Value.self) }) }
     }
 }

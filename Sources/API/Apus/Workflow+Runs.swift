@@ -37,7 +37,10 @@ extension Workflow {
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...
     ) async throws -> Other.RunOutput where Other.RunOutput: Codable & Sendable {
-        guard let output = try await waitForEnd(name, of: try ActorAddress.of(kind, key), within: nil) else {
+        guard
+            let output = try await RunEnd.wait(
+                name, in: self, of: try ActorAddress.of(kind, key), within: nil)
+        else {
             // Unreachable: the result is nil only on timeout, and this wait has none.
             preconditionFailure("wait \(name) ended without a result")
         }
@@ -48,14 +51,14 @@ extension Workflow {
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...
     ) async throws where Other.RunOutput == Void {
-        _ = try await waitForEnd(name, of: try ActorAddress.of(kind, key), within: nil)
+        _ = try await RunEnd.wait(name, in: self, of: try ActorAddress.of(kind, key), within: nil)
     }
 
     /// Waits for the run of another actor, and returns its result. Returns `nil` if `timeout` elapses first.
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., within timeout: Duration
     ) async throws -> Other.RunOutput? where Other.RunOutput: Codable & Sendable {
-        try await waitForEnd(name, of: try ActorAddress.of(kind, key), within: timeout)
+        try await RunEnd.wait(name, in: self, of: try ActorAddress.of(kind, key), within: timeout)
             .map { try recordReader(for: name).read(Other.RunOutput.self, from: $0) }
     }
 
@@ -63,27 +66,7 @@ extension Workflow {
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., within timeout: Duration
     ) async throws -> Bool where Other.RunOutput == Void {
-        try await waitForEnd(name, of: try ActorAddress.of(kind, key), within: timeout) != nil
-    }
-
-    private func waitForEnd(
-        _ name: String, of target: ActorAddress, within timeout: Duration?
-    ) async throws -> [UInt8]? {
-        // Pass the timeout, so that the target can discard the wait after it expires.
-        let limit = timeout.map { Array(String($0.wholeMicroseconds / 1_000 + 1_000).utf8) }
-        let call = OutgoingCall(
-            OperationDefinition.awaitRun.action, limit ?? Payload.null.bytes, of: target)
-        let output: [UInt8]?
-        do {
-            output = try await driver.call(name, in: scope, call, within: timeout)
-        } catch let error as ActorError {
-            // The target also enforces the timeout. Its error can arrive first if this run was paused.
-            if timeout != nil, error == .deadlineExceeded { return nil }
-            try await driver.releaseChild(target)
-            throw error
-        }
-        if output != nil { try await driver.releaseChild(target) }
-        return output
+        try await RunEnd.wait(name, in: self, of: try ActorAddress.of(kind, key), within: timeout) != nil
     }
 
     /// Cancels the run of another actor. With `rollback`, its steps are compensated first.
@@ -94,5 +77,29 @@ extension Workflow {
         let target = try ActorAddress.of(kind, key)
         let call = OutgoingCall(steering.action, steering.document.bytes, of: target)
         _ = try await driver.call(name, in: scope, call, within: nil)
+    }
+}
+
+/// The call with which a run waits for the end of another run.
+private enum RunEnd {
+    static func wait<Definition>(
+        _ name: String, in workflow: borrowing Workflow<Definition>, of target: ActorAddress,
+        within timeout: Duration?
+    ) async throws -> [UInt8]? {
+        // Pass the timeout, so that the target can discard the wait after it expires.
+        let limit = timeout.map { Array(String($0.wholeMicroseconds / 1_000 + 1_000).utf8) }
+        let call = OutgoingCall(
+            OperationDefinition.awaitRun.action, limit ?? Payload.null.bytes, of: target)
+        let output: [UInt8]?
+        do {
+            output = try await workflow.driver.call(name, in: workflow.scope, call, within: timeout)
+        } catch let error as ActorError {
+            // The target also enforces the timeout. Its error can arrive first if this run was paused.
+            if timeout != nil, error == .deadlineExceeded { return nil }
+            try await workflow.driver.releaseChild(target)
+            throw error
+        }
+        if output != nil { try await workflow.driver.releaseChild(target) }
+        return output
     }
 }

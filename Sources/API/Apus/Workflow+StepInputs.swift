@@ -39,8 +39,9 @@ extension Workflow {
         let result = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
-                effect: Self.erasedBody(body), commit: commit.map { erasedCommit($0, of: name) },
-                rollback: compensation(rollback, of: name), limit: limit, formerName: formerly, input: input))
+                effect: EffectErasure.effect(body), commit: commit.map { erasure.commit($0, of: name) },
+                rollback: erasure.compensation(rollback, of: name), limit: limit, formerName: formerly,
+                input: input))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
@@ -75,8 +76,9 @@ extension Workflow {
         _ = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
-                effect: Self.erasedBody(body), commit: commit.map { erasedCommit($0) },
-                rollback: Self.compensation(rollback), rollsBackFailure: rollbackOnFailure, limit: limit,
+                effect: EffectErasure.effect(body), commit: commit.map { erasure.commit($0) },
+                rollback: EffectErasure.compensation(rollback), rollsBackFailure: rollbackOnFailure,
+                limit: limit,
                 formerName: formerly, input: input))
     }
 
@@ -112,8 +114,9 @@ extension Workflow {
         let result = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
-                effect: Self.erasedBody(body), commit: commit.map { erasedCommit($0, of: name) },
-                rollback: failureCompensation(rollback, of: name), rollsBackFailure: rollbackOnFailure,
+                effect: EffectErasure.effect(body), commit: commit.map { erasure.commit($0, of: name) },
+                rollback: erasure.failureCompensation(rollback, of: name),
+                rollsBackFailure: rollbackOnFailure,
                 limit: limit, formerName: formerly, input: input))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }

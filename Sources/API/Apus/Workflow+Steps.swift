@@ -29,8 +29,8 @@ extension Workflow {
         let result = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
-                ephemeral: ephemeral, effect: Self.erasedBody(effect), commit: nil,
-                rollback: compensation(rollback, of: name), limit: limit, formerName: formerly))
+                ephemeral: ephemeral, effect: EffectErasure.effect(effect), commit: nil,
+                rollback: erasure.compensation(rollback, of: name), limit: limit, formerName: formerly))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
@@ -48,8 +48,9 @@ extension Workflow {
         _ = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
-                ephemeral: ephemeral, effect: Self.erasedBody(effect), commit: nil,
-                rollback: Self.compensation(rollback), rollsBackFailure: rollbackOnFailure, limit: limit,
+                ephemeral: ephemeral, effect: EffectErasure.effect(effect), commit: nil,
+                rollback: EffectErasure.compensation(rollback), rollsBackFailure: rollbackOnFailure,
+                limit: limit,
                 formerName: formerly))
     }
 
@@ -65,8 +66,8 @@ extension Workflow {
         let result = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
-                effect: Self.erasedBody(effect), commit: erasedCommit(commit, of: name),
-                rollback: compensation(rollback, of: name), limit: limit, formerName: formerly))
+                effect: EffectErasure.effect(effect), commit: erasure.commit(commit, of: name),
+                rollback: erasure.compensation(rollback, of: name), limit: limit, formerName: formerly))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
@@ -82,8 +83,8 @@ extension Workflow {
         _ = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
-                effect: Self.erasedBody(effect), commit: erasedCommit(commit),
-                rollback: Self.compensation(rollback),
+                effect: EffectErasure.effect(effect), commit: erasure.commit(commit),
+                rollback: EffectErasure.compensation(rollback),
                 rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly))
     }
 
@@ -100,7 +101,7 @@ extension Workflow {
         _ name: String, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
     ) async throws -> Value {
         let result = try await driver.turn(
-            TurnRequest(name: name, scope: scope, body: erasedBody(body), messageToComplete: nil))
+            TurnRequest(name: name, scope: scope, body: erasure.turn(body), messageToComplete: nil))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
@@ -108,7 +109,7 @@ extension Workflow {
     public mutating func turn(
         _ name: String, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void
     ) async throws {
-        _ = try await driver.turn(TurnRequest(name: name, scope: scope, body: erasedVoidTurn(body)))
+        _ = try await driver.turn(TurnRequest(name: name, scope: scope, body: erasure.voidTurn(body)))
     }
 
     /// Changes the actor and replies to a message with the result of `body`, in one commit.
@@ -119,82 +120,8 @@ extension Workflow {
     ) async throws -> Reply {
         let result = try await driver.turn(
             TurnRequest(
-                name: name, scope: scope, body: erasedBody(body),
+                name: name, scope: scope, body: erasure.turn(body),
                 messageToComplete: (message.takenMessage, message.node, message.index)))
         return try recordReader(for: name).value(of: result, as: Reply.self)
-    }
-
-    func erasedCommit<Value: Codable & Sendable>(
-        _ commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void, of name: String
-    ) -> @Sendable (OperationResult, Timestamp) throws -> TurnEffects {
-        let (instance, record) = (instance, recordReader(for: name))
-        return { result, now in
-            let value = try record.value(of: result, as: Value.self)
-            return try instance.runTurn(now: now) { turn in try commit(&turn, value) }.effects
-        }
-    }
-
-    func erasedCommit(
-        _ commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void
-    ) -> @Sendable (OperationResult, Timestamp) throws -> TurnEffects {
-        let instance = instance
-        return { _, now in try instance.runTurn(now: now) { turn in try commit(&turn) }.effects }
-    }
-
-    static func compensation(
-        _ rollback: (@Sendable () async throws -> Void)?
-    ) -> (@Sendable (OperationResult?) async throws -> Void)? {
-        guard let rollback else { return nil }
-        return { _ in try await rollback() }
-    }
-
-    func compensation<Value: Codable & Sendable>(
-        _ rollback: (@Sendable (Value) async throws -> Void)?, of name: String
-    ) -> (@Sendable (OperationResult?) async throws -> Void)? {
-        guard let rollback else { return nil }
-        // Use the root scope, because the step's own scope may have ended before the compensation runs.
-        let record = RecordReader(driver: driver, scope: .root, path: path, name: name)
-        return { result in
-            // Nil means that the step failed. This overload compensates only successful steps.
-            guard let result else { return }
-            try await rollback(try record.value(of: result, as: Value.self))
-        }
-    }
-
-    static func erasedBody<Value: Codable & Sendable>(
-        _ effect: @escaping @Sendable () async throws -> Value
-    ) -> @Sendable () async throws -> RecordedValue {
-        {
-            let value = try await effect()
-            do { return try RecordedValue(encoding: value) } catch {
-                throw UnstorableResult(value: value, description: "the result cannot be stored: \(error)")
-            }
-        }
-    }
-
-    static func erasedBody(
-        _ effect: @escaping @Sendable () async throws -> Void
-    ) -> @Sendable () async throws -> RecordedValue {
-        {
-            try await effect()
-            return .void
-        }
-    }
-
-    func erasedVoidTurn(
-        _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void
-    ) -> @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects) {
-        let instance = instance
-        return { now in (.void, try instance.runTurn(now: now) { turn in try body(&turn) }.effects) }
-    }
-
-    func erasedBody<Value: Codable & Sendable>(
-        _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
-    ) -> @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects) {
-        let instance = instance
-        return { now in
-            let (value, effects) = try instance.runTurn(now: now) { turn in try body(&turn) }
-            return (try RecordedValue(encoding: value), effects)
-        }
     }
 }

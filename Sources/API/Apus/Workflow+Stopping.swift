@@ -45,33 +45,8 @@ extension Workflow {
                 "wait", from: [queue], within: nil, filter)
             return .stopped(try branch.recordReader(for: "wait").read(Stop.self, from: taken[0].body))
         }
-        let working = Self.workBranch(work, stoppedBy: Stop.self)
-        return try outcome(of: try await race(name, [stopping, working], isStoppable: true))
-    }
-
-    private static func workBranch<Value: Codable & Sendable, Stop: Codable & Sendable>(
-        _ work: @escaping @Sendable (inout Workflow<Definition>) async throws -> Value, stoppedBy: Stop.Type
-    ) -> Branch<Definition, WorkEnd<Value, Stop>> {
-        Branch("work") { branch in
-            do {
-                let end = WorkEnd<Value, Stop>.finished(try await work(&branch))
-                // Catch encoding errors now: if this branch failed, the race would still await a stop.
-                _ = try RecordedValue(encoding: end)
-                return end
-            } catch {
-                try await branch.driver.failScope(branch.scope, error)
-                return WorkEnd(failure: error, at: branch.path)
-            }
-        }
-    }
-
-    private func outcome<Value, Stop>(of end: WorkEnd<Value, Stop>) throws -> WorkOutcome<Value, Stop> {
-        switch end {
-        case .finished(let value): return .finished(value)
-        case .stopped(let stop): return .stopped(stop)
-        case .failed(let failure): throw failure.stepFailure(reportFinding: driver.reportFinding)
-        case .rejected(let error): throw error
-        }
+        let working = WorkEnd<Value, Stop>.branch(work)
+        return try await race(name, [stopping, working], isStoppable: true).outcome(driver: driver)
     }
 
     /// Runs work that has no result until it returns, throws, or is stopped by a message.
@@ -104,8 +79,8 @@ extension Workflow {
             try await branch.sleep("deadline", for: duration)
             return .stopped(NoOutput())
         }
-        let end = try await race(name, Self.workBranch(work, stoppedBy: NoOutput.self), timer)
-        if case .finished(let value) = try outcome(of: end) { return value }
+        let end = try await race(name, WorkEnd<Value, NoOutput>.branch(work), timer)
+        if case .finished(let value) = try end.outcome(driver: driver) { return value }
         throw StepFailure(
             step: "\(HistoryPath(path.components + [.name(name)]))", type: FailureRecord.timedOut,
             message: "the deadline passed after \(duration)", attempts: 1, timedOut: true, history: [],
@@ -145,6 +120,31 @@ private enum WorkEnd<Value: Codable & Sendable, Stop: Codable & Sendable>: Codab
                 attempts: 1,
                 timedOut: false, history: [], value: record.value)
             self = .failed(StoredFailure(failure))
+        }
+    }
+
+    static func branch<Definition>(
+        _ work: @escaping @Sendable (inout Workflow<Definition>) async throws -> Value
+    ) -> Branch<Definition, WorkEnd> {
+        Branch("work") { branch in
+            do {
+                let end = WorkEnd.finished(try await work(&branch))
+                // Catch encoding errors now: if this branch failed, the race would still await a stop.
+                _ = try RecordedValue(encoding: end)
+                return end
+            } catch {
+                try await branch.driver.failScope(branch.scope, error)
+                return WorkEnd(failure: error, at: branch.path)
+            }
+        }
+    }
+
+    func outcome(driver: any RunDriver) throws -> WorkOutcome<Value, Stop> {
+        switch self {
+        case .finished(let value): return .finished(value)
+        case .stopped(let stop): return .stopped(stop)
+        case .failed(let failure): throw failure.stepFailure(reportFinding: driver.reportFinding)
+        case .rejected(let error): throw error
         }
     }
 }

@@ -120,4 +120,8 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
     func recordReader(for name: String) -> RecordReader {
         RecordReader(driver: driver, scope: scope, path: path, name: name)
     }
+
+    var erasure: ClosureErasure<Definition> {
+        ClosureErasure(instance: instance, driver: driver, scope: scope, path: path)
+    }
 }

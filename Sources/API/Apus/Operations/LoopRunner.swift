@@ -1,0 +1,58 @@
+import ApusWorkflowCore
+
+/// Runs the iterations of a loop, starting at the recorded one.
+enum LoopRunner {
+    static func runForever<Definition>(
+        _ name: String, in workflow: borrowing Workflow<Definition>,
+        _ body: (inout Workflow<Definition>) async throws -> Void
+    ) async throws -> Never {
+        var place = try await workflow.driver.enterLoop(name, in: workflow.scope, state: [])
+        while true {
+            var iteration = workflow.iteration(place.iteration, of: name, scope: place.scope)
+            do { try await body(&iteration) } catch {
+                try await workflow.driver.failScope(place.scope, error)
+                throw error
+            }
+            place.scope = try await workflow.driver.nextIteration(
+                of: place.loop, after: place.iteration, scope: place.scope, state: [], keepsIterations: true)
+            place.iteration += 1
+        }
+    }
+
+    /// Runs a loop. If `keepsIterations` is false, each finished iteration is removed from the history.
+    static func run<Definition, LoopState: Codable & Sendable, Result: Codable & Sendable>(
+        _ name: String, in workflow: borrowing Workflow<Definition>, state: LoopState, keepsIterations: Bool,
+        _ body: (inout Workflow<Definition>, inout LoopState) async throws -> LoopStep<Result>
+    ) async throws -> Result {
+        var coding = EvolvingValue<LoopState>()
+        var place = try await workflow.driver.enterLoop(
+            name, in: workflow.scope, state: try coding.encode(state))
+        let record = workflow.recordReader(for: name)
+        if let result = place.result { return try record.read(Result.self, from: result) }
+        var state = try record.read(LoopState.self) { try coding.load(place.state) }
+        record.check(place.state, as: LoopState.self, isLoopState: true)
+        while true {
+            var iteration = workflow.iteration(place.iteration, of: name, scope: place.scope)
+            let step: LoopStep<Result>
+            do { step = try await body(&iteration, &state) } catch {
+                try await workflow.driver.failScope(place.scope, error)
+                throw error
+            }
+            switch step {
+            case .done(let result):
+                try await workflow.driver.endLoop(
+                    place.loop, iteration: place.iteration, scope: place.scope,
+                    result: try PayloadCoding.encode(result), keepsIterations: keepsIterations)
+                return result
+            case .again:
+                place.state = try coding.encode(state)
+                place.scope = try await workflow.driver.nextIteration(
+                    of: place.loop, after: place.iteration, scope: place.scope, state: place.state,
+                    keepsIterations: keepsIterations)
+                place.iteration += 1
+                // Decode the state from its JSON, so that this execution and a replay see the same value.
+                state = try record.read(LoopState.self) { try coding.decode(place.state) }
+            }
+        }
+    }
+}
