@@ -59,6 +59,10 @@ struct BucketUsageTests {
         bucket.state.withLock { $0.hangsDeletions = false }
         while bucket.folder.names.contains(first) { try await Task.sleep(for: .milliseconds(1)) }
 
+        // A recent record keeps the backup complete without its heartbeat.
+        try await history.write(0)
+        node.tap.commit(PartitionID(0), through: LogPosition(rawValue: 1))
+        try await history.ship([node])
         let damaged = bucket.folder.copy()
         damaged.write([0], to: node.timeline.file(Heartbeat.File(node: 1, number: 1)))
         let report = try await BackupFolder(store: damaged).restorePoint(at: nil, of: nil).verify().report
