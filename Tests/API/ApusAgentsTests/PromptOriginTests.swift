@@ -61,7 +61,7 @@ struct PromptOriginTests {
 
     @Test("A regeneration by the run keeps the caller, and one by an anonymous client does not")
     func runKeepsTheCaller() async throws {
-        let model = ScriptedModel(.text("One."), .call("redo"), .text("Two."), .text("Three."))
+        let model = ScriptedModel { $0.messages.last?.text == "Again" ? .call("redo") : .text("Fine.") }
         let node = try await TestNode(model: model) {
             $0.extraTools = [.turn("redo", "") { (turn, _: NoInput) in try turn.regenerateAnswer(id: "m") }]
         }
@@ -69,7 +69,7 @@ struct PromptOriginTests {
         _ = try await ada.client.support("a").request(Prompt("Go", id: "m"), to: \.prompts)
         _ = try await node.chat.prompt("Again")
         let repeated = try await node.exchange("m")
-        #expect(repeated.answer.text == "Two." && repeated.askedBy == "jwt:ada")
+        #expect(repeated.number == 3 && repeated.askedBy == "jwt:ada")
         try await node.chat.regenerateAnswer("m")
         #expect(try await node.exchange("m").askedBy == nil)
     }
