@@ -136,15 +136,15 @@ export class Dispatcher {
     this.#all.delete(exchange)
     this.#waiting.delete(exchange)
     exchange.cancelPause()
-    if (!(exchange instanceof Request)) return
-    for (const untie of exchange.ties) untie()
-    if (exchange.sequence !== undefined) this.#session.done(exchange.sequence)
-    this.#queued.delete(exchange)
     if (this.#cancelSlowCheck && ![...this.#connections.links].some(link => link.requests > 0)) {
       this.#cancelSlowCheck()
       this.#cancelSlowCheck = undefined
       this.#connections.atlas.hasSlowRequest = false
     }
+    if (!(exchange instanceof Request)) return
+    for (const untie of exchange.ties) untie()
+    if (exchange.sequence !== undefined) this.#session.done(exchange.sequence)
+    this.#queued.delete(exchange)
     if (!exchange.isPatient || this.#patient >= this.#world.settings.waitsMax) return
     for (const next of this.#queued) {
       this.#queued.delete(next)
@@ -177,14 +177,20 @@ export class Dispatcher {
       if (isPatient) this.#patient++
       const epoch = follows ? choice.epoch : undefined
       link.send(exchange.frame({ acknowledged: this.#session.acknowledged, epoch, now: clock.now() }))
-      // Silence means something from now on.
-      exchange.isAwaited = true
-      if (++link.requests === 1) link.watch()
-      exchange.sentAt = clock.now()
-      this.#cancelSlowCheck ??= clock.after(settings.slowAfter, () => this.#checkSlow())
     } else if (exchange instanceof Subscription) {
       link.send(exchange.frame())
     }
+    // Silence means something from now on.
+    exchange.isAwaited = true
+    if (++link.requests === 1) link.watch()
+    exchange.sentAt = clock.now()
+    this.#cancelSlowCheck ??= clock.after(settings.slowAfter, () => this.#checkSlow())
+  }
+
+  /** Records that a node no longer owes the first response. @param {Exchange} exchange */
+  #stopAwaiting(exchange) {
+    if (exchange.isAwaited && exchange.link) exchange.link.requests--
+    exchange.isAwaited = false
   }
 
   /** Makes the client watch the map at several nodes while a request is slow. */
@@ -192,7 +198,7 @@ export class Dispatcher {
     const { clock, settings } = this.#world
     let oldest = Infinity
     for (const exchange of this.#all) {
-      if (exchange instanceof Request && exchange.isAwaited) oldest = Math.min(oldest, exchange.sentAt)
+      if (exchange.isAwaited) oldest = Math.min(oldest, exchange.sentAt)
     }
     const rest = oldest + settings.slowAfter - clock.now()
     this.#cancelSlowCheck = rest === Infinity ? undefined
@@ -216,12 +222,10 @@ export class Dispatcher {
   #leave(exchange) {
     const { link } = exchange
     if (!link) return
+    this.#stopAwaiting(exchange)
     exchange.link = undefined
     link.exchanges.delete(exchange.id)
-    if (!(exchange instanceof Request)) return
-    if (exchange.isAwaited) link.requests--
-    exchange.isAwaited = false
-    if (exchange.isPatient) this.#patient--
+    if (exchange instanceof Request && exchange.isPatient) this.#patient--
   }
 
   /** @param {Iterable<Exchange>} exchanges subscriptions go first, and all in their first order */
@@ -283,12 +287,13 @@ export class Dispatcher {
       this.#finish(exchange)
       exchange.resolve(frame)
     } else if (exchange instanceof StreamRequest) {
-      this.#streamed(exchange, link, frame)
+      this.#streamed(exchange, frame)
     } else if (exchange instanceof Subscription && frame.type === "event") {
       // What the listener has does not come again.
       exchange.after = frame.at ?? exchange.after
       tell(() => exchange.listener.event(frame.payload))
     } else if (exchange instanceof Subscription && frame.type === "reply") {
+      this.#stopAwaiting(exchange)
       const gap = exchange.hasStood
       exchange.hasStood = true
       exchange.pauses = 0
@@ -299,14 +304,13 @@ export class Dispatcher {
   /**
    * An open stream may be silent for any time, so it has no timeout and does not count as a slow request.
    * @param {StreamRequest} request
-   * @param {Link} link
    * @param {any} frame
    */
-  #streamed(request, link, frame) {
+  #streamed(request, frame) {
     if (frame.type !== "opened" && frame.type !== "value") return
-    if (request.isAwaited) link.requests--
+    this.#stopAwaiting(request)
     request.cancelTimeout()
-    Object.assign(request, { isAwaited: false, isOpen: true, deadline: Infinity, pauses: 0, redirects: 0 })
+    Object.assign(request, { isOpen: true, deadline: Infinity, pauses: 0, redirects: 0 })
     if (frame.type === "opened") return
     // From the first value on, the position identifies a resent call.
     if (request.sequence !== undefined) this.#session.done(request.sequence)

@@ -5,6 +5,10 @@
 export class Exchange {
   /** Where it is under way. @type {import("./link.js").Link | undefined} */
   link
+  /** When it was last sent. */
+  sentAt = 0
+  /** Whether its node still owes the first response. Such exchanges count in `link.requests`. */
+  isAwaited = false
   /** How often it was put off in a row. */
   pauses = 0
   /** How often it was sent on to another owner. */
@@ -47,10 +51,6 @@ export class Request extends Exchange {
   sequence
   /** When nobody wants the reply any more. */
   deadline = Infinity
-  /** When it was last sent. */
-  sentAt = 0
-  /** Whether its node still owes the first response. Such requests count in `link.requests`. */
-  isAwaited = false
   cancelTimeout = () => {}
   /** Cleanups that run when the request ends. @type {(() => void)[]} */
   ties = []

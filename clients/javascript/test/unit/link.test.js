@@ -57,3 +57,26 @@ test("silent links are replaced within ten seconds of a request", async () => {
     client.close()
   }
 })
+
+test("a new subscription leaves a silent link within ten seconds, and then counts as idle", async () => {
+  for (let seed = 1; seed <= 30; seed++) {
+    const { world, client } = await connected(seed)
+    let subscribed
+    world.made = socket => world.clock.after(100, () => {
+      socket.protocol = "apus.v1.json.progress"
+      socket.took = ({ type, id }) => {
+        if (type !== "subscribe") return
+        subscribed = socket
+        world.clock.after(100, () => socket.say({ type: "reply", id }))
+      }
+      socket.welcome()
+    })
+    client.actor("box", "a").on("changed", () => {})
+    await world.clock.pass(10_000)
+    const replacement = subscribed
+    assert.ok(replacement, `seed ${seed}`)
+    await world.clock.pass(9_000)
+    assert.ok(!replacement.isClosed, `seed ${seed}`)
+    client.close()
+  }
+})

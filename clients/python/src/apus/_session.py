@@ -40,6 +40,8 @@ MAP_TIMEOUT_SECONDS: float = 2
 # The limit doubles each time, so that a slow query can finish.
 FIRST_ATTEMPT_SECONDS: float = 5
 LONGEST_ATTEMPT_SECONDS: float = 60
+# The highest limit where a working node is never silent: in a connection attempt, a transfer or a poll.
+LINK_SILENCE_SECONDS: float = 8
 # A node ends a wait after this time, within the first attempt's limit. The response shows that it is alive.
 POLL_MILLISECONDS: int = 3_000
 # The requested interval of a stream's keep-alive comments, with and without another node to continue at.
@@ -191,10 +193,9 @@ class Session:
             )
             if request.needs_types:
                 await self.load_types(request.address, deadline)
-            if request.make_body:
-                # Repeated attempts keep their body, unless it was made without the types.
-                remake = None if self.types.document else request.make_body
-                request = replace(request, body=request.make_body(), make_body=remake)
+            # One idempotency key has one body, even if the types arrive or change later.
+            if request.make_body and not was_sent:
+                request = replace(request, body=request.make_body())
             url = await self._route(request.address, deadline)
             delay = random.uniform(pause, 2 * pause)
             try:
@@ -225,7 +226,7 @@ class Session:
                 self.router.node_failed(url, time.monotonic(), self._retry_at.get(url, -math.inf))
                 delay += self._seconds_until_retry(self.router.choose(request.address, time.monotonic()))
                 if isinstance(error, httpx.TimeoutException):
-                    attempt_seconds = min(2 * attempt_seconds, LONGEST_ATTEMPT_SECONDS)
+                    attempt_seconds = min(2 * attempt_seconds, _silence_max(request, error))
                 if _is_certificate_error(error) or isinstance(error, UnusableProxyError):
                     unusable_urls.add(url)
             if was_sent and timeout == math.inf:
@@ -334,7 +335,7 @@ class Session:
         try:
             if is_event_stream(response) and not request.is_job:
                 raise ApusError("stream", "required", "the action returns a stream; use call_stream")
-            body = await self._body(response, deadline, silence)
+            body = await self._body(response, deadline, min(silence, LINK_SILENCE_SECONDS))
         finally:
             await self.transport.release(response)
         if (wanted := request.byte_range) and response.status_code in (200, 206, 416):
@@ -386,6 +387,12 @@ class Session:
             if not value.isprintable():
                 raise ValueError(f"the value for the header {name} contains a control character")
         return {name.encode(): value.encode() for name, value in headers.items()}
+
+
+def _silence_max(request: Request, error: httpx.TimeoutException) -> float:
+    """A node sends nothing while it executes an action, so that silence does not prove a dead link."""
+    may_be_executing = isinstance(error, httpx.ReadTimeout) and not request.is_poll
+    return LONGEST_ATTEMPT_SECONDS if may_be_executing else LINK_SILENCE_SECONDS
 
 
 def longest_silence(response: httpx.Response) -> float:
