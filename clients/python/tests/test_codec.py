@@ -151,7 +151,7 @@ def test_a_rejected_plain_value_names_its_field(value: object) -> None:
 def test_a_model_keeps_the_json_forms_that_it_has_chosen() -> None:
     class Public(pydantic.BaseModel):
         encoded: pydantic.Base64Bytes
-        price: Annotated[Decimal, pydantic.PlainSerializer(str, when_used="json")]
+        price: Annotated[Decimal, pydantic.PlainSerializer(lambda price: str(price), when_used="json")]
         due: datetime
         link: pydantic.HttpUrl
         path: Path
@@ -165,7 +165,8 @@ def test_a_model_keeps_the_json_forms_that_it_has_chosen() -> None:
         password: str = "secret"
 
     members = {
-        "encoded": "/wA=",
+        # Early versions of Pydantic append a line break.
+        "encoded": pydantic.TypeAdapter(pydantic.Base64Bytes).dump_python(b"\xff\0", mode="json"),
         "price": "1.5",
         "due": "2026-07-01",
         "link": "http://a/",

@@ -3,6 +3,8 @@
 import base64
 import dataclasses
 import json
+import random
+import zlib
 from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Annotated, Any, Self
@@ -24,6 +26,10 @@ def hex_in_json(value: bytes, info: pydantic.SerializationInfo) -> object:
     return value.hex() if info.mode == "json" else value
 
 
+def to_base64(value: bytes) -> bytes:
+    return base64.b64encode(value)
+
+
 def from_base64(value: Any) -> bytes:
     return base64.b64decode(value)
 
@@ -31,7 +37,7 @@ def from_base64(value: Any) -> bytes:
 @pytest.mark.parametrize(
     ("model", "value", "text"),
     [
-        (model_of(Annotated[bytes, pydantic.PlainSerializer(base64.b64encode)]), CONTENT, "+/8AAQ=="),
+        (model_of(Annotated[bytes, pydantic.PlainSerializer(to_base64)]), CONTENT, "+/8AAQ=="),
         (model_of(Annotated[bytes, pydantic.PlainSerializer(hex_in_json)]), CONTENT, "fbff0001"),
         (model_of(Annotated[bytes, pydantic.PlainSerializer(lambda value: value)]), b"a", "YQ=="),
         (model_of(bytes, ser_json_bytes="utf8"), b"test", "test"),
@@ -49,6 +55,7 @@ def test_a_model_sends_its_own_form(model: Any, value: object, text: str) -> Non
         (model_of(Annotated[bytes, pydantic.BeforeValidator(from_base64)]), "+/8AAQ==", CONTENT),
         (model_of(Annotated[bytes, pydantic.BeforeValidator(bytes.fromhex)]), "fbff0001", CONTENT),
         (model_of(Annotated[bytes, pydantic.AfterValidator(lambda value: value)]), "+/8AAQ==", CONTENT),
+        (model_of(Annotated[bytes, pydantic.AfterValidator(lambda value: value[:2])]), "YWJj", b"ab"),
         (model_of(bytes, val_json_bytes="base64"), "-_8AAQ==", CONTENT),
         (model_of(bytes, val_json_bytes="utf8"), "test", b"test"),
     ],
@@ -87,10 +94,49 @@ def test_the_content_never_selects_the_encoding() -> None:
         assert json.loads(encode(model)) == {"item": text}
 
 
+@pytest.mark.parametrize("config", [{}, {"ser_json_bytes": "base64"}])
+@pytest.mark.parametrize(
+    "target",
+    [
+        list[Annotated[bytes, pydantic.AfterValidator(from_base64)]],
+        list[Annotated[bytes | None, pydantic.AfterValidator(from_base64)]],
+        list[Annotated[bytes, pydantic.WrapValidator(lambda text, handler: from_base64(handler(text)))]],
+        Annotated[list[bytes], pydantic.AfterValidator(lambda texts: list(map(from_base64, texts)))],
+        Annotated[
+            list[bytes],
+            pydantic.AfterValidator(lambda items: items),
+            pydantic.PlainSerializer(lambda items: items),
+        ],
+    ],
+)
+def test_every_content_is_decoded_once(target: Any, config: dict[str, str]) -> None:
+    model = model_of(target, **config)
+    contents = [random.Random(size).randbytes(size) for size in range(20)]
+    for content in [*contents, *map(to_base64, contents)]:
+        assert decode({"item": [to_base64(content).decode()]}, model).item == [content]
+
+
 def test_a_validator_that_may_decode_twice_causes_a_warning() -> None:
-    model = model_of(Annotated[bytes, pydantic.AfterValidator(lambda value: value[:2])])
-    with pytest.warns(UserWarning, match=r"Model\.item"):
-        assert decode({"item": "YWJj"}, model).item == b"ab"
+    class File(pydantic.BaseModel):
+        item: bytes
+
+        @pydantic.model_validator(mode="after")
+        def unpack(self) -> Self:
+            self.item = zlib.decompress(self.item)
+            return self
+
+    packed = Annotated[bytes, pydantic.AfterValidator(lambda value: zlib.decompress(value))]
+    members = {"item": to_base64(zlib.compress(CONTENT)).decode()}
+    for model in (File, model_of(packed)):
+        with pytest.warns(UserWarning, match=rf"{model.__name__}.*val_json_bytes"):
+            assert decode(members, model).item == CONTENT
+    assert decode(members, model_of(packed, val_json_bytes="base64")).item == CONTENT
+
+
+@pytest.mark.parametrize("result", [Any, list[bytes]])
+def test_bytes_that_a_serializer_only_reorders_are_base64(result: Any) -> None:
+    model = model_of(Annotated[list[bytes], pydantic.PlainSerializer(lambda items: sorted(items), result)])
+    assert json.loads(encode(model(item=[CONTENT, b"good"]))) == {"item": ["Z29vZA==", "+/8AAQ=="]}
 
 
 def test_bytes_that_a_serializer_only_copies_are_base64() -> None:

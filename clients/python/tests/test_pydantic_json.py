@@ -106,7 +106,7 @@ WRAPPERS: st.SearchStrategy[list[Wrapper]] = st.lists(
             computed,
             wrapped,
             extra,
-            subclassed,
+            subclassed if "polymorphic_serialization" in pydantic.ConfigDict.__annotations__ else in_model,
             lambda inner, value: in_model(inner, value, strict=True),
             lambda inner, value: (Sequence[inner], [value]),
             lambda inner, value: (dict[str, inner | None], {"a": value, "b": None}),

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .._errors import unexpected_response
 from .checks import check_members, check_type, reads_model_bytes
-from .core_schemas import Utf8Bytes
+from .model_bytes import Utf8Bytes
 from .reading import is_reading_checkpoint, read
 from .scalars import parse
 from .schema import UNKNOWN, Schema

@@ -103,7 +103,7 @@ def reads_model_bytes(target: Any, visited: list[Any] | None = None) -> bool:
     visited.append(target)
     hint = resolve(target)
     if is_model(hint.origin):
-        return not all(scope.decodes_bytes for scope in schema_of(hint.whole).plain_bytes.values())
+        return None in schema_of(hint.whole).read_encodings.values()
     parts = [] if hint.origin is Literal else list(hint.arguments)
     if hint.is_typed_dict or hint.is_named_tuple or dataclasses.is_dataclass(hint.origin):
         with suppress(NameError):

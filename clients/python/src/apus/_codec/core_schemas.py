@@ -5,9 +5,10 @@ import threading
 import warnings
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from functools import lru_cache
-from typing import Annotated, Any, Protocol, Self, TypeAlias, TypeVar
+from typing import Any, Protocol, Self, TypeAlias, TypeVar
 
 from .hints import json_name
+from .model_bytes import ENCODERS, ENCODING_KEY, SAMPLE, validated_sample
 from .schema import UNKNOWN, Schema
 
 Node: TypeAlias = dict[str, Any]
@@ -31,21 +32,6 @@ _CHILDREN: tuple[str, ...] = (*_FIELDS, *_ITEMS, *_INNER, "keys_schema", "extras
 _building: threading.Lock = threading.Lock()
 
 
-class _Utf8:
-    def __get_pydantic_core_schema__(self, source: Any, handler: Any) -> Any:
-        from pydantic_core import core_schema
-
-        return core_schema.no_info_before_validator_function(
-            lambda value: value.encode() if isinstance(value, str) else value,
-            handler(source),
-            serialization=core_schema.plain_serializer_function_ser_schema(bytes.decode, when_used="json"),
-        )
-
-
-# The type for a field of a Pydantic model that is `bytes` in Python and a `String` in Swift.
-Utf8Bytes: TypeAlias = Annotated[bytes, _Utf8()]
-
-
 def is_model(target: object) -> bool:
     return isinstance(target, type) and "__pydantic_validator__" in vars(target)
 
@@ -58,33 +44,28 @@ class Scope:
     owner: str
     field: str = "root"
     has_serializer: bool = False
-    has_validator: bool = False
-    # Whether the node describes the result of a serializer.
-    is_result: bool = False
+
+    @property
+    def name(self) -> str:
+        return f"{self.owner}.{self.field}"
 
     @property
     def bytes_encoding(self) -> str | None:
-        return self.config.get("ser_json_bytes") or self.config.get("val_json_bytes")
-
-    @property
-    def decodes_bytes(self) -> bool:
-        """Whether the user's declarations determine how text becomes bytes."""
-        has_functions = self.has_serializer and self.has_validator
-        return bool(self.bytes_encoding) or has_functions
+        """An encoding that is configured for one direction applies to both."""
+        return self.config.get("val_json_bytes") or self.config.get("ser_json_bytes")
 
     def entering(self, node: Node) -> "Scope":
-        kind = node.get("type", "")
-        if kind in ("model", "dataclass", "typed-dict"):
-            return Scope(node.get("config", self.config), getattr(node.get("cls"), "__name__", self.owner))
+        if node.get("type") in ("model", "dataclass", "typed-dict"):
+            config = node.get("config", self.config)
+            # Before Pydantic 2.9, the schema omits this setting.
+            if encoding := getattr(node.get("cls"), "model_config", {}).get("val_json_bytes"):
+                config = config | {"val_json_bytes": encoding}
+            return Scope(config, getattr(node.get("cls"), "__name__", self.owner))
         serializer = node.get("serialization", {})
         # The serializer of `SecretBytes` only masks it.
-        is_mask = getattr(serializer.get("function"), "__name__", "").startswith("_serialize_secret")
+        is_mask = "_serialize_secret" in getattr(serializer.get("function"), "__name__", "")
         is_plain = serializer.get("type") == "function-plain" and not is_mask
-        return dataclasses.replace(
-            self,
-            has_serializer=self.has_serializer or is_plain,
-            has_validator=self.has_validator or kind.startswith("function-"),
-        )
+        return dataclasses.replace(self, has_serializer=True) if is_plain else self
 
 
 class Position(Protocol):
@@ -121,13 +102,24 @@ class ModelSchema:
         self._json_names: dict[int, str] = {}
         # The `bytes` nodes without a configured encoding, by their `id`.
         self.plain_bytes: dict[int, Scope] = {}
+        # The encoding of each `bytes` node that no validator decodes.
+        self.read_encodings: dict[int, str | None] = {}
+        # The validators of bytes that may or may not decode: they need a whole model, or reject the sample.
+        self.unknown_validators: set[int] = set()
         self._rewritten(self._root, self._scope, self._record)
+        for only_written in self.read_encodings.keys() - bytes_leaves(self._root):
+            del self.read_encodings[only_written]
         # All rows of a list have the same Swift type.
         self.text_leaves: Callable[[Schema, str], Leaves] = lru_cache(maxsize=8)(self._text_leaves)
 
     def _record(self, node: Node, scope: Scope, original: Node) -> Node:
-        if node.get("type") == "bytes" and not scope.bytes_encoding and not scope.is_result:
-            self.plain_bytes[id(original)] = scope
+        if node.get("type") == "bytes":
+            encoding = (node.get("metadata") or {}).get(ENCODING_KEY, scope.bytes_encoding)
+            self.read_encodings[id(original)] = encoding
+            if not encoding:
+                self.plain_bytes[id(original)] = scope
+        if node.get("type") in ("function-after", "function-wrap") and "val_json_bytes" not in scope.config:
+            self._record_validator(original, scope)
         if is_model(node.get("cls")):
             self._classes.add(node["cls"])
         if node.get("type") == "dataclass":
@@ -136,6 +128,17 @@ class ModelSchema:
                 if names.get(field["name"], field["name"]) != field["name"]:
                     self._json_names[id(field)] = names[field["name"]]
         return node
+
+    def _record_validator(self, node: Node, scope: Scope) -> None:
+        """Leaves the text to a validator that decodes the sample, or that reverses a serializer."""
+        leaves = bytes_leaves(node, (*_ITEMS, *_INNER)) & self.read_encodings.keys()
+        result = validated_sample(node, scope.bytes_encoding) if leaves else []
+        only_checks = result == [ENCODERS[scope.bytes_encoding](SAMPLE).encode()]
+        if result == [SAMPLE] or (scope.has_serializer and not only_checks):
+            for leaf in leaves:
+                del self.read_encodings[leaf]
+        elif not result and bytes_leaves(node) & self.plain_bytes.keys():
+            self.unknown_validators.add(id(node))
 
     def build(self, builder: Callable[[Any, Any], Any], change: Change) -> Any:
         """Builds a serializer or a validator from a changed copy. Returns `None` if nothing has changed."""
@@ -148,7 +151,7 @@ class ModelSchema:
             try:
                 for each in complete:
                     each.__pydantic_complete__ = False
-                return builder(schema, _symmetric(self._scope.config))
+                return builder(schema, self._scope.config)
             finally:
                 for each in complete:
                     each.__pydantic_complete__ = True
@@ -156,8 +159,6 @@ class ModelSchema:
     def _rewritten(self, original: Node, outer: Scope, change: Change) -> Node:
         scope = outer.entering(original)
         node = self._named(original)
-        if "config" in node:
-            node["config"] = _symmetric(node["config"])
         for key in _CHILDREN:
             for index, child in children(original, key):
                 inner = Scope(scope.config, scope.owner, _name(child, index)) if key in _FIELDS else scope
@@ -165,8 +166,7 @@ class ModelSchema:
         if "serialization" in node:
             serializer = node["serialization"] = dict(node["serialization"])
             for key in serializer.keys() & {"schema", "return_schema"}:
-                inner = dataclasses.replace(scope, is_result=key == "return_schema")
-                serializer[key] = self._rewritten(serializer[key], inner, change)
+                serializer[key] = self._rewritten(serializer[key], scope, change)
         # A reference must lead to the outermost node of the replacement.
         reference = {"ref": node.pop("ref")} if "ref" in node else {}
         return change(node, scope, original) | reference
@@ -233,7 +233,7 @@ class ModelSchema:
             scope = self.plain_bytes[leaf]
             if leaf not in texts or scope.has_serializer:
                 continue
-            name = f"{scope.owner}.{scope.field}"
+            name = scope.name
             if part.is_data:
                 raise TypeError(
                     f"{name} is both a String and Data in Swift; use apus.Utf8Bytes for the String"
@@ -259,11 +259,10 @@ def children(node: Node, key: str) -> list[tuple[Any, Node]]:
     return [(index, child) for index, child in entries if isinstance(child, dict)]
 
 
-def descendants(node: Node) -> Iterator[Node]:
-    yield node
-    for key in _CHILDREN:
-        for _, child in children(node, key):
-            yield from descendants(child)
+def bytes_leaves(node: Node, keys: tuple[str, ...] = _CHILDREN) -> set[int]:
+    if node.get("type") == "bytes":
+        return {id(node)}
+    return {leaf for key in keys for _, child in children(node, key) for leaf in bytes_leaves(child, keys)}
 
 
 def _replacing(container: Any, index: Any, child: Node) -> Any:
@@ -276,9 +275,3 @@ def _replacing(container: Any, index: Any, child: Node) -> Any:
 
 def _name(field: Node, index: object) -> str:
     return str(field.get("name") or field.get("property_name") or index)
-
-
-def _symmetric(config: Node) -> Node:
-    """Applies an encoding of bytes in both directions, if the configuration has only one."""
-    encoding = config.get("ser_json_bytes") or config.get("val_json_bytes")
-    return {"ser_json_bytes": encoding, "val_json_bytes": encoding} | config if encoding else config

@@ -1,6 +1,5 @@
 """Validates a model in Pydantic's JSON mode, and supplies the forms of Swift that Pydantic does not know."""
 
-import base64
 import copy
 import json
 import warnings
@@ -9,11 +8,10 @@ from functools import lru_cache, partial
 from typing import Any
 
 from .core_schemas import Leaves, ModelSchema, Node, Scope, children
+from .model_bytes import DECODERS, bytes_in
 from .scalars import ExactNumber, RemoteDate, disguised_values, parse, remote_date
 
 ALIAS: str = "validation_alias"
-_SHAPES: bytes = bytes.maketrans(b"123456789[-", b"000000000  ")
-_LONG_INTEGER: bytes = b" " + b"0" * 16
 _dumps: Callable[[Any], str] = json.JSONEncoder(check_circular=False).encode
 
 
@@ -50,34 +48,30 @@ class ModelReader:
     def __init__(self, schema: ModelSchema, target: Any, texts: Leaves) -> None:
         self._schema: ModelSchema = schema
         self._target: Any = target
-        self._texts: Leaves = texts
+        self._encodings: dict[int, str | None] = {
+            leaf: encoding for leaf, encoding in schema.read_encodings.items() if leaf not in texts
+        }
         self._validators: dict[bool, Callable[[str], Any]] = {}
 
     def read(self, value: Any) -> Any:
-        text = _dumps(value)
-        is_extreme = (disguised_values or _may_have_remote_date(text)) and _has_extreme(value)
         try:
-            return self._read_extreme(value) if is_extreme else self._validator(False)(text)
+            return self._validate(value, is_extreme=bool(disguised_values) and _has_extreme(value))
         except ValueError:
-            # Pydantic has the first try, so these forms never change a value that it accepts.
-            completed = _Slot([copy.deepcopy(value)])
-            for node, slot in self._schema.walk(completed, ALIAS):
-                self._complete(node, slot)
-            if completed.value == value:
+            # Pydantic has the first try, so Swift's forms never change a value that it accepts.
+            completed = self._edited(value, self._complete)
+            if completed == value and not _has_extreme(value):
                 raise
-        return self._read_extreme(completed.value)
+        return self._validate(completed, is_extreme=_has_extreme(completed))
 
-    def _read_extreme(self, value: Any) -> Any:
-        """Passes long decimals and remote dates as text, because Pydantic parses numbers as `float`."""
+    def _validate(self, value: Any, *, is_extreme: bool) -> Any:
+        return self._validator(is_extreme)(_dumps(self._edited(value, _keep_digits) if is_extreme else value))
+
+    def _edited(self, value: Any, edit: Callable[[Node, _Slot], None], root: Node | None = None) -> Any:
+        """Returns a copy of a JSON value, after `edit` has visited each part with its schema."""
         whole = _Slot([copy.deepcopy(value)])
-        has_remote_date = False
-        for node, slot in self._schema.walk(whole, ALIAS):
-            if node.get("type") == "decimal" and isinstance(slot.value, ExactNumber):
-                slot.replace(slot.value.digits)
-            elif node.get("type") == "datetime" and remote_date(slot.value):
-                slot.replace(getattr(slot.value, "digits", str(slot.value)))
-                has_remote_date = True
-        return self._validator(has_remote_date)(_dumps(whole.value))
+        for node, slot in self._schema.walk(whole, ALIAS, root):
+            edit(node, slot)
+        return whole.value
 
     def _complete(self, node: Node, slot: _Slot) -> None:
         """Adds the members that Swift omits for nil, and turns alternating keys and values into an object."""
@@ -114,33 +108,33 @@ class ModelReader:
 
     def _adapted(self, reads_remote_dates: bool, node: Node, scope: Scope, original: Node) -> Node:
         match node.get("type"):
-            case "bytes" if not scope.decodes_bytes and id(original) not in self._texts:
-                return _validating("before", _decoded) | {"schema": node}
-            case "function-after" if (
-                not scope.decodes_bytes and self._schema.plain_bytes.keys() - self._texts
-            ):
+            case "bytes" if id(original) in self._encodings:
+                return _validating("before", lambda value: self._decoded(id(original), value)) | {
+                    "schema": node
+                }
+            case "function-after" if self._encodings and id(original) in self._schema.unknown_validators:
                 watched = partial(_watched, node["function"]["function"], scope)
                 return node | {"function": node["function"] | {"function": watched}}
             case "union" if any(choice["type"] == "str" for _, choice in children(original, "choices")):
                 # Otherwise the content would choose between `bytes` and `str`.
-                encoded = self._schema.plain_bytes.keys() - self._texts
-                kept = [index for index, choice in children(original, "choices") if id(choice) not in encoded]
+                members = children(original, "choices")
+                kept = [index for index, choice in members if id(choice) not in self._encodings]
                 return node | {"choices": [node["choices"][index] for index in kept]}
             case "datetime" if reads_remote_dates:
                 choices = [_validating("plain", _remote_date), node]
-                return {"type": "union", "mode": "left_to_right", "choices": choices}
-            case "model" if node.get("custom_init") and self._schema.plain_bytes:
-                return _validating("before", partial(self._with_bytes, original)) | {"schema": node}
+                return {"type": "union", "choices": choices}
+            case "model" if node.get("custom_init") and self._encodings:
+                # A user's `__init__` calls the validator of its own class.
+                decode = partial(self._edited, edit=self._decode, root=original)
+                return _validating("before", decode) | {"schema": node}
         return node
 
-    def _with_bytes(self, model: Node, arguments: Any) -> Any:
-        """Decodes the bytes for a user's `__init__`, which calls the validator of its own class."""
-        whole = _Slot([arguments])
-        for node, slot in self._schema.walk(whole, ALIAS, model):
-            scope = self._schema.plain_bytes.get(id(node))
-            if scope and not scope.decodes_bytes and id(node) not in self._texts and slot.value is not None:
-                slot.replace(_decoded(slot.value))
-        return whole.value
+    def _decode(self, node: Node, slot: _Slot) -> None:
+        if id(node) in self._encodings and slot.value is not None:
+            slot.replace(self._decoded(id(node), slot.value))
+
+    def _decoded(self, leaf: int, value: object) -> object:
+        return DECODERS[self._encodings[leaf]](value) if isinstance(value, str) else value
 
 
 reader_of: Callable[[ModelSchema, Any, Leaves], ModelReader] = lru_cache(maxsize=1024)(ModelReader)
@@ -155,35 +149,29 @@ def _is_required(field: Node) -> bool:
     return is_member and field.get("required", True) and field["schema"]["type"] != "default"
 
 
-def _may_have_remote_date(text: str) -> bool:
-    """Looks for the year 0 and for huge numbers, which is much faster than `_has_extreme`."""
-    return '"0000-' in text or "e+" in text or _LONG_INTEGER in f" {text}".encode().translate(_SHAPES)
-
-
 def _has_extreme(value: object) -> bool:
     if isinstance(value, dict | list):
         return any(map(_has_extreme, value.values() if isinstance(value, dict) else value))
     return isinstance(value, ExactNumber) or remote_date(value) is not None
 
 
-def _decoded(value: object) -> object:
-    if not isinstance(value, str):
-        return value
-    try:
-        return base64.b64decode(value, validate=True)
-    except ValueError:
-        raise ValueError(
-            "expected base64; if the field is a String in Swift, use apus.Utf8Bytes or str"
-        ) from None
+def _keep_digits(node: Node, slot: _Slot) -> None:
+    """Passes long decimals and remote dates as text, because Pydantic parses numbers as `float`."""
+    if node.get("type") == "decimal" and isinstance(slot.value, ExactNumber):
+        slot.replace(slot.value.digits)
+    elif node.get("type") == "datetime" and remote_date(slot.value):
+        slot.replace(getattr(slot.value, "digits", str(slot.value)))
 
 
 def _watched(validator: Callable[..., Any], scope: Scope, value: object, *info: object) -> object:
     """Warns about a validator that may decode base64 a second time."""
+    before = set(bytes_in(value))
     result = validator(value, *info)
-    if isinstance(value, bytes) and isinstance(result, bytes) and result != value:
+    after = set(bytes_in(result))
+    if before - after and after - before:
         warnings.warn(
-            f"a validator changes {scope.owner}.{scope.field} after its base64 was decoded; if it expects "
-            'the text, use mode="before", and otherwise set val_json_bytes="base64"',
+            f"a validator changes the bytes of {scope.name} after their base64 was decoded; set "
+            'val_json_bytes="base64" if it expects the content, or use mode="before" if it expects the text',
             stacklevel=1,
         )
     return result

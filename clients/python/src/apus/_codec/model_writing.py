@@ -11,14 +11,14 @@ from functools import lru_cache, partial
 from types import SimpleNamespace
 from typing import Any, TypeAlias
 
-from .core_schemas import NO_LEAVES, Leaves, ModelSchema, Node, Scope, descendants, is_model, schema_of
+from .core_schemas import NO_LEAVES, Leaves, ModelSchema, Node, Scope, bytes_leaves, is_model, schema_of
 from .hints import dataclass_members
+from .model_bytes import ENCODERS, bytes_in
 from .scalars import (
     USUAL_OFFSETS,
     ExactNumber,
     RemoteDate,
     array_items,
-    base64_text,
     number_placeholder,
     rejection_placeholder,
 )
@@ -35,7 +35,7 @@ _UNCHANGED: frozenset[type] = frozenset({str, int, bool, type(None)})
 class Findings:
     """Facts about the models of one value."""
 
-    # Whether a declared `bytes` field was written as base64.
+    # Whether `bytes` without a configured encoding were written as base64.
     has_bytes: bool = False
     naive_fields: set[str] = dataclasses.field(default_factory=set)
 
@@ -74,9 +74,10 @@ def dumper(schema: ModelSchema, model_type: Any, texts: Leaves) -> Function:
 
 
 def _adapted(texts: Leaves, node: Node, scope: Scope, original: Node) -> Node:
-    leaves = {id(each) for each in descendants(original) if each.get("type") == "bytes"} if texts else set()
+    leaves = bytes_leaves(original)
     is_text = bool(leaves) and leaves <= texts
-    leaf = _Leaf(scope, encodes_bytes=not (is_text or scope.bytes_encoding or scope.is_result))
+    encodes_bytes = not is_text and "ser_json_bytes" not in scope.config
+    leaf = _Leaf(scope, encodes_bytes, may_be_string=bool(leaves) and not scope.bytes_encoding)
     own = node.pop("serialization", None)
     match own:
         case None:
@@ -104,19 +105,33 @@ def _mismatch(value: object) -> Exception:
     return PydanticSerializationUnexpectedValue(f"unexpected value of type {type(value).__name__}")
 
 
+class _Serialized(bytes):
+    """Bytes that a serializer has already converted, and that are written as text."""
+
+
+def _marked(result: Any, is_final: Callable[[bytes], bool]) -> Any:
+    if type(result) is dict:
+        return {key: _marked(item, is_final) for key, item in result.items()}
+    if type(result) in (list, tuple, set, frozenset):
+        return type(result)(_marked(item, is_final) for item in result)
+    return _Serialized(result) if isinstance(result, bytes) and is_final(result) else result
+
+
 @dataclasses.dataclass(frozen=True)
 class _Leaf:
     """The conversions for one node of a schema. Pydantic serializes their results."""
 
     scope: Scope
     encodes_bytes: bool
+    # Whether the Swift type can change the encoding.
+    may_be_string: bool
 
     def adapted(self, node: Node) -> Node:
         config = self.scope.config
         has_iso_dates = config.get("ser_json_temporal", "iso8601") == "iso8601"
         match node.get("type"):
             case "bytes" if self.encodes_bytes:
-                serializer = _plain(self.declared_bytes)
+                serializer = _plain(self.encoded)
             case "datetime" if has_iso_dates and node.get("tz_constraint") != "naive":
                 serializer = _plain(self.date)
             case "set" | "frozenset":
@@ -142,37 +157,33 @@ class _Leaf:
         return node | {"serialization": serializer}
 
     def around(self, function: Function, *, is_typed: bool) -> Function:
-        """Keeps a serializer's result, except a mask. An unchanged value follows the usual rules."""
-        converted = dataclasses.replace(self, encodes_bytes=False)
+        """Keeps a serializer's result, except a mask. Bytes that it only passes on follow the usual rules."""
 
         def serialize(*arguments: Any) -> Any:
             result = function(*arguments)
             if type(result) in _UNCHANGED:
                 is_mask = type(result) is str and _is_mask(result, arguments)
                 return rejection_placeholder(SECRET_ADVICE, TypeError) if is_mask else result
-            leaf = self if id(result) in map(id, arguments) else converted
-            if isinstance(result, bytes) and leaf.encodes_bytes:
-                text = self.declared_bytes(result)
-                return text.encode() if is_typed else text
-            if type(result) is dict and self.encodes_bytes:
-                result = self._with_unchanged_bytes(result, arguments[0])
-            return result if is_typed else leaf.untyped(result)
+            received: set[int] = set()
+
+            def is_final(content: bytes) -> bool:
+                if not received:
+                    received.update(map(id, [arguments, *bytes_in(arguments)]))
+                return not self.encodes_bytes or id(content) not in received
+
+            result = _marked(result, is_final)
+            return result if is_typed else self.untyped(result)
 
         return serialize
 
-    def _with_unchanged_bytes(self, members: dict[Any, Any], model: object) -> dict[Any, Any]:
-        """Encodes the `bytes` fields that a model's serializer has only copied."""
-        fields = {id(each) for each in getattr(model, "__dict__", {}).values() if type(each) is bytes}
-        return {
-            key: self.declared_bytes(item) if id(item) in fields else item for key, item in members.items()
-        }
-
-    def declared_bytes(self, value: object) -> str:
-        if not isinstance(value, bytes):
+    def encoded(self, value: object) -> str:
+        if isinstance(value, _Serialized):
+            return value.decode()
+        if not isinstance(value, bytes | bytearray | memoryview):
             raise _mismatch(value)
-        if findings := current_findings.get():
+        if self.may_be_string and (findings := current_findings.get()):
             findings.has_bytes = True
-        return base64_text(value)
+        return ENCODERS[self.scope.bytes_encoding](bytes(value))
 
     def date(self, value: Any) -> object:
         if type(value) is datetime and value.utcoffset() in USUAL_OFFSETS:
@@ -184,7 +195,7 @@ class _Leaf:
         if value.utcoffset() is not None:
             return value if value.utcoffset() in USUAL_OFFSETS else value.astimezone(UTC)
         if findings := current_findings.get():
-            findings.naive_fields.add(f"{self.scope.owner}.{self.scope.field}")
+            findings.naive_fields.add(self.scope.name)
         return value
 
     def untyped(self, value: Any) -> object:
@@ -196,7 +207,7 @@ class _Leaf:
             case float() if not math.isfinite(value):
                 return rejection_placeholder(f"is {value}, which JSON cannot represent")
             case float():
-                return value
+                return float(value)
             case dict():
                 return {self._key(key): self.untyped(item) for key, item in value.items()}
             case list() | tuple() | deque():
@@ -204,7 +215,7 @@ class _Leaf:
             case set() | frozenset():
                 return self.untyped(_sorted(value))
             case bytes() | bytearray() | memoryview() if self.encodes_bytes:
-                return base64_text(value)
+                return self.encoded(value)
             case datetime():
                 return self.date(value)
             case _ if is_model(type(value)):
