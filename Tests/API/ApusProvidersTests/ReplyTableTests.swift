@@ -11,6 +11,14 @@ struct ReplyTableTests {
         ModelError(body: Array(#"{"error":\#(json)}"#.utf8), status: status)
     }
 
+    @Test("The safety stops of Qwen and of a LiteLLM proxy are refusals")
+    func compatibleServersRefuse() {
+        #expect(
+            ReplyTable.row(status: 400, labels: ["data_inspection_failed"], message: "").cause == .refusal)
+        let proxied = "litellm.ContentPolicyViolationError: filtered"
+        #expect(ReplyTable.row(status: 400, labels: ["400"], message: proxied).cause == .refusal)
+    }
+
     @Test("The table has every error code and finish reason of the official SDKs", .systemTier)
     func tableCoversTheSDKs() async throws {
         let lists = RawJSON(parsing: try await PythonProgram("model_codes.py").finish())

@@ -20,8 +20,8 @@ enum ReplyTable {
         labels: [
             "misalignment_policy_violation", "bio_policy", "cyber_policy", "invalid_prompt", "content_filter",
             "content_policy_violation", "image_content_policy_violation", "moderation_blocked",
-            "responsibleaipolicyviolation", "flagged_input",
-        ], phrases: ["blocked by content filtering policy"])
+            "responsibleaipolicyviolation", "flagged_input", "data_inspection_failed", "datainspectionfailed",
+        ], phrases: ["blocked by content filtering policy", "litellm.contentpolicyviolationerror"])
     private static let outage: Row = .init(code: .unavailable, statuses: [408, 409, 425])
     private static let misconfiguration: Row = .init(
         code: .invalidRequest, cause: .account,
