@@ -27,13 +27,8 @@ package struct MessageHandlers {
         }
     }
 
-    /// Returns the handler of the messages that `next` has taken, once all of them are completed.
-    package func answeredHandler(of next: Node) -> Node? {
-        guard let handler = history.parent(of: next).flatMap(handler(in:)),
-            case .next(_, let messages?)? = history.recordedOperation(at: next)
-        else { return nil }
-        return history.items[Int(next.index)].children.count == messages.count ? handler : nil
-    }
+    /// Returns the handler of the messages that `next` has taken, or nil if `consume` did not take them.
+    package func answeredHandler(of next: Node) -> Node? { history.parent(of: next).flatMap(handler(in:)) }
 
     /// Whether an iteration has a handler that must be compensated before its messages are requeued.
     package func needsCompensation(_ iteration: Node) -> Bool {

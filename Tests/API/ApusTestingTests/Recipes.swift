@@ -26,21 +26,11 @@ struct SeatBooking: DurableActor {
     let seats: @Sendable (String) async throws -> Void
 
     func run(_ workflow: inout Workflow<Self>) async throws {
-        let failure: String? = try await workflow.race(
-            "deadline",
-            Branch("work") { branch in
-                do { try await book(&branch) } catch { return "\(error)" }
-                return nil
-            },
-            Branch("timer") { branch in
-                try await branch.sleep("wait", for: .minutes(15))
-                return "the booking took more than 15 minutes"
-            })
-        if let failure { throw Unretryable(failure) }
+        try await workflow.withDeadline("deadline", in: .minutes(15)) { try await book(&$0) }
     }
 
     func book(_ workflow: inout Workflow<Self>) async throws {
-        try await workflow.step("reserve") {
+        try await workflow.step("reserve", rollbackOnFailure: true) {
             try await seats("reserve")
         } rollback: {
             try await seats("release")

@@ -25,7 +25,7 @@ struct ContextRepair: Codable, Sendable {
     private(set) var exclusions: Exclusions?
     /// The index of `exclusions` among the candidates.
     private var rank: Int?
-    /// Whether the cause of the rejection is unknown, in which case omitted reasoning returns after the answer.
+    /// Whether the rejection's cause is unknown. Omitted reasoning then returns after the answer.
     private(set) var isSpeculative: Bool?
 
     private var step: MessageKey { MessageKey(exchange: exchange, position: position) }

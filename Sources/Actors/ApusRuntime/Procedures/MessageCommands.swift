@@ -43,8 +43,9 @@ struct MessageCommands {
             return number.map { Self.notFoundMessage($0, queue) } ?? "queue \"\(queue)\" is empty"
         }
         guard try !actor.rejectsMessages else {
+            let remedy = actor.hasRunFailed ? "recover or restart" : "restart"
             throw ActorError(
-                .runEnded, "the run is \(actor.run.status.name); recover or restart it before you redeliver")
+                .runEnded, "the run is \(actor.run.status.name); \(remedy) it before you redeliver")
         }
         var operations: [TurnOperation] = []
         var count = 0

@@ -57,8 +57,9 @@ extension RunsCommand {
         static let configuration = CommandConfiguration(
             abstract: "Restart runs from the beginning. The old history is kept as the previous run.",
             discussion: """
-                The actor's state is unchanged. Messages that the run received but did not complete \
-                are redelivered. Nothing is rolled back; use `apus runs cancel --rollback` for that.
+                The actor keeps its state. Messages that the run received but did not complete \
+                are redelivered. Only an interrupted body of `consume` is rolled back; to roll back the \
+                whole run, use `apus runs cancel --rollback`.
                 """)
 
         @OptionGroup var target: ManagementArguments

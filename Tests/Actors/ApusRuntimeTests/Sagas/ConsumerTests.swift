@@ -142,6 +142,25 @@ struct ConsumerTests {
         #expect(try node.json("state", "count", of: "lab/e") == "1")
     }
 
+    @Test("A failed batch keeps the work that it has answered, and reverses the rest")
+    func replyInBatchIsFinal() throws {
+        let node = try start(["a", "bad"], in: "asks") { workflow, _ in
+            try await workflow.consume("asks", from: \.asks, upTo: 2) { scope, batch in
+                for ask in batch {
+                    try await scope.turn("count-\(ask.body)") {
+                        $0.state.count += 1
+                    } rollback: {
+                        $0.state.count -= 1
+                    }
+                    if ask.body == "bad" { throw Oops("bad") }
+                    try await ask.complete("ok")
+                }
+            }
+        }
+        #expect(try node.json("state", "count", of: "lab/e") == "1")
+        #expect(node.logLines(with: "partly answered").count == 1)
+    }
+
     @Test(
         "An interrupted message returns only after its rollback, and is kept if that is abandoned",
         arguments: [false, true])

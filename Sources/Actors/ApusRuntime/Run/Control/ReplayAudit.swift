@@ -92,19 +92,14 @@ struct ReplayAudit {
     private func difference(between first: Probe, and second: Probe) -> String? {
         // A probe that throws has no values. The operation itself passes the error to the workflow.
         guard let before = try? first(), let after = try? second() else { return nil }
-        guard let index = before.indices.first(where: { !Self.same(before[$0], after[$0]) }) else {
+        guard let index = before.indices.first(where: { !AuditedJSON.same(before[$0], after[$0]) }) else {
             return nil
         }
         // Repeat the first probe, to find out whether the value varies even without a replay.
         for _ in 0..<Self.stabilityChecks {
-            guard let again = try? first(), Self.same(again[index], before[index]) else { return nil }
+            guard let again = try? first(), AuditedJSON.same(again[index], before[index]) else { return nil }
         }
         return Self.describeChange(from: before[index], to: after[index])
-    }
-
-    /// Compares JSON values. Ignores the order of array elements, because equal sets can encode differently.
-    static func same(_ one: [UInt8], _ other: [UInt8]) -> Bool {
-        one == other || FanOutItems([one]).order(of: [other]) != nil
     }
 
     /// Quotes two JSON values around their first difference.

@@ -221,7 +221,10 @@ struct RunCommands {
         if host.isCodeUnchanged, let path = shared.core.history.lastFailedOperation(isFailure: Self.isFailure)
         {
             throw .notRecoverable(
-                "nothing can be retried, because the workflow caught the failure of \"\(path)\"; \(remedy)")
+                """
+                nothing can be retried, because the failure of "\(path)" was caught, or ended the body of \
+                `withDeadline` or `run(until:)`; \(remedy)
+                """)
         }
         return """
             no operation is retried: the run will replay its history, which helps only if its code was \

@@ -52,7 +52,7 @@ final class ConditionAudit {
             return
         }
         guard let winner = winners[start.site], winner.branch != branch, winner.result == result,
-            !ReplayAudit.same(start.state, recorder.host.instance.encodedState)
+            !AuditedJSON.same(start.state, recorder.host.instance.encodedState)
         else { return }
         winners[start.site] = nil
         recorder.host.settings.replayAudit?(
@@ -65,5 +65,13 @@ final class ConditionAudit {
 
     private static func evaluate(_ condition: ConditionWaitRequest, recorder: RunRecorder) -> Bool {
         recorder.host.runUserCode(.turn(condition.name), condition.isMet)
+    }
+}
+
+/// The comparison that the audits of a run share.
+enum AuditedJSON {
+    /// Compares JSON values. Ignores the order of array elements, because equal sets can encode differently.
+    static func same(_ one: [UInt8], _ other: [UInt8]) -> Bool {
+        one == other || FanOutItems([one]).order(of: [other]) != nil
     }
 }

@@ -57,7 +57,19 @@ struct RunHandlers {
         taken.release(takenIn: scope, because: failure)
         let path = recorder.path(of: iteration)
         host.logger.warning("\"\(path)\" of \(host.address) failed to handle a message: \(record.summary)")
+        warnIfPartlyAnswered(iteration)
         return failure
+    }
+
+    private func warnIfPartlyAnswered(_ iteration: Node) {
+        let history = shared.core.history
+        let unanswered = MessageHandlers(in: history).unsettledMessages(in: iteration).count
+        guard unanswered > 0, unanswered < history.takenMessages(in: iteration).count else { return }
+        host.logger.warning(
+            """
+            the failed batch "\(recorder.path(of: iteration))" of \(host.address) was partly answered; its \
+            work before the last reply is final, even if it was done for an unanswered message
+            """)
     }
 
     private func releaseMessages(
