@@ -204,8 +204,9 @@ struct StepInputTests {
     }
 
     @Test("A workflow can tell hibernation from a failure")
-    func hibernationThrowsRunClosed() async throws {
-        let harness = labHarness { workflow, log in
+    func hibernationThrowsRunClosed() throws {
+        let log = EffectLog()
+        let lab = Lab(log) { workflow, log in
             do {
                 _ = try await workflow.next("end", from: \.jobs)
             } catch {
@@ -213,11 +214,9 @@ struct StepInputTests {
                 throw error
             }
         }
-        let seen = try await harness.run(.hibernatedAtEveryWait) { node -> [String] in
-            try await node.create()
-            try await node.waitFor("the end of the execution") { !node.effects.entries.isEmpty }
-            return node.effects.distinctNames
-        }
-        #expect(seen.observation == ["closed"])
+        let node = try SteppedNode(lab)
+        try node.perform(.create(input: nil), on: "lab/e")
+        try node.run(for: .hours(1))
+        #expect(log.names == ["closed"])
     }
 }
