@@ -43,6 +43,8 @@ enum ManualPrograms {
         let options = ActorOptions(creation: .explicit)
         let payments: any Payments
 
+        // The body must match the tutorial.
+        // swift-format-ignore: OnlyOneTrailingClosureArgument
         func run(_ workflow: inout Workflow<Self>) async throws {
             let order = try workflow.requiredInput
             let id = workflow.key.description
