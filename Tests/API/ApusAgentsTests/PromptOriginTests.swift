@@ -63,13 +63,18 @@ struct PromptOriginTests {
     func runKeepsTheCaller() async throws {
         let model = ScriptedModel { $0.messages.last?.text == "Again" ? .call("redo") : .text("Fine.") }
         let node = try await TestNode(model: model) {
-            $0.extraTools = [.turn("redo", "") { (turn, _: NoInput) in try turn.regenerateAnswer(id: "m") }]
+            $0.extraTools = [
+                .workflow("redo", "") { (scope, _: NoInput) in
+                    try await scope.turn("regenerate") { try $0.regenerateAnswer(id: "m") }
+                }
+            ]
         }
         let ada = try await node.user("ada")
         _ = try await ada.client.support("a").request(Prompt("Go", id: "m"), to: \.prompts)
         _ = try await node.chat.prompt("Again")
         let repeated = try await node.exchange("m")
-        #expect(repeated.number == 3 && repeated.askedBy == "jwt:ada")
+        #expect(repeated.number == 3)
+        #expect(repeated.askedBy == "jwt:ada")
         try await node.chat.regenerateAnswer("m")
         #expect(try await node.exchange("m").askedBy == nil)
     }
