@@ -63,6 +63,7 @@ chaos = $(if $(chaos_$(SCENARIO)),,$(error SCENARIO must be mix or scale)) \
 # Package.swift declares the targets of the system tier only if this variable is 1.
 build test-system test-product test-upgrade test-inspector test-model reference: export APUS_SYSTEM_TESTS = 1
 build-quick test test-fast: export APUS_SYSTEM_TESTS = 0
+test test-fast: export APUS_SILENT_SECONDS_MAX ?= 300
 
 ##@ Get started
 .PHONY: run new deps help
