@@ -262,6 +262,7 @@ struct ResponsesDecoderTests {
         #expect(try response.output(TypedSchema([Int].self)) == [15])
         let input = ResponsesRequest(model: "m").body(of: ModelRequest(messages: [response.message]))["input"]
         #expect(input?.elements?.map { $0["phase"]?.string } == ["commentary", "final_answer"])
+        #expect(input?.elements?.map { $0["type"]?.string } == ["message", "message"])
     }
 
     @Test("A message that an earlier release recorded replays with the same text")

@@ -51,8 +51,9 @@ package struct ResponsesRequest {
         for part in GeneratedImage.restoringCalls(in: message.parts, from: request) {
             switch part {
             case .text(let text) where !text.isEmpty && text != ChatMessage.separator:
+                // The type is optional for OpenAI, but llama.cpp rejects an assistant's message without it.
                 items.append([
-                    "role": .string(message.role == .assistant ? "assistant" : "user"),
+                    "type": "message", "role": .string(message.role == .assistant ? "assistant" : "user"),
                     "content": .string(text),
                 ])
             case .reasoning(let reasoning):
