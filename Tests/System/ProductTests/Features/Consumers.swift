@@ -26,8 +26,60 @@ struct Till: DurableActor {
             } rollback: { turn, _ in
                 turn.call(\Program.till, key) { $0.reserve(-1) }
             }
+            try await scope.send(
+                "enter", 1, to: \.entries, of: \Program.books, key,
+                rollback: { $0.send(-1, to: \.entries, of: \Program.books, key) })
+            try await scope.send(
+                "pay", 1, to: \.payments, of: \Program.books, key,
+                rollback: { $0.send(-1, to: \.payments, of: \Program.books, key) })
+            _ = try await scope.request(
+                "stamp", 1, to: \.stamps, of: \Program.books, key,
+                rollback: { turn, _ in turn.send(-1, to: \.stamps, of: \Program.books, key) })
             try await scope.withDeadline("packing", in: .seconds(5)) { packing in
                 if order.body % 2 == 1 { try await packing.sleep("lost", for: .days(1)) }
+            }
+        }
+    }
+}
+
+/// Counts a till's orders three times: in batches, with `next(commit:)`, and with replies.
+struct Books: DurableActor {
+    struct State: DurableState {
+        var entries = 0
+        var payments = 0
+        var stamps = 0
+    }
+    struct Queues: Declarations {
+        let entries = Queue<Int>()
+        let payments = Queue<Int>()
+        let stamps = CompletableQueue<Int, Int>()
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        _ = try await workflow.join(
+            "books", Branch("entries", Self.countEntries), Branch("payments", Self.countPayments),
+            Branch("stamps", Self.countStamps))
+    }
+
+    @Sendable private static func countEntries(_ branch: inout Workflow<Self>) async throws -> Int {
+        try await branch.consume("entries", from: \.entries, upTo: 4) { (scope, batch) -> Void in
+            try await scope.turn("count") { turn in
+                for entry in batch { turn.state.entries += entry.body }
+            }
+        }
+    }
+
+    @Sendable private static func countPayments(_ branch: inout Workflow<Self>) async throws -> Int {
+        try await branch.loop("payments") { (iteration) -> Void in
+            try await iteration.next("payment", from: \.payments, commit: { $0.state.payments += $1 })
+        }
+    }
+
+    @Sendable private static func countStamps(_ branch: inout Workflow<Self>) async throws -> Int {
+        try await branch.consume("stamps", from: \.stamps) { (scope, request) -> Void in
+            try await scope.turn("stamp", answering: request) { turn in
+                turn.state.stamps += request.body
+                return turn.state.stamps
             }
         }
     }
@@ -57,5 +109,10 @@ struct TillModel {
             sold.dropLast().allSatisfy { $0 % 2 == 0 }
             && till.body["state"]?["reserved"]?.integer == sold.count
         try verify(isCompensated, "a failed order is compensated once", "\(till)")
+        let books = try await actor.world.get("/actors/books/\(actor.key)")
+        let counts = ["entries", "payments", "stamps"].map { books.body["state"]?[$0]?.integer }
+        try verify(
+            counts.allSatisfy { $0 == sold.count }, "sends and requests are compensated once",
+            "\(till): \(books)")
     }
 }

@@ -5,6 +5,7 @@ struct ChangedProgram: Registry {
     let subject: Subject
     let ticket = Ticket()
     let till = Till()
+    let books = Books()
     let complaint: Complaint = Complaint()
     let notepad: Notepad = Notepad()
     let helpdesk = Helpdesk()

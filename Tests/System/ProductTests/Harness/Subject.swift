@@ -6,6 +6,7 @@ struct Program: Registry {
     let subject: Subject
     let ticket = Ticket()
     let till = Till()
+    let books = Books()
     let complaint: Complaint = Complaint()
     let notepad: Notepad = Notepad()
     let helpdesk = Helpdesk()
