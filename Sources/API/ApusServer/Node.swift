@@ -171,6 +171,9 @@ package final class Node: Sendable {
         storage.indexesJournal = configuration.backup != nil
         let store = try PartitionStore.open(storage)
         store.damage.observe { logger.critical("\(StoreError.partitionDamaged($0, detail: $1))") }
+        do { try IdentityCopy.save(store.identity, in: configuration.dataDirectory) } catch {
+            logger.warning("cannot store a copy of the identity file: \(error)")
+        }
         if let version = store.markedVersion, version > configuration.formatVersion {
             logger.warning("--keep-format-version has no effect: the data already has version \(version)")
         }

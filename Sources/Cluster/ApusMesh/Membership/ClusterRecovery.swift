@@ -23,6 +23,8 @@ package struct ClusterRecovery: Sendable {
     package struct Choice: Sendable {
         package var condition: Condition
         package var replica: OfflineReplica?
+        /// The directory with a damaged copy to salvage, if no intact replica survives.
+        var damagedSource: String?
     }
 
     /// The chosen replicas, indexed by partition.
@@ -60,14 +62,21 @@ package struct ClusterRecovery: Sendable {
             warnings.append("no partition map survives; check the new cluster's settings and access tokens")
         }
         choices = (0..<(origin?.ring.partitionCount ?? 0)).map { choose(PartitionID($0), from: sources) }
+        for (directory, source) in zip(directories, sources) where source.identity != nil {
+            for number in source.damagedPartitions.map({ Int($0.rawValue) })
+            where choices[number].condition == .missing && choices[number].damagedSource == nil {
+                choices[number].damagedSource = directory
+            }
+        }
     }
 
     /// Stages the chosen replicas in an empty data directory. `repair` receives the exported state stores and
     /// a directory for new files, before they are staged.
+    /// - Returns: The losses of the partitions that were salvaged from a damaged copy.
     package func write(
         to directory: String, accessTokens: [UInt8]?,
         repair: (inout [PartitionID: String], _ scratch: String) throws -> Void
-    ) throws {
+    ) throws -> [PartitionID: PartitionLosses] {
         guard let origin else { throw StoreError.configuration("specify at least one data directory") }
         let staged = StagedBackup(directory: directory)
         let scratch = try staged.makeDownloadDirectory()
@@ -79,10 +88,21 @@ package struct ClusterRecovery: Sendable {
             try replica.export(to: path)
             files[PartitionID(number)] = path
         }
+        var losses: [PartitionID: PartitionLosses] = [:]
+        for source in Set(choices.compactMap(\.damagedSource)) {
+            var salvage = try DirectorySalvage(
+                directory: source, ring: origin.ring, version: map?.formatVersion)
+            for number in choices.indices where choices[number].damagedSource == source {
+                let path: String = "\(scratch)/\(number).db"
+                losses[PartitionID(number)] = try salvage.salvage(PartitionID(number), into: path)
+                if StoreFile.exists(path) { files[PartitionID(number)] = path }
+            }
+        }
         try repair(&files, scratch)
         try staged.stage(
             origin, files, accessTokens: accessTokens, moving: true,
-            restartsRetention: choices.contains { $0.condition == .stale })
+            restartsRetention: !losses.isEmpty || choices.contains { $0.condition == .stale })
+        return losses
     }
 
     private mutating func examine(_ directory: String) throws(StoreError) -> StoreExamination {

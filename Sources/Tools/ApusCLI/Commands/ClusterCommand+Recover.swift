@@ -15,7 +15,7 @@ extension ClusterCommand {
                 of each partition:
                   complete  in sync when the surviving nodes last reached the cluster
                   stale     may lack acknowledged changes
-                  missing   no copy survives, so the partition would start empty
+                  missing   no intact copy survives; a damaged one is salvaged, if there is one
                 With --data, it writes these copies to a new directory. Start a node on that directory, \
                 run `apus cluster init`, and join other nodes with empty directories.
                 """)
@@ -69,9 +69,12 @@ extension ClusterCommand {
                     --accept-data-loss
                     """)
             }
-            try recovery.write(to: data, accessTokens: access.table?.encoded()) { files, scratch in
+            var salvaged = SalvageReport(partitionCount: recovery.choices.count)
+            salvaged.losses = try recovery.write(to: data, accessTokens: access.table?.encoded()) {
+                files, scratch in
                 for line in try MessageRepair.run(on: &files, scratch: scratch) { Console.print(line) }
             }
+            for line in salvaged.lines { Console.print(line) }
             Console.print(
                 "recovered into \(data); start a node with --data \(data), and run `apus cluster init`")
         }

@@ -23,7 +23,7 @@ package struct OperatorCommand: AsyncParsableCommand {
             NewCommand.self, StatusCommand.self, BusiestCommand.self, ActorsCommand.self, RunsCommand.self,
             SchedulesCommand.self, QueuesCommand.self, LimitsCommand.self, TasksCommand.self, SQLCommand.self,
             TypesCommand.self, ClusterCommand.self, TokensCommand.self, AuditCommand.self,
-            BackupCommand.self, VerifyCommand.self, DoctorCommand.self,
+            BackupCommand.self, VerifyCommand.self, DoctorCommand.self, SalvageCommand.self,
         ])
 
     package init() {}

@@ -236,7 +236,7 @@ final class StateFile {
         return isIndexed == true ? table : nil
     }
 
-    private func write(_ end: LogEnd) throws(SQLiteError) {
+    func write(_ end: LogEnd) throws(SQLiteError) {
         let update = try connection.statement(
             """
             UPDATE meta SET appliedEpoch = ?1, appliedPosition = ?2, appliedHash = ?3, appliedTime = ?4 \

@@ -1,0 +1,52 @@
+import ApusBase
+import Foundation
+
+/// Salvages the partitions of a stopped node's data directory, without changing it. The caller must hold the
+/// directory's lock.
+package struct DirectorySalvage {
+    /// Problems that `PartitionLosses` does not describe.
+    package private(set) var warnings: [String]
+    private let directory: String
+    private let version: FormatVersion?
+    private let journal: SalvagedJournal
+
+    /// Reads the journal.
+    /// - Parameter version: the directory's format version, if it is known.
+    package init(directory: String, ring: HashRing, version: FormatVersion?) throws {
+        self.directory = directory
+        self.version = version
+        journal = try SalvagedJournal(directory: directory + "/lanes/0", partitionCount: ring.partitionCount)
+        warnings = journal.faults
+    }
+
+    /// Writes a new state store at `target`, unless there is no trace of the partition.
+    /// - Parameters:
+    ///   - backup: a restored backup of the same deployment, which fills the gaps.
+    ///   - keepsDoubtful: whether to keep what is readable of damaged actors, even on pages that fail their
+    ///     checksum.
+    package mutating func salvage(
+        _ partition: PartitionID, into target: String, backup: StagedBackup? = nil,
+        keepsDoubtful: Bool = false
+    ) throws -> PartitionLosses {
+        let home: String = directory + "/parts/" + StateStore.name(of: partition)
+        let log: SalvagedLog = journal.logs[Int(partition.rawValue)]
+        let backupPath: String? = backup.map { $0.path(of: partition) }.flatMap {
+            StoreFile.exists($0) ? $0 : nil
+        }
+        guard StoreFile.exists(home) || log.end > .zero || backupPath != nil else {
+            var losses = PartitionLosses()
+            losses.mayLackUnnamedActors = !log.isEndCertain
+            return losses
+        }
+        defer { try? StoreFile.remove(target + "-wal") }
+        do {
+            var salvage = try PartitionSalvage(
+                path: home + "/state.db", log: log, backup: backupPath, version: version, targetPath: target)
+            let note: String = "some state stores predate page checksums, so their values cannot be verified"
+            if salvage.isUnverifiable, !warnings.contains(note) { warnings.append(note) }
+            return try salvage.run(keepsDoubtful: keepsDoubtful)
+        } catch let error as SQLiteError {
+            throw StoreError(error, what: target, path: target)
+        }
+    }
+}

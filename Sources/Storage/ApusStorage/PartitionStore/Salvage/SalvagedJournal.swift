@@ -1,0 +1,86 @@
+import ApusBase
+
+/// The records that remain in a journal that may be damaged.
+///
+/// Each row has its own checksum and sequence number, so the rows are collected from all pages and all frames
+/// of the write-ahead log, without relying on the structure of the file.
+struct SalvagedJournal {
+    private typealias Row = (header: BatchHeader, bytes: [UInt8])
+
+    /// The logs, indexed by partition.
+    private(set) var logs: [SalvagedLog]
+    /// A description of each problem found.
+    private(set) var faults: [String] = []
+
+    init(directory: String, partitionCount: Int) throws {
+        logs = Array(repeating: SalvagedLog(), count: partitionCount)
+        let rows: [UInt64: Row] = try Self.readRows(directory + "/journal.db")
+        let witness = Witness(try RawFile(path: directory + "/witness").read(0..<Witness.byteCount))
+        if witness == nil {
+            faults.append("the witness is damaged, so a loss at the end of the journal would be undetected")
+        }
+        let newest: BatchHeader? = rows.keys.max().flatMap { rows[$0]?.header }
+        var expected: UInt64 = newest?.oldestSequence ?? 1
+        // Free pages can still contain deleted rows.
+        for (sequence, row) in rows.filter({ $0.key >= expected }).sorted(by: { $0.key < $1.key }) {
+            if sequence > expected { recordLoss(of: "rows \(expected) to \(sequence - 1)") }
+            try add(row)
+            expected = sequence + 1
+        }
+        if let witness, witness.sequence >= expected {
+            recordLoss(of: "rows \(expected) to \(witness.sequence)")
+        } else if witness == nil, newest == nil {
+            recordLoss(of: "all rows")
+        }
+    }
+
+    private static func readRows(_ path: String) throws -> [UInt64: Row] {
+        var pages = try RawPages(path: path)
+        pages.overlay(pages.frames.filter(\.isCurrent))
+        var rows: [UInt64: Row] = [:]
+        func collectRows(on page: [UInt8]?) throws {
+            guard let page, let node = RawNode(page), node.isLeaf, node.hasRowIDs else { return }
+            for index in 0..<node.cellCount {
+                guard let key = node.rowID(index), rows[UInt64(bitPattern: key)] == nil,
+                    let bytes = try node.row(index, in: pages)?.bytes(1), BatchHeader.isIntact(bytes)
+                else { continue }
+                do {
+                    let header = try BatchHeader.decode(bytes)
+                    rows[header.sequence] = (header, bytes)
+                } catch { throw StoreError.unreadableRow(bytes, sequence: UInt64(bitPattern: key), error) }
+            }
+        }
+        for frame in pages.frames.reversed() { try collectRows(on: frame.page) }
+        // Also read the pages that the log has replaced.
+        let file = try RawFile(path: path)
+        for start in stride(from: RawPages.pageBytes, to: file.byteCount, by: RawPages.pageBytes) {
+            try collectRows(on: file.read(start..<start + RawPages.pageBytes))
+        }
+        return rows
+    }
+
+    private mutating func recordLoss(of rows: String) {
+        faults.append("\(rows) of the journal are damaged")
+        for number in logs.indices { logs[number].recordLostRow() }
+    }
+
+    private mutating func add(_ row: Row) throws(StoreError) {
+        do {
+            try RowEntries.forEach(row.bytes, row.header) { entry in
+                switch entry {
+                case .record(let header, let hash, let bytes):
+                    logs[try index(of: header.partition)].append(header, hash: hash, Array(row.bytes[bytes]))
+                case .control(let control):
+                    if let end = control.end { logs[try index(of: control.partition)].truncate(after: end) }
+                }
+            }
+        } catch { throw .unreadableRow(row.bytes, sequence: row.header.sequence, error) }
+    }
+
+    private func index(of partition: PartitionID) throws(WireError) -> Int {
+        guard partition.rawValue < logs.count else {
+            throw .invalid("unknown partition \(partition.rawValue)")
+        }
+        return Int(partition.rawValue)
+    }
+}

@@ -1,0 +1,71 @@
+import ApusBackup
+import ApusStorage
+import ArgumentParser
+import Foundation
+
+struct SalvageCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "salvage",
+        abstract: "Copy the readable data of a damaged single node to a new directory.",
+        discussion: """
+            Stop the node first. Its directory is not changed. The command copies the readable rows, rebuilds \
+            the indexes and replays the journal. It lists each actor that it cannot salvage with certainty:
+              lost      is damaged, and was omitted
+              restored  is damaged, and was taken from --backup
+              doubtful  is damaged, and was kept because of --keep-doubtful
+              stale     may lack its latest changes, because journal rows are lost
+            For a cluster, use `apus cluster recover`.
+            """)
+
+    @Argument(help: "The damaged data directory.", completion: .directory) var directory: String
+
+    @Option(help: ArgumentHelp("The new, empty data directory.", valueName: "folder"), completion: .directory)
+    var data: String
+
+    @Option(
+        help: ArgumentHelp(
+            "A directory from `apus backup restore` that fills the gaps.", valueName: "folder"),
+        completion: .directory)
+    var backup: String?
+
+    @Flag(help: "Keep damaged actors, including values that fail their checksum and may be wrong.")
+    var keepDoubtful: Bool = false
+
+    @Flag(help: "Continue even if data is lost or doubtful.")
+    var acceptDataLoss: Bool = false
+
+    func validate() throws {
+        let all: [String] = [directory, data, backup].compactMap { $0 }
+        if let problem = all.compactMap(LocalStore.validationError).first { throw ValidationError(problem) }
+        guard Set(all.map { URL(filePath: $0).resolvingSymlinksInPath().path }).count == all.count else {
+            throw ValidationError("specify each directory only once, and a new directory for --data")
+        }
+    }
+
+    func run() async throws {
+        try await Self.perform {
+            do {
+                try salvage()
+            } catch let error as StoreError {
+                throw OperatorFailure.ended("\(error)")
+            }
+        }
+    }
+
+    private func salvage() throws {
+        var salvage = NodeSalvage(directory: directory)
+        salvage.backup = backup
+        salvage.keepsDoubtful = keepDoubtful
+        salvage.acceptsDataLoss = acceptDataLoss
+        let report: SalvageReport = try salvage.write(to: data)
+        for warning in report.warnings { Console.printError("warning: \(warning)") }
+        Console.print(report.isComplete ? ["no data was found to be lost"] : report.lines)
+        guard report.isComplete || acceptDataLoss else {
+            throw OperatorFailure.ended(
+                "\(data) was not completed, because of these losses; add --backup, or pass --accept-data-loss"
+            )
+        }
+        let nextStep: String = BackupCommand.Restore.nextStep(in: data, partitions: report.partitionCount)
+        Console.print("salvaged into \(data); \(nextStep)")
+    }
+}

@@ -1,0 +1,52 @@
+import ApusCLI
+import ApusClient
+import ApusStorage
+import ArgumentParser
+import Foundation
+import Testing
+
+@Suite("The salvage command", .timeLimit(.minutes(5)))
+struct SalvageCommandTests {
+    private func run(_ arguments: String...) async throws {
+        let parsed = try OperatorCommand.parseAsRoot(arguments)
+        var command = try #require(parsed as? any AsyncParsableCommand)
+        try await command.run()
+    }
+
+    @Test("A node serves the salvaged actors, and a loss needs consent")
+    func nodeServesSalvagedActors() async throws {
+        let directory: String = NSTemporaryDirectory() + "apus-salvage-\(UUID())"
+        try StoreFile.createDirectory(directory)
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let old: String = directory + "/old"
+        let keys: [String] = (0..<6).map { "k\($0)" }
+        try await Notebook.serve(old) { client in
+            for key in keys { try await client.note(key).write("text of \(key)") }
+        }
+        let part: String = try #require(try StoreFile.fileNames(in: old + "/parts").min())
+        try StoreFile.replace(old + "/parts/\(part)/state.db", with: Array("damaged".utf8))
+        try await run("cluster", "recover", old, "--data", directory + "/recovered", "--accept-data-loss")
+        #expect(try StoreExamination(of: directory + "/recovered").actorCount == keys.count)
+
+        for file in ["identity", "lanes/0/witness"] {
+            try StoreFile.replace(old + "/" + file, with: Array("damaged".utf8))
+        }
+        try await run("salvage", old, "--data", directory + "/new")
+        try await Notebook.serve(directory + "/new") { client in
+            for key in keys {
+                let text: String = try await client.note(key).read()
+                #expect(text == "text of \(key)")
+            }
+        }
+
+        try StoreFile.replace(old + "/access", with: Array("damaged".utf8))
+        let second: String = directory + "/second"
+        await #expect(throws: ExitCode.self) { try await run("salvage", old, "--data", second) }
+        #expect(throws: StoreError.self) { try PartitionStore.open(StoreConfiguration(directory: second)) }
+        try await run("salvage", old, "--data", second, "--accept-data-loss")
+        #expect(try StoreExamination(of: second).actorCount == keys.count)
+        await #expect(throws: ExitCode.self) {
+            try await run("salvage", old, "--data", directory + "/new", "--accept-data-loss")
+        }
+    }
+}
