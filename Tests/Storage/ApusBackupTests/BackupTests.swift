@@ -222,5 +222,6 @@ struct DoctorTests {
         let broken = try StoreExamination(of: scratchDirectory)
         #expect(broken.faults.count == 1 && broken.faults[0].contains(witness), "\(broken.faults)")
         #expect(try DirectoryDiagnosis(of: scratchDirectory).lines.last?.contains("backup restore") == true)
+        #expect(try DirectoryDiagnosis(of: scratchDirectory).lines.last?.contains("apus salvage") == true)
     }
 }

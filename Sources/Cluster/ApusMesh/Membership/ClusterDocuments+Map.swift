@@ -63,8 +63,9 @@ extension ClusterDocument {
         partitionsOffline = map.partitions.count(where: map.isOffline) + unavailableCount
         let names: String = affected.keys.sorted().map { "node \($0.rawValue)" }.joined(separator: ", ")
         let advice: String = """
-            data is damaged on \(names); a partition is rebuilt if it has an intact replica, and otherwise \
-            needs a restart if the disk error was temporary, or `apus backup restore`
+            data is damaged on \(names); a partition is rebuilt if it has an intact replica; otherwise start \
+            the nodes that are down, then restart the damaged node, and as a last resort stop all nodes and \
+            run `apus cluster recover`
             """
         message = message.map { "\(advice); \($0)" } ?? advice
     }

@@ -34,13 +34,14 @@ package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
         case .damaged(let what, let detail):
             """
             \(what) is damaged (\(detail)); restart a cluster member to rebuild it from the other \
-            nodes, or else restore a backup into an empty directory with `apus backup restore`
+            nodes; on a single node, copy the readable data to a new directory with `apus salvage`, or use \
+            `apus backup restore`
             """
         case .partitionDamaged(let partition, let detail):
             """
             the state store of partition \(partition.rawValue) is damaged (\(detail)); if it has no intact \
-            replica, restart the node in case the disk error was temporary, or else restore a backup \
-            with `apus backup restore`
+            replica, restart the node in case the disk error was temporary; otherwise stop it and run \
+            `apus salvage` (`apus cluster recover` for a cluster), or use `apus backup restore`
             """
         case .newerFormat(let what, let found, let newest):
             """

@@ -87,9 +87,9 @@ struct DirectoryDiagnosis {
         let isMember: Bool = member != .notMember
         if faults.count == store.damagedPartitions.count {
             let partial: String = "You can start the node, but it will not serve the damaged partitions."
-            return [partial, isMember ? Self.partitionRebuildAdvice : Self.restoreAdvice]
+            return [partial, isMember ? Self.partitionRebuildAdvice : Self.salvageAdvice]
         }
-        return [isMember ? Self.nodeRebuildAdvice : Self.restoreAdvice]
+        return [isMember ? Self.nodeRebuildAdvice : Self.salvageAdvice]
     }
 
     private static let partitionRebuildAdvice: String =
@@ -98,7 +98,8 @@ struct DirectoryDiagnosis {
         Start the node. If the other nodes have all acknowledged data, they rebuild it; otherwise it stops \
         and keeps its files.
         """
-    private static let restoreAdvice: String = """
-        Keep this directory. Restore the latest backup into an empty one with `apus backup restore`.
+    private static let salvageAdvice: String = """
+        Keep this directory. Copy its readable data to a new one with `apus salvage`, which can fill gaps \
+        from `apus backup restore`.
         """
 }

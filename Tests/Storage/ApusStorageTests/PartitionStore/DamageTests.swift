@@ -227,6 +227,7 @@ import Testing
         let error = try #require(throws: StoreError.self) { try reopened.wakeTimes(in: log.partition) }
         #expect(
             error.description.contains("partition 2 ") && error.description.contains("apus backup restore"))
+        #expect(error.description.contains("apus salvage"))
         try reopened.close()
     }
 }
