@@ -75,6 +75,26 @@ struct ActorTextTests {
         #expect(lines.contains("  backlog     20 KiB durable but not yet applied"))
     }
 
+    @Test("The status mentions lost partitions, but not those that other members serve")
+    func statusMentionsLostPartitions() {
+        func text(served: Int, in cluster: ClusterDocument) -> String {
+            var status = StatusDocument()
+            status.partitions = 256
+            status.partitionsServed = served
+            return ActorText.status(status, in: cluster, at: .localDefault, now: .zero, .plain).joined(
+                separator: "\n")
+        }
+        let single = ClusterDocument(member: false)
+        #expect(text(served: 256, in: single).contains("  serving\n"))
+        #expect(text(served: 255, in: single).contains("serving, but 1 of 256 partitions are unavailable"))
+        #expect(text(served: 255, in: single).contains("apus salvage"))
+        var cluster = ClusterDocument(member: true)
+        cluster.partitionsOffline = 0
+        #expect(text(served: 80, in: cluster).contains("  serving\n"))
+        cluster.partitionsOffline = 3
+        #expect(text(served: 80, in: cluster).contains("serving, but 3 of 256 partitions are unavailable"))
+    }
+
     @Test(
         "Durations are formatted compactly",
         arguments: [

@@ -14,8 +14,8 @@ struct StatusCommand: NodeCommand {
         }
         let status = try node.decode(StatusDocument.self, from: bytes)
         if common.json { return Console.print(json: bytes) }
-        Console.print(ActorText.status(status, at: node.location, now: .now, .automatic))
         let cluster = try? await node.fetch(ClusterAPI.describe.request())
+        Console.print(ActorText.status(status, in: cluster, at: node.location, now: .now, .automatic))
         if cluster?.isOutdated == true { Console.print(ClusterText.unknownState) }
     }
 }

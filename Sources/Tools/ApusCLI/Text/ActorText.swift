@@ -95,7 +95,8 @@ package enum ActorText {
     }
 
     package static func status(
-        _ status: StatusDocument, at location: NodeLocation, now: Instant, _ style: Style
+        _ status: StatusDocument, in cluster: ClusterDocument? = nil, at location: NodeLocation, now: Instant,
+        _ style: Style
     ) -> [String] {
         let backlog = Phrases.bytes(status.backlogBytes)
         let facts = [
@@ -118,7 +119,30 @@ package enum ActorText {
                 "cluster \(status.cluster), store \(status.store), incarnation \(status.incarnation)"
             ),
         ]
-        let title = style(.bold, "node \(status.node)") + " at \(location)  " + style(.green, "serving")
-        return [title] + facts.map { line($0, $1, style) }
+        let title: String = style(.bold, "node \(status.node)") + " at \(location)  "
+        let lines: [String] = facts.map { line($0, $1, style) }
+        guard let outage = outage(status, in: cluster) else {
+            return [title + style(.green, "serving")] + lines
+        }
+        let state: String = "serving, but \(outage.count) of \(status.partitions) partitions are unavailable"
+        return [title + style(.red, state)] + lines + [outage.advice]
+    }
+
+    /// Returns the number of lost partitions and the next step, or nil if none is known to be lost.
+    private static func outage(
+        _ status: StatusDocument, in cluster: ClusterDocument?
+    ) -> (count: Int, advice: String)? {
+        guard let cluster else { return nil }
+        if cluster.member {
+            guard let count = cluster.partitionsOffline, count > 0 else { return nil }
+            return (count, "Run `apus cluster show` for the cause and the next step.")
+        }
+        // A single node serves every partition that is not damaged.
+        guard let served = status.partitionsServed, served < status.partitions else { return nil }
+        let advice: String = """
+            Their data is damaged; see the node's log. Restart the node in case the disk error was temporary. \
+            Otherwise, stop it and run `apus salvage`.
+            """
+        return (status.partitions - served, advice)
     }
 }
