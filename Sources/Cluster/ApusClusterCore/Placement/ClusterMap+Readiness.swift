@@ -11,7 +11,8 @@ extension ClusterMap {
     /// Returns whether the cluster has regained its redundancy after `instance` started, so that a rolling
     /// update can stop the next node.
     ///
-    /// Partitions without an owner are ignored, because their replicas cannot catch up.
+    /// Partitions without an owner are ignored, because their replicas cannot catch up. So are the replicas
+    /// on other nodes that are marked as slow: across a broken link, they never catch up (D110).
     package func hasCaughtUp(_ instance: NodeIncarnation) -> Bool {
         guard bootstrap == nil, let node = self[instance.node], node.isUp, node.instance == instance else {
             return false
@@ -24,8 +25,11 @@ extension ClusterMap {
             guard isAtRisk(partition) else { return false }
             // The partition is under-replicated. The cluster has not caught up if this node could receive the
             // missing replica, or if another running target node is not in sync yet.
-            return !isInSync && takesReplicas
-                || partition.targets.contains { self[$0]?.isUp == true && !partition.inSync.includes($0) }
+            if !isInSync, takesReplicas { return true }
+            return partition.targets.contains { target in
+                self[target]?.isUp == true && !slowNodes.contains(target)
+                    && !partition.inSync.includes(target)
+            }
         }
     }
 }

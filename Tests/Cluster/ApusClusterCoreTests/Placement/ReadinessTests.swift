@@ -53,6 +53,20 @@ struct ReadinessTests {
         #expect(fleet.map.hasCaughtUp(instance))
     }
 
+    @Test("D110: a replica behind a broken link does not keep other nodes from becoming ready")
+    func brokenLinkDoesNotBlockReadiness() throws {
+        var fleet = Fleet(nodes: 3, partitions: 16, replicationFactor: 3)
+        let cutOff: NodeState = try #require(fleet.map[second])
+        for (number, partition) in fleet.map.partitions.enumerated() where partition.owner?.node == first {
+            fleet.run([
+                .changeInSync(PartitionID(number), partition.epoch, partition.revision, .drop(cutOff.replica))
+            ])
+        }
+        #expect(fleet.map.nodes.allSatisfy { !fleet.map.hasCaughtUp($0.instance) })
+        fleet.run([.markSlow(second, true)])
+        #expect(fleet.map.nodes.filter { !fleet.map.hasCaughtUp($0.instance) }.map(\.id) == [second])
+    }
+
     @Test("A node without replicas is ready at once")
     func aNodeWithoutReplicasIsReadyAtOnce() throws {
         var fleet = Fleet(nodes: 3, partitions: 16)
