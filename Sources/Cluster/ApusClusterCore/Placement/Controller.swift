@@ -22,6 +22,8 @@ package struct Controller: Sendable {
         /// How long replicas are not rebalanced after a node has joined or returned, so that nodes that start
         /// together receive their replicas from one plan (D84).
         package var settleTicks: UInt64 = 60
+        /// How long rebalancing keeps an owner that an operator has chosen.
+        package var holdTicks: UInt64 = 12_000
         /// How long an owner has to hand over a partition before the leader forces the change. It is slightly
         /// longer than the owner's own timeout.
         package var handoverTicks: UInt64 = 150
@@ -74,6 +76,7 @@ package struct Controller: Sendable {
     /// The handovers that were requested, with the partition's revision and the tick of the request.
     private var requestedHandovers: [PartitionID: (revision: Revision, at: UInt64)] = [:]
     private var pendingTargets: (version: MapVersion, until: UInt64)?
+    private var holds: OwnerHolds = OwnerHolds()
     private var nextPlanAt: UInt64 = 0
     /// The map version of the last plan, and the tick from which a newer map is planned.
     private var replan: (after: MapVersion, at: UInt64)?
@@ -244,6 +247,8 @@ package struct Controller: Sendable {
         hints.ineligibleOwners.formUnion(unfit)
         hints.unfitNodes = unfit
         hints.space = space
+        holds.observe(map, now: now, holdTicks: settings.holdTicks)
+        hints.heldPartitions = holds.partitions
         // Skip planning if the inputs have not changed since the last empty plan.
         if let lastEmptyPlanInputs, lastEmptyPlanInputs == (map.version, hints) { return [] }
         let plan = planner.plan(map, hints: hints)
@@ -253,6 +258,7 @@ package struct Controller: Sendable {
         if !plan.assignments.isEmpty, !waits {
             commands.append(.setTargets(plan.assignments, plan.mapVersion))
             pendingTargets = (map.version, now + settings.retryTicks)
+            holds.recordProposal(plan.assignments)
         }
         var handovers: [NodeID: [Handover]] = [:]
         for move in plan.moves where !isPending(move.partition, in: map) {

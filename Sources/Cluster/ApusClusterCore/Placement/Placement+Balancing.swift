@@ -60,7 +60,8 @@ extension Placement {
     private func replicasByNode() -> [[Int]] {
         var held = Array(repeating: [Int](), count: load.count)
         for partition in targets.indices where isSettled[partition] {
-            for node in targets[partition] { held[node].append(partition) }
+            let movable = targets[partition].dropFirst(isHeld(partition) ? 1 : 0)
+            for node in movable { held[node].append(partition) }
         }
         return held
     }
@@ -130,7 +131,7 @@ extension Placement {
     /// Returns false if no path exists.
     private mutating func swapAlongChain(from start: Int, until isEnd: (Int) -> Bool) -> Bool {
         var ownedBy = Array(repeating: [Int](), count: load.count)
-        for partition in targets.indices where !isOffline[partition] {
+        for partition in targets.indices where !isOffline[partition] && !isHeld(partition) {
             if let owner = targets[partition].first { ownedBy[owner].append(partition) }
         }
         var cameBy: [(partition: Int, owner: Int)?] = Array(repeating: nil, count: load.count)

@@ -183,6 +183,15 @@ struct Placement {
 
     // MARK: Bounds
 
+    /// Whether balancing must keep the partition's intended owner. A slow node never keeps a partition.
+    func isHeld(_ partition: Int) -> Bool {
+        guard hints.heldPartitions.contains(PartitionID(partition)), let owner = targets[partition].first
+        else {
+            return false
+        }
+        return !map.slowNodes.contains(map.nodes[owner].id)
+    }
+
     func hasSpace(_ node: Int, for partition: Int) -> Bool {
         hints.space.fits(partition, on: map.nodes[node].id, load: load[node], in: map)
     }

@@ -62,6 +62,8 @@ package struct Planner: Sendable {
         package var postponesBalancing: Bool = false
         /// The nodes that have recently returned from an outage.
         package var returnedNodes: Set<NodeID> = []
+        /// The partitions that keep their intended owner even if ownership is unbalanced.
+        package var heldPartitions: Set<PartitionID> = []
         package var space: SpaceLimits = SpaceLimits()
 
         package init() {}

@@ -71,7 +71,27 @@ struct MapCommands: Sendable {
     /// data loss.
     func promote(_ request: ClusterRequest.Promote) async throws(ActorError) -> DoneDocument {
         let (id, target) = (PartitionID(rawValue: request.partition), NodeID(rawValue: request.node))
-        return try await proposeChange { (map) throws(ActorError) in
+        let done: DoneDocument = try await changeOwner(of: id, to: target, request)
+        do {
+            // The controller hands each partition to its first target, which would undo the promotion.
+            return try await proposeChange { (map) throws(ActorError) in
+                guard let targets = map[id]?.targets, let first = targets.first, first != target else {
+                    return .done(done.message)
+                }
+                let nodes: [NodeID] = [target] + targets.filter { $0 != target }.prefix(targets.count - 1)
+                return .propose(
+                    .setTargets([TargetAssignment(partition: id, nodes: nodes)], map.version), done.message)
+            }
+        } catch {
+            return DoneDocument(
+                message: "\(done.message); rebalancing may undo this unless you repeat the command")
+        }
+    }
+
+    private func changeOwner(
+        of id: PartitionID, to target: NodeID, _ request: ClusterRequest.Promote
+    ) async throws(ActorError) -> DoneDocument {
+        try await proposeChange { (map) throws(ActorError) in
             guard let partition = map[id] else { throw Self.notFoundError(id, in: map) }
             guard let node = map[target] else { throw Self.notFoundError(target) }
             if partition.owner == node.instance {

@@ -182,6 +182,22 @@ import Testing
         #expect(testCluster.control.map?[PartitionID(3)]?.dataLossGeneration == 1)
     }
 
+    @Test(
+        "A promotion makes the node the first target, so that the controller does not hand the partition back"
+    )
+    func promotionChangesTargets() async throws {
+        let testCluster = try await testCluster()
+        for (partition, before, after) in [(0, [1, 2], [2, 1]), (1, [1, 3], [2, 1])]
+            as [(UInt32, [UInt64], [UInt64])]
+        {
+            _ = try await run(testCluster, .move, ClusterRequest.Move(partition: partition, nodes: before))
+            let request = ClusterRequest.Promote(partition: partition, node: 2, acceptDataLoss: nil)
+            #expect(try await run(testCluster, .promote, request) == "node 2 now owns partition \(partition)")
+            #expect(
+                testCluster.control.map?[PartitionID(rawValue: partition)]?.targets.map(\.rawValue) == after)
+        }
+    }
+
     @Test("A move requires as many distinct running nodes as the replication factor")
     func moveRequiresEnoughNodes() async throws {
         let testCluster = try await testCluster()
