@@ -149,6 +149,8 @@ extension ClusterService: ActorSearching {
     }
 
     package func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
+        // The format version is unknown until the first map arrives.
+        guard maps.map != nil else { throw .ownerUnavailable }
         guard maps.formatVersion >= .v3 else { throw .searchNeedsUpgrade }
         if let reason = try search.filter.attentionReason(), maps.formatVersion < reason.firstVersion {
             throw .needsUpgrade(reason)

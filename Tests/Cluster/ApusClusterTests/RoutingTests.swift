@@ -88,6 +88,13 @@ struct RoutingTests {
         return try #require(state.map)
     }
 
+    @Test("A search before the first map reports an unavailable node, not a pending upgrade")
+    func searchBeforeFirstMapIsUnavailable() async {
+        await #expect(throws: ActorError.ownerUnavailable) {
+            try await service.search(ActorSearch(ActorFilter()))
+        }
+    }
+
     private final class RecordedReplies: Sendable {
         let results = Mutex<[Result<ActorReply, ActorError>]>([])
         var all: [Result<ActorReply, ActorError>] { results.withLock { $0 } }
