@@ -259,6 +259,20 @@ struct Deactivation: ActorProcedure {
         beginUnload()
     }
 
+    /// Writes a tombstone as the first record of an actor that was never created. It stores that `request`
+    /// found no actor.
+    func createTombstone(for request: ShardRequest, replacing tombstone: Tombstone?) throws(ActorError) {
+        let now: Timestamp = actor.now
+        run.replaceRecord(by: RunRecord(status: .destroyed, since: now.rawValue, startedAt: now.rawValue))
+        run.markChanged()
+        let expiry: WakeTime = .at(Tombstone.expiry(destroyedAt: now.rawValue))
+        try actor.activation.writeFirstRecord(at: now, replacing: tombstone, wake: expiry) {
+            let response: Result<ActorReply, ActorError> = .failure(.notFound(address))
+            return [.set(.state, [])]
+                + parts.deduplication.storeOutcome(request.request, .result(response), actor)
+        }
+    }
+
     // MARK: Rejected records
 
     /// Unloads the actor after a record was rejected, so that it restarts from the last written record.

@@ -136,6 +136,7 @@ extension Shard {
         case .actor(let found): actor = found
         case .none(let tombstone):
             if let answer = tombstone?.storedResponse(to: request.request) { return request.reply(answer) }
+            if try partition.actors.recordFailedDeletion(request, replacing: tombstone) { return }
             guard creates, request.request.createsAbsentActor else { throw ActorError.notFound(address) }
             try DiskAdmission(shard: self).checkCreation(by: request)
             try liveActors.capacity.admitActor(for: request)

@@ -189,6 +189,29 @@ final class ActorDirectory {
         shard.counters.creations += 1
     }
 
+    /// Stores the "not found" response to a deletion with an idempotency key in a tombstone, so that a retry
+    /// cannot destroy a later actor at the address (A13). Returns false for any other request.
+    func recordFailedDeletion(_ request: ShardRequest, replacing tombstone: Tombstone?) throws -> Bool {
+        switch request.request.operation {
+        case .destroy, .delete: break
+        default: return false
+        }
+        let address: ActorAddress = request.request.target
+        guard request.request.clientKey != nil, let kind = try? shard.kind(address) else { return false }
+        let actor = LiveActor(creating: address, kind: kind, input: nil, shard: shard, in: partition)
+        try actor.deactivation.createTombstone(for: request, replacing: tombstone)
+        if let tombstone { partition.timers.cancel(tombstone.id) }
+        // The slot makes later requests wait until the state store has the tombstone.
+        occupySlot(with: actor)
+        slotsByID[actor.id] = actor.slot
+        actor.lifecycle.leave()
+        actor.whenCommitted { [self] in
+            request.reply(.failure(.notFound(address)))
+            unload(actor)
+        }
+        return true
+    }
+
     private func occupySlot(with actor: LiveActor) {
         let slot = actor.slot
         slot.actor = actor

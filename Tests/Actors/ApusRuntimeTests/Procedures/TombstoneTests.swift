@@ -48,6 +48,32 @@ struct TombstoneTests {
         }
     }
 
+    @Test(
+        "A13: a retried deletion that found no actor does not destroy a newer one",
+        arguments: [ActorRequest.Operation.destroy, .delete(CommandCondition())])
+    func retriedFailedDeletionSparesNewActor(deletion: ActorRequest.Operation) async throws {
+        let round: [String?] =
+            Array(repeating: "actor.not_found", count: 4) + ["[]", "actor.not_found", "actor.not_found", "7"]
+        try await inAllModes(expecting: round + round, Self.idleScript) { node in
+            var seen: [String?] = []
+            // The second round begins with the tombstone of the first actor.
+            for key in ["first", "second"] {
+                for attempt in [key, key + "-other", key] {
+                    seen.append(try await node.errorCode("lab", "a", deletion, as: .key(attempt)))
+                }
+                seen.append(try await node.errorCode("lab", "a", .describe))
+                seen.append(try await node.host.list(kind: nil, after: nil, limit: 10)["actors"]?.text)
+                try await node.create("lab", "a", input: #"{"start":7}"#)
+                seen.append(try await node.errorCode("lab", "a", deletion, as: .key(key)))
+                node.crash()
+                seen.append(try await node.errorCode("lab", "a", deletion, as: .key(key + "-other")))
+                seen.append(try await node.call("lab", "a", "count"))
+                _ = try await node.perform("lab", "a", .destroy)
+            }
+            return seen
+        }
+    }
+
     @Test("A13: retrying an action that destroyed its actor does not recreate the actor")
     func retriedActionDoesNotRecreateActor() async throws {
         try await inAllModes(
