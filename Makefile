@@ -126,7 +126,7 @@ lint: ## Check the Swift, Python and shell sources without changing files
 	shellcheck --shell sh $(POSIX_SCRIPTS)
 	for script in $(POSIX_SCRIPTS); do dash -n $$script || exit 1; done
 	shellcheck deploy/build-image deploy/wait-for-cluster Scripts/test-containers Scripts/test-deploy \
-		Scripts/simulate Scripts/test-quietly Tests/Deploy/local-cluster
+		Scripts/check-arm64 Scripts/simulate Scripts/test-quietly Tests/Deploy/local-cluster
 	shellcheck --external-sources Examples/Library/run deploy/chaos/remote-steps deploy/chaos/scale
 	swift format lint --strict --parallel --recursive $(SWIFT_SOURCES)
 	./Scripts/check-tuples $(SWIFT_SOURCES)
@@ -148,7 +148,7 @@ clean: ## Remove all build output
 	rm -rf .build .build-test .build-dist .build-fuzz dist Benchmarks/.build* Benchmarks/bench-data
 
 ##@ Longer tests
-.PHONY: test-seeds test-product test-upgrade test-containers test-deploy test-inspector test-model soak drills fuzz chaos chaos-local check-apple
+.PHONY: test-seeds test-product test-upgrade test-containers test-deploy test-inspector test-model soak drills fuzz chaos chaos-local check-apple check-arm64
 
 test-seeds: build ## Run many more simulated clusters, random workflows and failovers than the two tiers do
 	APUS_SIMULATION_SEEDS=1000 APUS_SIMULATION_WHOLE=64 APUS_PROGRAMS=10000 APUS_ROUNDS=20 \
@@ -209,6 +209,10 @@ chaos-local: deps ## Run the chaos test in network namespaces instead of Docker 
 check-apple: ## Cross-compile the C targets for macOS with zig
 	@./Scripts/install-missing libsqlite3-dev pkg-config python3-venv
 	@./Scripts/check-apple
+
+check-arm64: ## Cross-compile the C targets for arm64 Linux, and test them under qemu
+	@./Scripts/install-missing gcc-aarch64-linux-gnu libc6-dev-arm64-cross libsqlite3-dev pkg-config qemu-user
+	@./Scripts/check-arm64
 
 ##@ Benchmarks
 .PHONY: bench bench-check bench-compare bench-peers

@@ -22,7 +22,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        goal: [lint, test, test-system, test-seeds, bench-check, guide, check-apple, docs]
+        goal: [lint, test, test-system, test-seeds, bench-check, guide, check-apple, check-arm64, docs]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -99,12 +99,19 @@ __attribute__((target("sse4.2"))) uint32_t apus_crc32c(uint32_t crc, const void 
     return one_lane(crc, next, count);
 }
 
-#elif defined(__aarch64__) && defined(__ARM_FEATURE_CRC32)
+#elif defined(__aarch64__) && (defined(__ARM_FEATURE_CRC32) || defined(__linux__))
 #include <arm_acle.h>
 
+#if defined(__ARM_FEATURE_CRC32)
 int apus_has_crc32c(void) { return 1; }
+#else
+#include <sys/auxv.h>
 
-uint32_t apus_crc32c(uint32_t crc, const void *bytes, size_t count) {
+// Linux's default target is ARMv8.0, in which the CRC instructions are optional.
+int apus_has_crc32c(void) { return (getauxval(AT_HWCAP) & HWCAP_CRC32) != 0; }
+#endif
+
+__attribute__((target("crc"))) uint32_t apus_crc32c(uint32_t crc, const void *bytes, size_t count) {
     const unsigned char *next = bytes;
     for (; count >= 8; count -= 8, next += 8) {
         uint64_t word;
