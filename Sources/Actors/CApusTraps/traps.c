@@ -68,6 +68,8 @@ static uintptr_t frame_pointer(const ucontext_t *context) {
 struct stack_position {
     uintptr_t code, frame;
     bool has_passed_handler;
+    /// The caller's stack pointer, which is the end of the library's frames.
+    uintptr_t stack;
 };
 
 static _Unwind_Reason_Code find_caller_of_library(struct _Unwind_Context *context, void *argument) {
@@ -76,6 +78,7 @@ static _Unwind_Reason_Code find_caller_of_library(struct _Unwind_Context *contex
     if (code == position->code) position->has_passed_handler = true;
     if (!position->has_passed_handler || is_in_library(code)) return _URC_NO_REASON;
     position->code = code - 1;
+    position->stack = _Unwind_GetCFA(context);
 #if defined(__x86_64__)
     position->frame = _Unwind_GetGR(context, 6);
 #elif defined(__aarch64__)
@@ -86,7 +89,7 @@ static _Unwind_Reason_Code find_caller_of_library(struct _Unwind_Context *contex
 
 /// Records a backtrace by following Swift's frame pointers while they ascend the thread's stack.
 static void note_frames(struct apus_actor_thread *thread, int signal, const ucontext_t *context) {
-    struct stack_position position = {program_counter(context), frame_pointer(context), false};
+    struct stack_position position = {.code = program_counter(context), .frame = frame_pointer(context)};
     // The C library omits frame pointers, so unwinding from `abort` needs the unwind tables.
     if (signal == SIGABRT) _Unwind_Backtrace(find_caller_of_library, &position);
     int count = 0;
@@ -131,6 +134,26 @@ static bool may_go_on(const struct apus_actor_thread *thread, int signal, const 
     }
 }
 
+#if defined(__linux__) && (defined(__x86_64__) || defined(__aarch64__))
+#define CAN_LEAVE_LIBRARY 1
+
+/// Unprotects the stack reserve if the signal is a stack overflow inside the C library. Returns whether it
+/// did.
+static bool opens_reserve(struct apus_actor_thread *thread, int signal, const siginfo_t *info,
+                          const ucontext_t *context) {
+    uintptr_t address = (uintptr_t)info->si_addr;
+    if (signal != SIGSEGV || thread->reserve_low == 0 || address < thread->reserve_low ||
+        address >= thread->stack_low || !is_in_library(program_counter(context))) {
+        return false;
+    }
+    size_t size = thread->stack_low - thread->reserve_low;
+    if (mprotect((void *)thread->reserve_low, size, PROT_READ | PROT_WRITE) != 0) return false;
+    thread->stack_low = thread->reserve_low;
+    thread->reserve_low = 0;
+    return true;
+}
+#endif
+
 #if defined(__linux__) && defined(__x86_64__)
 enum { trap_flag = 1 << 8, steps_max = 2000000 };
 
@@ -144,17 +167,46 @@ static bool leaves_library(struct apus_actor_thread *thread, int signal, const s
         context->uc_mcontext.gregs[REG_EFL] &= ~(greg_t)trap_flag;
         return false;
     }
-    uintptr_t address = (uintptr_t)info->si_addr;
-    if (signal != SIGSEGV || thread->reserve_low == 0 || address < thread->reserve_low ||
-        address >= thread->stack_low || !is_in_library(program_counter(context))) {
-        return false;
-    }
-    size_t size = thread->stack_low - thread->reserve_low;
-    if (mprotect((void *)thread->reserve_low, size, PROT_READ | PROT_WRITE) != 0) return false;
-    thread->stack_low = thread->reserve_low;
-    thread->reserve_low = 0;
+    if (!opens_reserve(thread, signal, info, context)) return false;
     thread->steps = 1;
     context->uc_mcontext.gregs[REG_EFL] |= trap_flag;
+    return true;
+}
+#elif defined(__linux__) && defined(__aarch64__)
+static void trap_after_return(void) { __builtin_trap(); }
+
+/// Signs a return address as a prologue does. Without pointer authentication, the address is unchanged.
+static uintptr_t sign(uintptr_t address, uintptr_t stack) {
+    register uintptr_t value __asm__("x17") = address;
+    register uintptr_t modifier __asm__("x16") = stack;
+    // PACIA1716, in the encoding that every assembler accepts.
+    __asm__("hint #8" : "+r"(value) : "r"(modifier));
+    return value;
+}
+
+/// Returns the address of `trap_after_return` if `word` is the return address into `caller`, and otherwise
+/// `word`.
+static uintptr_t redirected(uintptr_t word, const struct stack_position *caller) {
+    uintptr_t original = caller->code + 1, replacement = (uintptr_t)trap_after_return;
+    if (word == original) return replacement;
+    return word == sign(original, caller->stack) ? sign(replacement, caller->stack) : word;
+}
+
+/// Like the function for x86-64, but a process cannot single-step itself on arm64. Instead, makes the
+/// library's outermost function return to a trap.
+static bool leaves_library(struct apus_actor_thread *thread, int signal, const siginfo_t *info,
+                           ucontext_t *context) {
+    if (!opens_reserve(thread, signal, info, context)) return false;
+    mcontext_t *machine = &context->uc_mcontext;
+    struct stack_position caller = {.code = machine->pc};
+    _Unwind_Backtrace(find_caller_of_library, &caller);
+    if (caller.stack < machine->sp || caller.stack > thread->stack_high) return false;
+    // The return address is in the link register, or saved in one of the library's frames.
+    machine->regs[30] = redirected(machine->regs[30], &caller);
+    for (uintptr_t *word = (uintptr_t *)machine->sp; (uintptr_t)word < caller.stack; word++) {
+        *word = redirected(*word, &caller);
+    }
+    thread->steps = 1;
     return true;
 }
 #endif
@@ -163,10 +215,10 @@ static void on_trap(int signal, siginfo_t *info, void *context) {
     struct apus_actor_thread *thread = apus_thread_here;
     if (thread != NULL && thread->visit != 0) {
         bool is_sound = may_go_on(thread, signal, info, context);
-#if defined(__linux__) && defined(__x86_64__)
+#if defined(CAN_LEAVE_LIBRARY)
         if (leaves_library(thread, signal, info, context)) return;
         if (signal == SIGTRAP && thread->steps > 0) {
-            // Single-stepping after a stack overflow has finished.
+            // The attempt to leave the library after a stack overflow has ended.
             is_sound = !is_in_library(program_counter(context));
             signal = SIGSEGV;
         }

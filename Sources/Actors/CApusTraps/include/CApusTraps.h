@@ -26,7 +26,7 @@ struct apus_actor_thread {
     uintptr_t stack_high;
     /// The start of the stack reserve below `stack_low`, used to return from the C library; 0 if none.
     uintptr_t reserve_low;
-    /// The number of instructions single-stepped while returning from the C library.
+    /// Nonzero while the thread returns from the C library. On x86-64, it counts single steps.
     uint32_t steps;
     /// The word of the exit ledger that shows whose code the thread runs; NULL if it has none.
     uint64_t *marker;
