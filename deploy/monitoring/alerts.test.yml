@@ -146,6 +146,17 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: apus, instance: "a:7420" }
             exp_annotations: { summary: "a:7420 is slow; the cluster moves work away from it" }
+  - name: ApusMemoryPressure
+    interval: 1m
+    input_series:
+      - { series: 'apus_memory_pressure{job="apus", instance="a:7420"}', values: 0x20 1x30 }
+    alert_rule_test:
+      - { eval_time: 22m, alertname: ApusMemoryPressure }
+      - eval_time: 40m
+        alertname: ApusMemoryPressure
+        exp_alerts:
+          - exp_labels: { severity: page, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "a:7420 is close to its memory limit and rejects new actors" }
   - name: ApusLinkBroken
     interval: 1m
     input_series:

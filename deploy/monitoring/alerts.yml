@@ -63,6 +63,12 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "timers of {{ $labels.instance }} are more than 30 seconds late"
+      - alert: ApusMemoryPressure
+        expr: apus_memory_pressure == 1
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} is close to its memory limit and rejects new actors"
       - alert: ApusBacklog
         expr: apus_backlog_bytes > 256 * 1024 * 1024
         for: 5m

@@ -45,7 +45,7 @@ package final class ActorHost: ActorService {
         settings: HostSettings = HostSettings(), carrier: (any PartitionCarrier)? = nil, logger: Logger,
         onFailure: @escaping @Sendable (StoreError) -> Void
     ) {
-        if settings.tunesAllocator { apus_allocator_configure() }
+        if settings.tunesAllocator { apus_allocator_configure(settings.retainedBytesMax) }
         apus_traps_allow_handlers(settings.handlesTraps)
         var settings = settings
         if clock.isRealTime, settings.steppedSeed == nil { settings.runningClock = .shared }

@@ -23,13 +23,26 @@ public struct Hazard: DurableActor {
             let blocks = [malloc(5_000), malloc(5_000)]
             for _ in 0..<2 { free(blocks[Misdeed.one - 1]) }
         }
-        /// By default, glibc maps a block of this size separately and marks that in the block's header.
+        /// By default, glibc raises its threshold for separate mappings when such a block is freed. A
+        /// configured threshold stays fixed.
         let hasDefaultAllocator = Query<Bool> { _ in
-            Misdeed.sink.store(Int(bitPattern: malloc(31 << 20)), ordering: .sequentiallyConsistent)
-            let header = Misdeed.sink.load(ordering: .sequentiallyConsistent) - 8
-            return UnsafePointer<Int>(bitPattern: header).map { $0.pointee & 2 != 0 } ?? false
+            let wasMapped = Hazard.mapsLargeBlock()
+            return wasMapped && !Hazard.mapsLargeBlock()
+        }
+        /// Fills this many MiB in small blocks, and frees them.
+        let useMemory = Action<Int, Int> { _, mebibytes in
+            let blocks = (0..<mebibytes * 16).map { [UInt8](repeating: UInt8($0 % 7 + 1), count: 64 << 10) }
+            return blocks.reduce(0) { $0 + $1.count }
         }
         public init() {}
+    }
+
+    /// Allocates and frees a large block, and returns whether its header marked it as a separate mapping.
+    private static func mapsLargeBlock() -> Bool {
+        Misdeed.sink.store(Int(bitPattern: malloc(31 << 20)), ordering: .sequentiallyConsistent)
+        let address = Misdeed.sink.load(ordering: .sequentiallyConsistent)
+        defer { free(UnsafeMutableRawPointer(bitPattern: address)) }
+        return UnsafePointer<Int>(bitPattern: address - 8).map { $0.pointee & 2 != 0 } ?? false
     }
 
     /// The line of the first case of `trap`. The other cases follow on the next lines.

@@ -68,6 +68,9 @@ package struct ProcessMemory: Sendable {
 }
 
 extension HostSettings {
+    /// The most freed memory that the allocator may keep for reuse, however many cores the machine has.
+    var retainedBytesMax: Int { (memoryBytesMax ?? .max) / 4 }
+
     /// Sets `memoryBytesMax`, and lowers the limits on steps, actors and records that would not fit into it.
     /// Set `shards` first.
     package mutating func fit(memoryBytes: Int) {
