@@ -79,6 +79,20 @@ enum Thread {
 
     /// Runs `body` on a new thread. If `stackBytes` is nil, the default stack size is used.
     static func start(name: String, stackBytes: Int? = nil, _ body: @escaping @Sendable () -> Void) {
+        let result = create(name: name, stackBytes: stackBytes, body)
+        // Crash, because the host cannot work without threads. No acknowledged data is lost.
+        precondition(result == 0, "cannot create a thread: error \(result)")
+    }
+
+    /// Like `start`, but returns false if the system cannot create another thread.
+    static func startIfPossible(name: String, _ body: @escaping @Sendable () -> Void) -> Bool {
+        create(name: name, stackBytes: nil, body) == 0
+    }
+
+    /// Returns the result of `pthread_create`.
+    private static func create(
+        name: String, stackBytes: Int?, _ body: @escaping @Sendable () -> Void
+    ) -> Int32 {
         let context = Unmanaged.passRetained(StartContext(name: name, body: body))
         #if os(Linux)
         var thread = pthread_t()
@@ -110,13 +124,16 @@ enum Thread {
                 start.body()
                 return nil
             }, context.toOpaque())
-        // Crash, because the host cannot work without threads. No acknowledged data is lost.
-        precondition(result == 0, "cannot create a thread: error \(result)")
+        guard result == 0 else {
+            context.release()
+            return result
+        }
         #if os(Linux)
         pthread_detach(thread)
         #else
         if let thread { pthread_detach(thread) }
         #endif
+        return 0
     }
 
     #if os(Linux)

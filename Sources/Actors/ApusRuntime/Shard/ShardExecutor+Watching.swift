@@ -32,8 +32,8 @@ struct WatchedShard {
 
 /// Detects trapped and blocked threads. `ShardWatchdog` polls each executor from the watchdog thread.
 extension ShardExecutor {
-    /// The maximum number of detached threads. At the limit, user code that blocks also stalls the shard
-    /// until a detached thread returns.
+    /// The maximum number of a shard's detached threads. At this limit or that of the `ThreadBudget`, user
+    /// code that blocks also stalls the shard until a detached thread returns.
     static let detachedThreadsMax = 512
     /// The number of trapped threads at which the process exits, because only a restart frees their memory.
     static let trapsMax = 1_024
@@ -50,6 +50,7 @@ extension ShardExecutor {
     /// Polls the shard, and detaches its thread if user code has trapped or has run since the last poll.
     /// - Returns: whether the shard is busy, so that the next poll should follow soon.
     func pollForBlockedThreads(_ now: UInt64) -> Bool {
+        spareThreads.freeEndedThreads { ownerThread.load(ordering: .acquiring) }
         checkDetachedThreads(now)
         let isGrowthPossible = checkMemoryGrowth(now)
         let number = ownerCounter.load(ordering: .acquiring)
@@ -96,15 +97,16 @@ extension ShardExecutor {
     }
 
     /// Transfers the executor to a spare thread, if the user code call `number` is still running.
-    /// - Returns: false if the shard stays blocked because too many threads are detached.
+    /// - Returns: false if the shard stays blocked because it cannot get another thread.
     private func detach(_ number: UInt64, hasTrapped: Bool, _ now: UInt64) -> Bool {
         guard hasTrapped || detachedThreads.withLock({ $0.count }) < Self.detachedThreadsMax else {
             return false
         }
-        guard let spare = spareThreads.withLock({ $0.popLast() }) else {
+        guard let spare = spareThreads.take() else {
             // No spare thread is available. Start one, and detach at the next poll.
-            Thread.start(name: name) { [self] in runThread(SpareThread(hasOwnership: false)) }
-            return true
+            return spareThreads.budget.startThread(name: name, replacesTrappedThread: hasTrapped) { [self] in
+                runThread(SpareThread(hasOwnership: false))
+            }
         }
         let userCode = detachedThreads.withLock { detachedThreads -> (any UserCode)? in
             guard
@@ -124,7 +126,7 @@ extension ShardExecutor {
             return currentCall.userCode
         }
         guard let userCode else {
-            spareThreads.withLock { $0.append(spare) }
+            spareThreads.add(spare)
             return true
         }
         spare.hasOwnership.store(true, ordering: .releasing)
@@ -165,6 +167,7 @@ extension ShardExecutor {
                     // The signal handler has suspended the thread permanently.
                     detachedThreads[number] = nil
                     watchdogState.trapCount += 1
+                    spareThreads.budget.release()
                     let trap = Trap(of: detached.thread)
                     if !trap.isFatal { apus_thread_release_stack(detached.thread) }
                     lost.append((detached, .trapped(trap)))

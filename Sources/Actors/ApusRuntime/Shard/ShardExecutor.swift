@@ -57,7 +57,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     let ownerThread = Atomic<UInt>(0)
     /// The user code that is running. Valid while `ownerCounter` is odd.
     private(set) var currentCall: UserCodeCall?
-    let spareThreads = Mutex<[SpareThread]>([])
+    let spareThreads: SpareThreads
     let detachedThreads = Mutex<[UInt64: DetachedThread]>([:])
     /// The number of work items started. Only the owning thread writes it.
     private let startedWorkCount = Atomic<UInt64>(0)
@@ -86,6 +86,8 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     private static let isPolling = Atomic<Bool>(false)
     /// The maximum number of work items between two flushes.
     static let itemsPerRoundMax = 512
+
+    init(spareThreads: SpareThreads = SpareThreads()) { self.spareThreads = spareThreads }
 
     /// Starts the executor's thread, and registers the executor with the watchdog.
     func start(name: String, _ roundHooks: RoundHooks, _ reports: WatchdogHooks) {
@@ -213,7 +215,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     func stop() {
         workQueue.withLock { $0.isStopped = true }
         parker.unpark()
-        for spare in spareThreads.withLock({ $0 }) { spare.parker.unpark() }
+        spareThreads.stop()
     }
 
     func post(_ work: Work) {
@@ -343,28 +345,22 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         guard let thread = apus_thread_register() else { return }
         apus_thread_keep_reserve(thread)
         exits?.attach(thread)
-        defer { apus_thread_retire(thread) }
-        while waitForOwnership(spare) {
+        while spareThreads.waitForOwnership(spare) {
             thread.pointee.shard = UnsafeRawPointer(identity)
             ownerThread.store(UInt(bitPattern: thread), ordering: .releasing)
-            guard runRounds() else { return }
+            guard runRounds() else {
+                // The owner is the one thread of a shard that the `ThreadBudget` does not count.
+                apus_thread_retire(thread)
+                return
+            }
             thread.pointee.shard = nil
             let detached = detachedThreads.withLock { $0.removeValue(forKey: thread.pointee.visit) }
             thread.pointee.visit = 0
             // A lowered priority cannot be raised again, so the thread exits instead of becoming a spare.
-            if detached?.wasAbandoned ?? false { return }
+            if detached?.wasAbandoned ?? false { break }
         }
-    }
-
-    /// Blocks until this thread owns the executor. Returns false if the executor is stopped first.
-    private func waitForOwnership(_ spare: SpareThread) -> Bool {
-        if spare.hasOwnership.exchange(false, ordering: .acquiring) { return true }
-        spareThreads.withLock { $0.append(spare) }
-        while !isStopped {
-            spare.parker.park(micros: nil)
-            if spare.hasOwnership.exchange(false, ordering: .acquiring) { return true }
-        }
-        return false
+        apus_thread_retire(thread)
+        spareThreads.didEnd(thread)
     }
 
     /// Runs rounds until the thread loses ownership (returns true) or the executor is stopped (returns

@@ -43,7 +43,7 @@ final class LiveActors {
             return
         }
         hibernationsAtTrim = hibernations
-        Thread.start(name: "apus-trim") { apus_allocator_trim() }
+        _ = Thread.startIfPossible(name: "apus-trim") { apus_allocator_trim() }
     }
 }
 

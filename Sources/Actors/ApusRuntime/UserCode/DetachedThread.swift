@@ -3,7 +3,7 @@ import Synchronization
 
 /// A thread that is still in user code after its shard has moved to another thread.
 struct DetachedThread: @unchecked Sendable {
-    // `@unchecked Sendable`: the thread descriptor is never freed, and is only read.
+    // `@unchecked Sendable`: the descriptor is only read, and is not freed while the thread is detached.
     let thread: UnsafeMutablePointer<apus_actor_thread>
     /// The code that the thread is running. It is retained here because the thread may never return.
     let userCode: any UserCode
