@@ -95,7 +95,7 @@ package final class ActorHost: ActorService {
                 shard.partitions.didApply(marks[...], on: shard)
             }
         }
-        for (index, shard) in shards.enumerated() { shard.start(index: index) }
+        Self.start(shards)
         store.start(
             onEvents: { events in
                 for case .lead(let partition, _, _) in events {
@@ -113,6 +113,14 @@ package final class ActorHost: ActorService {
         backfillRequests?.finish()
         stateUpdates?.finish()
         memoryMonitorTask?.cancel()
+    }
+
+    private static func start(_ shards: [Shard]) {
+        let overdueTasks = OverdueTasks()
+        for (index, shard) in shards.enumerated() {
+            shard.executor.overdueTasks = overdueTasks
+            shard.start(index: index)
+        }
     }
 
     /// Groups the items by shard, and runs `body` on each shard with its group.

@@ -68,6 +68,29 @@ extension ProcessTests {
             }
         }
 
+        @Test("A trap inside a shared Swift actor quarantines its cause and ends the process")
+        func trapInSwiftActorEndsProcess() async throws {
+            try await ProcessFixture.with(program: "RogueNode") { fixture in
+                func send(
+                    _ method: HTTPMethod, _ path: String, _ body: String = ""
+                ) async throws -> [String: Any] {
+                    try await HTTPClient().send(
+                        method, "/actors/lookup/\(path)", body, port: fixture.port(), within: .seconds(60)
+                    ).json
+                }
+                let node = try await fixture.startNode()
+                _ = try await send(.PUT, "culprit", "1")
+                _ = try await node.line(containing: "lookup/culprit trapped")
+                _ = try await send(.PUT, "victim", "0")
+                #expect(try await node.waitForExit(within: .seconds(90)) == .exited(70))
+                fixture.forgetNode()
+                try await fixture.startNode()
+                #expect(try await send(.POST, "victim/await")["output"] as? Int == 7)
+                let run = try await send(.GET, "culprit")["run"] as? [String: Any]
+                #expect(run?["status"] as? String == "quarantined")
+            }
+        }
+
         @Test("After a trap inside print, other actors can print and SIGTERM stops the node")
         func trapInPrintKeepsOutputUsable() async throws {
             try await ProcessFixture.with(program: "RogueNode") { fixture in

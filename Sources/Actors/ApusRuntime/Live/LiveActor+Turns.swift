@@ -103,4 +103,6 @@ extension LiveActor: UserCode {
     }
 
     func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) { faults.handleThreadLoss(loss, isTurn: isTurn) }
+
+    func didCauseDeadlock() { faults.quarantineAfterDeadlock() }
 }

@@ -101,6 +101,17 @@ struct CodeFaults: ActorProcedure {
         return crashCount >= RunCore.strikesMax
     }
 
+    /// Quarantines an actor whose trap has blocked a Swift actor, so that it does not block the next process
+    /// too. If the actor is not in memory, it keeps only the strike for that trap.
+    func quarantineAfterDeadlock() {
+        // The trap may have reloaded the actor.
+        guard let current = shard.partition(of: address)?.actors[actor.id] else { return }
+        let reason = "the code of \(address) trapped inside a Swift actor, and blocked its other callers"
+        current.whenOutsideTurn {
+            if current.lifecycle.isActive { current.faults.quarantine(reason) }
+        }
+    }
+
     func quarantine(_ reason: String) {
         guard !actor.lifecycle.isLost, run.record.parking == nil else { return }
         actor.deactivation.park(Parking(cause: .quarantined, reason: reason, since: actor.now.rawValue))

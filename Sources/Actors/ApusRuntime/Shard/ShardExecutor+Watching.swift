@@ -53,6 +53,7 @@ extension ShardExecutor {
         spareThreads.freeEndedThreads { ownerThread.load(ordering: .acquiring) }
         checkDetachedThreads(now)
         let isGrowthPossible = checkMemoryGrowth(now)
+        checkOverdueTasks(now)
         let number = ownerCounter.load(ordering: .acquiring)
         // Treat the first poll as progress, because there is no earlier observation to compare with.
         let isUnchanged =
@@ -201,9 +202,25 @@ extension ShardExecutor {
                 give(loss)
                 continue
             }
-            if !detached.wasAbandoned { post { detached.userCode.didTrap() } }
+            post { [self] in
+                overdueTasks.noteTrap(in: detached.userCode, holdsSwiftActor: trap.holdsSwiftActor, on: self)
+                if !detached.wasAbandoned { detached.userCode.didTrap() }
+            }
             trap.symbolize { give(.trapped($0)) }
         }
+    }
+
+    /// Ends the process if a task stays suspended after a trap and its own cancellation (`OverdueTasks`).
+    private func checkOverdueTasks(_ now: UInt64) {
+        let unfinished = overdueTasks.takeUnfinished(on: self, now: now)
+        guard !unfinished.isEmpty else { return }
+        // Code that occupies a thread is not suspended. `abandonThreads` handles it.
+        let blocking = detachedThreads.withLock { Set($0.values.map { ObjectIdentifier($0.userCode) }) }
+        guard !blocking.isSuperset(of: unfinished) else { return }
+        watchdogHooks?.warn(
+            "code that timed out is still waiting, probably for a Swift actor in which other code trapped")
+        for cause in overdueTasks.takeCauses() { cause.executor.post { cause.actor.didCauseDeadlock() } }
+        apus_shards_declare_deadlock()
     }
 
     /// Abandons the user code that trapped during a round of a simulated shard.

@@ -68,7 +68,8 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     private var steppedTraps: SteppedTraps?
     /// Whether an executor without a thread is outside `step()`, so that its caller may inspect the shard.
     private var isBetweenSteps: Bool = false
-    /// Set these two before the executor starts.
+    /// Set these three before the executor starts.
+    var overdueTasks: OverdueTasks = OverdueTasks()
     var exits: ExitLedger?
     var runningClock: RunningClock = .shared
     /// The watchdog's last observation of this executor. Only the `ShardWatchdog` thread accesses it.

@@ -14,6 +14,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     private let actor: LiveActor
     private let action: RunningAction
     private var task: Task<Void, Never>?
+    private var hasTrapped: Bool = false
     /// The number of blobs that this execution has stored, by content hash. The count is part of a blob's
     /// fingerprint, so that storing the same content twice creates two blobs.
     private var blobCounts: [UInt64: Int] = [:]
@@ -65,7 +66,11 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         actor.cancel(task)
     }
 
-    func abandon() { actor.faults.abandon(self) }
+    func abandon() {
+        let executor = actor.shard.executor
+        if let task, !hasTrapped { executor.overdueTasks.watch(task, of: self, on: executor) }
+        actor.faults.abandon(self)
+    }
 
     // MARK: ActionDriver
 
@@ -194,6 +199,8 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     func blockingTimeLimit(isTurn: Bool) -> Duration? {
         action.stream == nil ? nil : actor.kind.options.actionTimeout
     }
+
+    func didTrap() { hasTrapped = true }
 
     func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) {
         assert(actor.shard.isOnShard)

@@ -7,6 +7,8 @@ struct Trap: Sendable {
     var signal: Int32
     /// Whether memory may be corrupted, so that the process must exit after recording the trap.
     var isFatal: Bool
+    /// Whether the code was isolated to a Swift actor, whose other callers now wait forever.
+    let holdsSwiftActor: Bool
     /// Code addresses on the stack, innermost first.
     private var addresses: [UInt]
     /// The functions in user code that led to the trap. Empty until `symbolized` is called.
@@ -23,6 +25,7 @@ struct Trap: Sendable {
     init(of thread: UnsafeMutablePointer<apus_actor_thread>) {
         signal = thread.pointee.signal
         isFatal = thread.pointee.is_fatal
+        holdsSwiftActor = thread.pointee.holds_swift_actor
         addresses = (0..<thread.pointee.frame_count).map { apus_thread_frame(thread, $0) }
     }
 

@@ -25,7 +25,8 @@
 /// Continuing is safe because Swift's runtime checks stop the code before it corrupts memory. The process
 /// still exits, after trying to commit the strike, in three cases: the signal suggests corruption
 /// (`Trap.isFatal`), a shard has lost `ShardExecutor.trapsMax` threads, or a lock that a trapped thread still
-/// holds causes a deadlock (`SuspectedDeadlock`). `ExitLedger` attributes the exits that cannot be contained.
+/// holds causes a deadlock (`SuspectedDeadlock`, `OverdueTasks`). `ExitLedger` attributes the exits that
+/// cannot be contained.
 protocol UserCode: TaskExecutor {
     /// The actor that owns the code, and that is blamed if the code traps or blocks.
     var blamedActor: any UserCode { get }
@@ -41,12 +42,15 @@ protocol UserCode: TaskExecutor {
     func didTrap()
     /// Called on the shard, on its new thread, when this code has trapped or exceeded `blockingTimeLimit`.
     func didLoseThread(_ loss: ThreadLoss, isTurn: Bool)
+    /// Called on the shard before the process exits because this actor's code trapped inside a Swift actor.
+    func didCauseDeadlock()
 }
 
 extension UserCode {
     var exitMark: ExitMark { 0 }
     func didDetach() {}
     func didTrap() {}
+    func didCauseDeadlock() {}
 }
 
 /// The reason why a thread in user code was abandoned.

@@ -32,6 +32,8 @@ struct apus_actor_thread {
     uint64_t *marker;
     /// The name of the hook that the thread runs, if any.
     const char *name;
+    /// Whether the trapped code was isolated to a Swift actor, which then never runs another job.
+    bool holds_swift_actor;
 };
 
 /// Sets whether `apus_traps_install` may install signal handlers. Installed handlers are not removed.

@@ -158,6 +158,12 @@ final class StepExecution: @unchecked Sendable {
         }
     }
 
+    /// Passes the task of an attempt that has timed out to `OverdueTasks`, unless that attempt has trapped.
+    func watchOverdueTask() {
+        guard let task, trappedAttempt != attempt else { return }
+        host.executor.overdueTasks.watch(task, of: self, on: host.executor)
+    }
+
     /// Cancels the running attempt and ignores its outcome. `reason` is recorded on its span.
     func abandonAttempt(reason: String) {
         host.cancel(task)

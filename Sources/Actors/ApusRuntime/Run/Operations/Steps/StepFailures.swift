@@ -60,6 +60,7 @@ struct StepFailures {
         }
         for ticket in shared.core.overdueSteps(at: time) {
             guard let step = steps[ticket], step.isRunning else { continue }
+            step.watchOverdueTask()
             step.abandonAttempt(reason: "timeout")
             attemptFailed(step, with: Self.timeoutFailure(of: step), isTimeout: true)
             host.report(.attemptAbandoned(step))
