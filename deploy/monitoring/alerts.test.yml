@@ -135,6 +135,17 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: apus }
             exp_annotations: { summary: "7 partitions are under-replicated" }
+  - name: ApusClockDiffers
+    interval: 1m
+    input_series:
+      - { series: 'apus_clock_offset_seconds{job="apus", instance="a:7420"}', values: 0x20 3600x30 }
+    alert_rule_test:
+      - { eval_time: 22m, alertname: ApusClockDiffers }
+      - eval_time: 40m
+        alertname: ApusClockDiffers
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "the time of actors at a:7420 differs from its system clock" }
   - name: ApusNodeSlow
     interval: 1m
     input_series:

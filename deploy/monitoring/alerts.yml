@@ -57,6 +57,12 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "commits of {{ $labels.instance }} are taking more than a second"
+      - alert: ApusClockDiffers
+        expr: apus_clock_offset_seconds > 10
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "the time of actors at {{ $labels.instance }} differs from its system clock"
       - alert: ApusTimersLate
         expr: apus_timer_lateness_seconds > 30
         for: 5m

@@ -68,6 +68,8 @@ extension NodeConfiguration {
     func settingsWithExitLedger(_ logger: Logger) -> HostSettings {
         var settings = settings
         settings.exits = ExitLedger(directory: dataDirectory, ownsProcess: ownsProcess, logger: logger)
+        // A continuous backup must count only measured time toward its retention (D67).
+        if backup != nil { settings.clockStepDelay = nil }
         return settings
     }
 

@@ -16,6 +16,7 @@ extension ActorHost {
             all.timerMicros = max(all.timerMicros, own.timerMicros)
             all.commitMicros = max(all.commitMicros, own.commitMicros)
             all.records += own.records
+            all.clockOffsetMicros = max(all.clockOffsetMicros, own.clockOffsetMicros)
         }
         return [
             NodeMetric(
@@ -28,6 +29,10 @@ extension ActorHost {
             NodeMetric(
                 "apus_uncommitted_records", .gauge, "Records not yet on disk on every in-sync replica.",
                 Double(all.records)),
+            NodeMetric(
+                "apus_clock_offset_seconds", .gauge,
+                "Largest difference between the time of actors and the system clock.",
+                Double(all.clockOffsetMicros) / 1e6),
         ]
     }
 
@@ -135,6 +140,7 @@ extension Shard {
         var timerMicros: UInt64 = 0
         var commitMicros: UInt64 = 0
         var records: UInt64 = 0
+        var clockOffsetMicros: UInt64 = 0
     }
 
     fileprivate var delays: Delays {
@@ -148,6 +154,11 @@ extension Shard {
             delays.records += partition.position.rawValue - partition.committedPosition.rawValue
             delays.commitMicros = max(
                 delays.commitMicros, reading.monotonic - min(reading.monotonic, partition.waitingSince))
+        }
+        let systemTime = Int64(time.clock.reading().wall.rawValue)
+        for partition in partitions.values {
+            let offset = Int64(partition.now(reading).rawValue) - systemTime
+            delays.clockOffsetMicros = max(delays.clockOffsetMicros, offset.magnitude)
         }
         return delays
     }

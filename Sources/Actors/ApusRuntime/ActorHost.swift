@@ -30,6 +30,7 @@ package final class ActorHost: ActorService {
     let scheduleReviews: [ScheduleReview]
     private let timeZonePollTask: Task<Void, any Error>?
     private let memoryMonitorTask: Task<Void, any Error>?
+    private let clockMonitorTask: Task<Void, any Error>?
     private let startedAt: Timestamp
     private let stepStopTimeout: Duration
     private let requestedStopDelay = Mutex(Duration.zero)
@@ -48,7 +49,10 @@ package final class ActorHost: ActorService {
         if settings.tunesAllocator { apus_allocator_configure(settings.retainedBytesMax) }
         apus_traps_allow_handlers(settings.handlesTraps)
         var settings = settings
-        if clock.isRealTime, settings.steppedSeed == nil { settings.runningClock = .shared }
+        let runsFreely = clock.isRealTime && settings.steppedSeed == nil
+        if runsFreely { settings.runningClock = .shared }
+        let adoptingClock = runsFreely ? AdoptingClock(clock, delay: settings.clockStepDelay) : nil
+        let clock = adoptingClock ?? clock
         let definitions = Dictionary(kinds.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
         self.store = store
         self.logger = logger
@@ -73,6 +77,7 @@ package final class ActorHost: ActorService {
         scheduleReviews = shards.map(ScheduleReview.init)
         timeZonePollTask = clock.isRealTime ? ScheduleReview.poll(scheduleReviews) : nil
         memoryMonitorTask = MemoryMonitor.start(shards, settings: settings, logger: logger)
+        clockMonitorTask = adoptingClock?.monitor(shards, logger: logger)
         for (shard, review) in zip(shards, scheduleReviews) {
             shard.courier.sendBatch = { [weak self] batch, done in
                 guard let self else { return done(.unavailable) }
@@ -113,6 +118,7 @@ package final class ActorHost: ActorService {
         backfillRequests?.finish()
         stateUpdates?.finish()
         memoryMonitorTask?.cancel()
+        clockMonitorTask?.cancel()
     }
 
     private static func start(_ shards: [Shard]) {

@@ -59,6 +59,8 @@ package struct HostSettings: Sendable {
     package var usesBusyPolling: Bool = false
     /// Whether to install process-wide signal handlers, so that a trap in user code affects only its actor.
     package var handlesTraps = true
+    /// How long a forward step of the system clock must last before the host adopts it; nil for never.
+    package var clockStepDelay: Duration? = .seconds(600)
     /// Whether the host changes the process-wide settings of the memory allocator.
     package var tunesAllocator = true
     /// The minimum interval between change notifications for an observed actor.

@@ -78,6 +78,7 @@ struct GeneralOptions: SettingGroup {
         node.port = address.port
         node.gateway.origins = try BrowserOrigins(allowing: origins)
         node.checksStoredActors = isDevelopment
+        if isDevelopment { node.settings.clockStepDelay = .zero }
     }
 
     func makeLogger() -> Logger {

@@ -95,6 +95,7 @@ final class OwnedPartition: @unchecked Sendable {
         hash = end.hash
         waitingSince = shard.reading.monotonic
         clock = PartitionClock(last: Timestamp(rawValue: end.time), reading: shard.reading)
+        shard.time.checkLastRecord(of: id, at: end.time, logger: shard.logger)
         guard end.position > .zero || shard.store.startsEmptyLogs else { return }
         var body = ByteWriter()
         body.varint(UInt64(shard.store.identity.incarnation.rawValue))

@@ -277,6 +277,7 @@ final class ShardTime {
     /// earlier than this.
     private(set) var reading: ClockReading
     private var steadyClock: SteadyClock
+    private var futureRecordThrottle: LogThrottle = LogThrottle(every: .seconds(60))
 
     init(_ clock: any HostClock) {
         self.clock = clock
@@ -285,4 +286,17 @@ final class ShardTime {
     }
 
     func read(isSteady: Bool) { reading = isSteady ? steadyClock.smooth(clock.reading()) : clock.reading() }
+
+    /// Warns if a partition's last record is from the future, because its timers wait until that time.
+    func checkLastRecord(of partition: PartitionID, at time: UInt64, logger: Logger) {
+        let now = reading.wall.rawValue
+        guard time > now + ClockStepDetector.toleranceMicros else { return }
+        futureRecordThrottle.logIfDue(reading.monotonic) { _ in
+            logger.warning(
+                """
+                the last record of partition \(partition.rawValue) is \((time - now) / 1_000_000) s ahead of \
+                this node's clock; new timers of its actors wait until the clock has caught up
+                """)
+        }
+    }
 }

@@ -109,7 +109,7 @@ struct Auditor {
         if clockDifference > Timeline.silenceMax {
             backup.alert(
                 "the system clock differs from the clock of the records",
-                detail: "correct the system clock; if it is right, restart the node")
+                detail: "correct the system clock; if it is right and ahead of the records, restart the node")
         }
     }
 

@@ -85,6 +85,7 @@ struct TakeoverTests {
         let stored = node.store.base.actor(at: address, in: node.partition)
         #expect(stored?.id.rawValue == 2)
         #expect(stored?.createdAt == later)
+        #expect(await node.host.metrics().first { $0.name == "apus_clock_offset_seconds" }?.value == 3_600)
         #expect(node.store.base.logEnd(of: node.partition).epoch == Epoch(rawValue: 1))
         try await node.host.stop()
     }

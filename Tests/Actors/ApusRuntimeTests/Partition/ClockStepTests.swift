@@ -1,0 +1,80 @@
+import ApusBase
+import Logging
+import Synchronization
+import Testing
+
+@testable import ApusRuntime
+
+@Suite("D43: steps of the system clock")
+struct ClockStepTests {
+    private static let second: UInt64 = 1_000_000
+    private static let hour: Int64 = 3_600_000_000
+
+    /// The clocks of a machine whose wall clock can be stepped.
+    private final class Machine: HostClock {
+        let time: ManualClock = ManualClock()
+        let offset: Atomic<Int64> = Atomic(0)
+        var isRealTime: Bool { false }
+
+        func reading() -> ClockReading {
+            var reading = time.reading()
+            reading.wall.rawValue = UInt64(Int64(reading.wall.rawValue) + offset.load(ordering: .relaxed))
+            return reading
+        }
+    }
+
+    /// Steps the clock by one offset in each second, and returns the partition time minus the true time.
+    private func errors(delay: Duration?, offsets: [Int64]) -> [Int64] {
+        let machine = Machine()
+        let clock = AdoptingClock(machine, delay: delay)
+        let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+        var steady = SteadyClock(clock.reading())
+        var partition = PartitionClock(last: Timestamp(rawValue: 0), reading: clock.reading())
+        return offsets.map { offset in
+            machine.time.advance(by: .seconds(1))
+            machine.offset.store(offset, ordering: .relaxed)
+            _ = clock.check(logger: logger)
+            let now = partition.advance(to: steady.smooth(clock.reading()))
+            return Int64(now.rawValue) - Int64(machine.time.reading().wall.rawValue)
+        }
+    }
+
+    @Test("A forward step is adopted when it has lasted for the delay", arguments: [0, 60])
+    func lastingStepIsAdopted(seconds: Int) {
+        let errors = errors(delay: .seconds(seconds), offsets: Array(repeating: 8 * Self.hour, count: 70))
+        #expect(errors[..<seconds].allSatisfy { $0.magnitude <= Self.second })
+        #expect(errors[seconds...].allSatisfy { $0 == 8 * Self.hour })
+    }
+
+    @Test("Without a delay, no step is adopted")
+    func stepIsNotAdoptedWithoutDelay() {
+        let errors = errors(delay: nil, offsets: Array(repeating: Self.hour, count: 1_000))
+        #expect(errors.allSatisfy { $0.magnitude <= 10 * Self.second })
+    }
+
+    @Test("Backward steps and short forward steps only slew the time", arguments: 0..<20 as Range<UInt64>)
+    func otherStepsOnlySlew(seed: UInt64) {
+        var random = SplitMix64(seed: seed)
+        var offsets: [Int64] = []
+        for _ in 0..<10 {
+            offsets += Array(
+                repeating: Int64.random(in: 0...Self.hour, using: &random),
+                count: Int.random(in: 1...60, using: &random))
+            offsets += Array(
+                repeating: Int64.random(in: -Self.hour...0, using: &random),
+                count: Int.random(in: 1...200, using: &random))
+        }
+        let errors = errors(delay: .seconds(60), offsets: offsets)
+        #expect(zip(errors, errors.dropFirst()).allSatisfy { ($1 - $0).magnitude <= Self.second / 100 })
+    }
+
+    @Test("Each step is reported once", arguments: [hour, -hour])
+    func stepIsReportedOnce(offset: Int64) {
+        let machine = Machine()
+        var detector = ClockStepDetector(machine.reading(), delay: nil)
+        machine.offset.store(offset, ordering: .relaxed)
+        #expect(detector.observe(machine.reading()) == .stepped(offsetMicros: offset))
+        machine.time.advance(by: .seconds(1))
+        #expect(detector.observe(machine.reading()) == nil)
+    }
+}
