@@ -34,6 +34,7 @@ final class MeshEventRouter: Sendable {
 
     private let drivers = Mutex<MemberDrivers?>(nil)
     private let logger: Logger
+    private let dialFailures: Mutex<DialFailures> = Mutex(DialFailures())
     private let onRejected = Mutex<(@Sendable (MemberFailure) -> Void)?>(nil)
 
     init(_ logger: Logger) { self.logger = logger }
@@ -90,6 +91,7 @@ final class MeshEventRouter: Sendable {
         case .connected(let peer):
             logger.debug("connected to node \(peer.node.rawValue) on lane \(peer.lane)")
             if peer.lane == .control {
+                dialFailures.withLock { $0.recordConnection(to: peer.node) }
                 drivers.control.assumeIsolated { $0.peerConnected(peer.node) }
                 drivers.gossip.assumeIsolated { $0.linkChanged(peer.node) }
             }
@@ -115,12 +117,7 @@ final class MeshEventRouter: Sendable {
             drivers.carrier.assumeIsolated { $0.peerDisconnected(peer.node) }
         case .dialFailed(let node, let address, let lane, let reason, _):
             if let node { drivers.control.assumeIsolated { $0.dialFailed(node, at: address, reason) } }
-            let name = node.map { "node \($0.rawValue)" } ?? "a node"
-            // Log a warning only if an operator must intervene. The mesh rarely retries such dials, so the
-            // warnings do not flood the log.
-            logger.log(
-                level: reason.needsOperator ? .warning : .debug,
-                "cannot reach \(name) at \(address) on lane \(lane): \(reason)")
+            logFailedDial(to: node, at: address, on: lane, reason)
             checkForRejection(reason, drivers)
         case .rejected(let address, let reason):
             logger.log(
@@ -129,6 +126,21 @@ final class MeshEventRouter: Sendable {
             checkForRejection(reason, drivers)
         case .stopped: break
         }
+    }
+
+    /// Logs a warning only if an operator must intervene, because the mesh rarely retries such dials, or once
+    /// for a node that stays unreachable.
+    private func logFailedDial(
+        to node: NodeID?, at address: MeshAddress, on lane: MeshLane, _ reason: LinkCloseReason
+    ) {
+        var isLasting = false
+        if let node, lane == .control {
+            isLasting = dialFailures.withLock { $0.recordFailure(to: node, at: EventLoop.now) }
+        }
+        let name = node.map { "node \($0.rawValue)" } ?? "a node"
+        logger.log(
+            level: reason.needsOperator || isLasting ? .warning : .debug,
+            "cannot reach \(name) at \(address) on lane \(lane): \(reason)")
     }
 
     private func handle(_ frame: Frame, from peer: MeshPeer, _ drivers: MemberDrivers) {

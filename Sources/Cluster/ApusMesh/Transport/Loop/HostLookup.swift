@@ -2,23 +2,14 @@ import ApusClusterCore
 import CApusLibUV
 import Foundation
 
-/// Resolves a host name on libuv's thread pool.
-final class HostLookup {
-    private let request = UnsafeMutablePointer<uv_getaddrinfo_t>.allocate(capacity: 1)
-    private let completion: (Result<[SocketAddress], UVError>) -> Void
+/// The result of resolving a host name.
+enum HostLookup: Sendable {
+    /// The addresses in order of preference. There is at least one.
+    case found([SocketAddress])
+    case failed(reason: String)
 
-    private init(_ whenDone: @escaping (Result<[SocketAddress], UVError>) -> Void) {
-        self.completion = whenDone
-    }
-
-    deinit { request.deallocate() }
-
-    static func start(
-        _ address: MeshAddress, on thread: LoopThread,
-        _ whenDone: @escaping (Result<[SocketAddress], UVError>) -> Void
-    ) {
-        let lookUp = HostLookup(whenDone)
-        lookUp.request.pointee.data = Unmanaged.passRetained(lookUp).toOpaque()
+    /// Calls getaddrinfo(3), which can block for many seconds.
+    static func perform(_ address: MeshAddress) -> HostLookup {
         var hints = addrinfo()
         hints.ai_family = AF_UNSPEC
         #if os(Linux)
@@ -26,26 +17,13 @@ final class HostLookup {
         #else
         hints.ai_socktype = SOCK_STREAM
         #endif
-        let code = uv_getaddrinfo(
-            thread.loop, lookUp.request,
-            { request, status, found in
-                defer { uv_freeaddrinfo(found) }
-                guard let data = request?.pointee.data else { return }
-                let lookUp = Unmanaged<HostLookup>.fromOpaque(data).takeRetainedValue()
-                var addresses: [SocketAddress] = []
-                var next = found
-                while status == 0, let info = next?.pointee {
-                    if let raw = info.ai_addr {
-                        addresses.append(SocketAddress(copying: raw, bytes: Int(info.ai_addrlen)))
-                    }
-                    next = info.ai_next
-                }
-                lookUp.completion(addresses.isEmpty ? .failure(UVError(status)) : .success(addresses))
-            }, address.host, String(address.port), &hints)
-        guard code < 0 else { return }
-        // The lookup did not start, so its callback will never run. Release the reference that was retained
-        // for it.
-        Unmanaged.passUnretained(lookUp).release()
-        whenDone(.failure(UVError(code)))
+        var list: UnsafeMutablePointer<addrinfo>?
+        let code = getaddrinfo(address.host, String(address.port), &hints, &list)
+        guard code == 0, let list else { return .failed(reason: String(cString: gai_strerror(code))) }
+        defer { freeaddrinfo(list) }
+        let addresses: [SocketAddress] = sequence(first: list, next: \.pointee.ai_next).compactMap { entry in
+            entry.pointee.ai_addr.map { SocketAddress(copying: $0, bytes: Int(entry.pointee.ai_addrlen)) }
+        }
+        return addresses.isEmpty ? .failed(reason: "the name has no address") : .found(addresses)
     }
 }

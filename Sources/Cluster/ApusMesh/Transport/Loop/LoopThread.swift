@@ -23,6 +23,8 @@ package final class LoopThread: @unchecked Sendable {
     private var startedAt: UInt64 = 0
     /// Chooses which address of each host name to dial next. Accessed only on this thread.
     var addressRotation = AddressRotation()
+    /// Set before the thread starts.
+    private(set) var resolver: HostResolver?
     private let wakeUpHandle: UnsafeMutablePointer<uv_async_t>
     private let prepareHandle: UnsafeMutablePointer<uv_prepare_t>
     private let checkHandle: UnsafeMutablePointer<uv_check_t>
@@ -75,6 +77,7 @@ package final class LoopThread: @unchecked Sendable {
     /// that it can be deallocated and stop the thread when no actor uses it.
     func start(for owner: EventLoop) {
         self.owner = owner
+        resolver = HostResolver(on: owner)
         let result = uv_loop_init(loop)
         // The mesh cannot run without a loop. Trapping at startup loses no acknowledged data.
         precondition(result == 0, "cannot create a libuv loop: \(UVError(result))")

@@ -3,7 +3,7 @@ import CApusLibUV
 import Foundation
 
 /// An IPv4 or IPv6 socket address.
-package struct SocketAddress {
+package struct SocketAddress: Sendable {
     private var storage = sockaddr_storage()
 
     /// Parses a numeric address. Returns nil for a host name.

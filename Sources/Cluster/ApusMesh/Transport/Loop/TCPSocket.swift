@@ -33,6 +33,8 @@ package final class TCPSocket {
     private var isReading = false
     /// The host name that is being dialled. Nil for a numeric address, and once connected.
     private var hostName: String?
+    /// Why the address that is being dialled may be outdated.
+    private var lookupProblem: String?
     package private(set) var isClosing = false
 
     package init(on thread: LoopThread, for owner: any TCPSocketOwner) {
@@ -61,14 +63,14 @@ package final class TCPSocket {
             guard code == 0 else { return fail("connecting from \(source.address) failed: \(UVError(code))") }
         }
         if let numeric = SocketAddress(numeric: address) { return dial(numeric) }
-        HostLookup.start(address, on: thread) { [self] result in
+        thread.resolver?.resolve(address) { [self] resolution in
             guard !isClosing else { return }
-            switch result {
-            case .success(let found):
-                hostName = address.host
-                if let chosen = thread.addressRotation.choose(found, of: address.host) { dial(chosen) }
-            case .failure(let error): fail("cannot resolve \(address.host): \(error)")
+            guard let chosen = thread.addressRotation.choose(resolution.addresses, of: address.host) else {
+                return fail(resolution.problem ?? "\(address.host) has no address")
             }
+            hostName = address.host
+            lookupProblem = resolution.problem
+            dial(chosen)
         }
     }
 
@@ -88,13 +90,20 @@ package final class TCPSocket {
         // was retained for it.
         Unmanaged.passUnretained(self).release()
         request.deallocate()
-        fail(UVError(code).connectFailureMessage)
+        failToConnect(UVError(code))
+    }
+
+    /// Fails a dial. A refusal at an outdated address says nothing about the peer, so it must not match
+    /// `LinkCloseReason.isConnectionRefused`.
+    private func failToConnect(_ error: UVError) {
+        let message = error.connectFailureMessage
+        fail(lookupProblem.map { "\($0); at its last known address, \(message)" } ?? message)
     }
 
     private func handleConnectResult(_ status: CInt) {
         guard !isClosing else { return }
         guard status == 0 else {
-            return fail(UVError(status).connectFailureMessage)
+            return failToConnect(UVError(status))
         }
         hostName = nil
         owner?.socketConnected()
