@@ -3,12 +3,12 @@ import ApusBase
 import ApusProtocol
 import ApusRuntime
 import ApusServer
-import ApusStorage
 import Foundation
 import Logging
 import Testing
 
 @testable import ApusCLI
+@testable import ApusStorage
 
 private struct Plain: DurableActor {}
 private struct Kinds: Registry { let plain = Plain() }
@@ -51,6 +51,27 @@ final class DatabaseFileTests {
             let row = try connection.statement(sql)
             return try row.step() ? row.text(at: 0) : nil
         }
+    }
+
+    @Test("A file whose pages have reserved bytes, as on macOS, is imported", arguments: [1_024, 4_096])
+    func fileWithReservedBytesIsImported(pageBytes: Int) async throws {
+        let path = scratchDirectory + "/files/app.db"
+        do {
+            let program = try Connection(path: path, create: true)
+            try program.execute("PRAGMA page_size = \(pageBytes)")
+            try program.reserveChecksums()
+            try program.execute("CREATE TABLE t (body); INSERT INTO t VALUES (randomblob(50000))")
+        }
+        try #require(try Data(contentsOf: URL(filePath: path))[20] > 0)
+        try await withNode { node, address in
+            try await node.replaceDatabase(of: address, with: try ImportSource(path: path))
+            _ = try await node.query("INSERT INTO t SELECT body FROM t", on: address, write: true)
+            let file = try ExportFile(path: path)
+            _ = try await node.exportDatabase(of: address, write: file.write)
+            try file.finish()
+        }
+        #expect(try text("SELECT '' || sum(length(body)) FROM t", in: path) == "100000")
+        #expect(try text("PRAGMA integrity_check", in: path) == "ok")
     }
 
     @Test("A file of several chunks survives import, restart and export; no log is modified or left over")

@@ -25,9 +25,8 @@ final class ImportSource {
             guard header.count == Self.headerBytes else {
                 throw OperatorFailure.ended("\(name) is truncated")
             }
-            // Convert the file if it has a journal, a page size other than 4096 (header bytes 16 and 17), or
-            // reserved space in each page (byte 20).
-            if hasLog || header[16] != 0x10 || header[17] != 0 || header[20] != 0 { try makeNormalizedCopy() }
+            // Convert the file if it has a journal, or a page size other than 4096 (header bytes 16 and 17).
+            if hasLog || header[16] != 0x10 || header[17] != 0 { try makeNormalizedCopy() }
             initialModificationDate = modificationDate
             let opened = try FileHandle(forReadingFrom: URL(filePath: path))
             file = opened

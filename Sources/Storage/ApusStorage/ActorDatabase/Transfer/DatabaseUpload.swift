@@ -41,9 +41,10 @@ final class DatabaseUpload {
     private func checkHeader() throws(DatabaseError) {
         let header = try file.read(Self.headerBytes, at: 0)
         guard header.starts(with: "SQLite format 3\0".utf8) else { throw Self.notADatabase }
-        // Bytes 16 and 17 are the page size, 18 and 19 the journal mode, and 20 the reserved bytes of a page.
+        // Bytes 16 and 17 are the page size, and 18 and 19 the journal mode. Pages may have reserved bytes,
+        // as those of Apple's SQLite do.
         let pageBytes = Int(header[16]) << 8 | Int(header[17])
-        guard pageBytes == PageDelta.pageBytes, header[18] == 1, header[19] == 1, header[20] == 0 else {
+        guard pageBytes == PageDelta.pageBytes, header[18] == 1, header[19] == 1 else {
             throw DatabaseError(
                 .value,
                 "the file must have a page size of \(PageDelta.pageBytes) bytes and must not be in WAL mode")
