@@ -14,6 +14,16 @@ static inline int apus_bind_text_copy(sqlite3_stmt *statement, int index, const 
 static inline int apus_keep_log_on_close(sqlite3 *database) {
     return sqlite3_db_config(database, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, (int *)0);
 }
+/// Gives a connection the defaults of SQLite's own distribution, which Apple's library changes. SQL dumps
+/// rely on them. Returns an SQLite result code.
+static inline int apus_use_standard_options(sqlite3 *database) {
+    int code = sqlite3_db_config(database, SQLITE_DBCONFIG_LEGACY_ALTER_TABLE, 0, (int *)0);
+    if (code == SQLITE_OK) code = sqlite3_db_config(database, SQLITE_DBCONFIG_DEFENSIVE, 0, (int *)0);
+    int keeps_log = 0;
+    // A database in memory does not implement this control.
+    sqlite3_file_control(database, "main", SQLITE_FCNTL_PERSIST_WAL, &keeps_log);
+    return code;
+}
 /// Sets the connection's pool of small allocations: `count` slots of `size` bytes.
 static inline int apus_set_lookaside(sqlite3 *database, int size, int count) {
     return sqlite3_db_config(database, SQLITE_DBCONFIG_LOOKASIDE, (void *)0, size, count);

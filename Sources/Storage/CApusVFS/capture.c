@@ -247,7 +247,23 @@ static int vfs_now_in_days(sqlite3_vfs *vfs, double *now) {
 static const char settings[] =
     "PRAGMA page_size=4096; PRAGMA locking_mode=EXCLUSIVE; PRAGMA journal_mode=MEMORY;"
     "PRAGMA synchronous=OFF; PRAGMA cache_spill=OFF; PRAGMA temp_store=MEMORY; PRAGMA secure_delete=OFF;"
-    "PRAGMA mmap_size=0;";
+    "PRAGMA mmap_size=0; PRAGMA recursive_triggers=OFF;";
+
+/// The options that affect an actor's SQL. Their defaults depend on how SQLite was compiled.
+static const struct { int option, value; } options[] = {
+    {SQLITE_DBCONFIG_ENABLE_FKEY, 1},
+    {SQLITE_DBCONFIG_ENABLE_TRIGGER, 1},
+    {SQLITE_DBCONFIG_ENABLE_VIEW, 1},
+    {SQLITE_DBCONFIG_TRUSTED_SCHEMA, 1},
+    // Stored schemas and released programs may have strings in double quotes.
+    {SQLITE_DBCONFIG_DQS_DDL, 1},
+    {SQLITE_DBCONFIG_DQS_DML, 1},
+    // Apple enables this, so that renaming a table breaks its views and triggers.
+    {SQLITE_DBCONFIG_LEGACY_ALTER_TABLE, 0},
+    {SQLITE_DBCONFIG_LEGACY_FILE_FORMAT, 0},
+    // Prevents SQL from writing to the schema table and to the shadow tables of virtual tables.
+    {SQLITE_DBCONFIG_DEFENSIVE, 1},
+};
 
 /// The cache size also bounds the memory that one sort uses.
 static const char scratch_settings[] =
@@ -307,9 +323,9 @@ int apus_capture_open(
         code = made->scratch_directory ? sqlite3_exec(*database, scratch_settings, NULL, NULL, NULL)
                                        : SQLITE_NOMEM;
     }
-    if (code == SQLITE_OK) code = sqlite3_db_config(*database, SQLITE_DBCONFIG_ENABLE_FKEY, 1, (int *)0);
-    // Prevents SQL from writing to the schema table and to the shadow tables of virtual tables.
-    if (code == SQLITE_OK) code = sqlite3_db_config(*database, SQLITE_DBCONFIG_DEFENSIVE, 1, (int *)0);
+    for (size_t index = 0; code == SQLITE_OK && index < sizeof options / sizeof *options; index++) {
+        code = sqlite3_db_config(*database, options[index].option, options[index].value, (int *)0);
+    }
     if (code == SQLITE_OK) {
         *capture = made;
         return code;

@@ -50,6 +50,7 @@ public struct RogueRegistry: Registry {
     public let lookup: Lookup = Lookup()
     public let poison = Poison()
     public let gatekeeper = Gatekeeper()
+    public let renamer: Renamer = Renamer()
 
     public init() { self.init(Rogue(bugFix: Rogue.BugFix()), gate: "") }
     public init(_ rogue: Rogue, gate: String) {

@@ -74,7 +74,8 @@ package final class Connection {
     ) throws(SQLiteError) {
         let flags = flags | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE
         var opened: OpaquePointer?
-        let code = sqlite3_open_v2(name, &opened, flags, vfs)
+        var code = sqlite3_open_v2(name, &opened, flags, vfs)
+        if code == SQLITE_OK { code = apus_use_standard_options(opened) }
         guard code == SQLITE_OK, let opened else {
             let error = SQLiteError(code, on: opened, operation: "open \(path)")
             // A handle is returned even for most failures and must be closed (sqlite3_open documentation).
