@@ -1,5 +1,6 @@
 import ApusBase
 import ApusProtocol
+import ApusStorage
 import ApusWorkflowCore
 
 extension ActorHost {
@@ -79,6 +80,10 @@ extension ActorHost {
             ),
         ]
         metrics += gauges.map { NodeMetric($0.0, .gauge, $0.1, Double($0.2)) }
+        metrics.append(
+            NodeMetric(
+                "apus_sqlite_info", .gauge, "Always 1. The label `version` is the version of SQLite.", 1,
+                labels: ["version": Connection.libraryVersion]))
         let completed = total.runsEnded - total.runsFailed - total.runsCancelled
         let ends = [
             ("completed", completed), ("failed", total.runsFailed), ("cancelled", total.runsCancelled),

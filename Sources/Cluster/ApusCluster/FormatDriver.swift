@@ -25,6 +25,8 @@ package actor FormatDriver {
     private let logger: Logger
     private var timer: MeshTimer?
     private var lastVersion: FormatVersion?
+    /// The SQLite version that each peer last reported.
+    private var sqliteVersions: [NodeID: String] = [:]
     private var report: NodeReport = NodeReport()
     /// Nil while a measurement is in progress.
     private var ticksUntilMeasurement: Int? = 1
@@ -58,10 +60,23 @@ package actor FormatDriver {
 
     func receive(_ frame: Frame, from peer: MeshPeer) {
         do {
-            upgrade.receive(try FormatStatus.decode(frame.payload), from: peer.node, over: Self.link(peer))
+            let status = try FormatStatus.decode(frame.payload)
+            upgrade.receive(status, from: peer.node, over: Self.link(peer))
+            if let version = status.sqliteVersion { compareSQLiteVersion(version, of: peer.node) }
         } catch {
             logger.error("cannot decode the format status of node \(peer.node.rawValue): \(error)")
         }
+    }
+
+    /// Warns once if a peer has another SQLite, because a failover can then change how an actor's SQL runs.
+    private func compareSQLiteVersion(_ version: String, of node: NodeID) {
+        let previous = sqliteVersions.updateValue(version, forKey: node)
+        guard version != previous, version != Connection.libraryVersion else { return }
+        logger.warning(
+            """
+            node \(node.rawValue) has SQLite \(version), but this node has \(Connection.libraryVersion); \
+            SQL that works on one node can fail on the other, so install the same version on both
+            """)
     }
 
     private static func link(_ peer: MeshPeer) -> FormatUpgrade.Link {
@@ -77,6 +92,7 @@ package actor FormatDriver {
         upgrade.recordMarkedVersion(store.markedVersion ?? .v1)
         upgrade.setLowOnDisk(store.isLowOnDisk)
         if map.formatVersion >= .v6 { updateReport(map) }
+        if map.formatVersion >= .v7 { upgrade.setSQLiteVersion(Connection.libraryVersion) }
         let isLeader = control.assumeIsolated { $0.isLeader }
         let effects = upgrade.tick(map, isLeader: isLeader) { [transport] node in
             transport.assumeIsolated { $0.peer(node, on: .control) }.map { Self.link($0) }

@@ -3,7 +3,7 @@ import ApusBase
 /// A node's release and format versions, as it reports them to every other member.
 ///
 ///     version u8 | release string | supported u8 | automatic u8 | marked u8 | requested u8 | [low disk u8]
-///     | [report]
+///     | [report] | [SQLite version string]
 ///
 /// A later release may append fields, which this decoder skips.
 package struct FormatStatus: Hashable, Sendable {
@@ -25,6 +25,8 @@ package struct FormatStatus: Hashable, Sendable {
     package var isLowOnDisk = false
     /// The node's disk space and broken links. Requires format version 6.
     package var report: NodeReport?
+    /// The version of the node's SQLite library. It is encoded only after a report, from format version 7.
+    package var sqliteVersion: String?
 
     package init(
         release: String, supported: FormatVersion, automatic: FormatVersion, marked: FormatVersion = .v1,
@@ -46,6 +48,7 @@ package struct FormatStatus: Hashable, Sendable {
         }
         if isLowOnDisk || report != nil { writer.byte(isLowOnDisk ? 1 : 0) }
         report?.encode(into: &writer)
+        if report != nil, let sqliteVersion { writer.string(sqliteVersion) }
         return writer.bytes
     }
 
@@ -60,6 +63,7 @@ package struct FormatStatus: Hashable, Sendable {
         if status.supportedVersion >= .v6, reader.peek() != nil {
             status.report = try NodeReport(from: &reader)
         }
+        if status.supportedVersion >= .v7, reader.peek() != nil { status.sqliteVersion = try reader.string() }
         return status
     }
 }

@@ -85,6 +85,8 @@ package struct FormatUpgrade: Sendable {
         localStatus.markedVersion = max(localStatus.markedVersion, version)
     }
 
+    package mutating func setSQLiteVersion(_ version: String) { localStatus.sqliteVersion = version }
+
     package mutating func setLowOnDisk(_ isLow: Bool) { localStatus.isLowOnDisk = isLow }
 
     package mutating func setReport(_ report: NodeReport) { localStatus.report = report }

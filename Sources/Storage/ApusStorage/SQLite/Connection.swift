@@ -66,6 +66,9 @@ package final class Connection {
         try self.init(path: path, name: path, flags: SQLITE_OPEN_READONLY)
     }
 
+    /// The version of the SQLite library that this process has loaded, such as `3.40.1`.
+    package static let libraryVersion: String = String(cString: sqlite3_libversion())
+
     /// Whether the text ends with a complete SQL statement.
     package static func isComplete(_ sql: String) -> Bool { sqlite3_complete(sql) != 0 }
 

@@ -135,4 +135,15 @@ import Testing
         #expect(status.encoded().starts(with: [1, 1, 49, 6, 6, 1, 1, 0, 2, 3, 4, 1, 5, 1, 7, 8, 9, 1, 4]))
         #expect(try FormatStatus.decode(status.encoded()) == status)
     }
+
+    @Test("From format version 7, the SQLite version follows the report")
+    func sqliteVersionFollowsReport() throws {
+        var status = FormatStatus(release: "1", supported: .v7, automatic: .v7)
+        status.report = NodeReport()
+        #expect(try FormatStatus.decode(status.encoded()) == status)
+        let withoutVersion = status.encoded()
+        status.sqliteVersion = "3.9"
+        #expect(status.encoded() == withoutVersion + [3, 51, 46, 57])
+        #expect(try FormatStatus.decode(status.encoded()) == status)
+    }
 }
