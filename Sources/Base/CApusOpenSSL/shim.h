@@ -1,5 +1,7 @@
 #pragma once
+#include <stdint.h>
 #include <string.h>
+#include <time.h>
 #include <openssl/bio.h>
 #include <openssl/bn.h>
 #include <openssl/crypto.h>
@@ -78,6 +80,20 @@ static inline int apus_only_uri(const X509 *certificate, char *text, int capacit
     }
     GENERAL_NAMES_free(names);
     return uris == 1 ? length : -1;
+}
+
+/// Converts a time to seconds since 1970, or to 0 if it is invalid. From OpenSSL 4, `ASN1_TIME` is opaque, so
+/// Swift cannot name it.
+static inline int64_t apus_seconds(const ASN1_TIME *time) {
+    struct tm parts;
+    memset(&parts, 0, sizeof parts);
+    return time != NULL && ASN1_TIME_to_tm(time, &parts) == 1 ? (int64_t)timegm(&parts) : 0;
+}
+static inline int64_t apus_not_before(const X509 *certificate) {
+    return apus_seconds(X509_get0_notBefore(certificate));
+}
+static inline int64_t apus_not_after(const X509 *certificate) {
+    return apus_seconds(X509_get0_notAfter(certificate));
 }
 
 /// The reason of a packed error code.

@@ -19,8 +19,8 @@ package struct Certificate: Hashable, Sendable {
         self.der = der
         fingerprint = Digest.sha256(der)
         identity = Self.identity(of: handle)
-        notBefore = Self.time(X509_get0_notBefore(handle))
-        notAfter = Self.time(X509_get0_notAfter(handle))
+        notBefore = Self.time(seconds: apus_not_before(handle))
+        notAfter = Self.time(seconds: apus_not_after(handle))
     }
 
     package init(pem: [UInt8]) throws(CertificateError) {
@@ -119,10 +119,8 @@ package struct Certificate: Hashable, Sendable {
         return peer.flatMap { identity(of: $0) }
     }
 
-    private static func time(_ time: UnsafePointer<ASN1_TIME>?) -> Timestamp {
-        var parts = tm()
-        guard let time, ASN1_TIME_to_tm(time, &parts) == 1 else { return Timestamp(rawValue: 0) }
-        return Timestamp(rawValue: UInt64(clamping: timegm(&parts)) * 1_000_000)
+    private static func time(seconds: Int64) -> Timestamp {
+        Timestamp(rawValue: UInt64(clamping: seconds) * 1_000_000)
     }
 }
 
