@@ -45,6 +45,13 @@ class ChartTests(Sandbox):
                 self.assertNotEqual(result.returncode, 0)
                 self.assertRegex(result.stderr, name)
 
+    def test_ipv6_applies_to_every_listener(self) -> None:
+        for secret, name in {"''": "APUS_LISTEN", "certificate": "APUS_LISTEN_TLS"}.items():
+            with self.subTest(name):
+                found = self.containers(f"{{ipv6: true, tls: {{secret: {secret}}}}}")
+                self.assertIn({"name": name, "value": "[::]:7420"}, found["node"]["env"])
+                self.assertIn({"name": "APUS_MESH", "value": "[::]:7430"}, found["node"]["env"])
+
     def test_other_spellings_of_values_are_accepted(self) -> None:
         found = self.containers(
             "{x-size: &size 20971520Ki, storage: {size: *size}, replicas: '5', zones: 'true',"

@@ -70,14 +70,14 @@ public enum ApusNode {
         let signals = StopSignals()
         let data = "data in \(configuration.dataDirectory)"
         let (port, securePort, stop) = try await start(registry, configuration, logger)
-        printLine("listening on \(configuration.host):\(port), \(data)")
+        let address = ListenAddress(host: configuration.host, port: port).meshAddress
+        printLine("listening on \(address), \(data)")
         if let secure = configuration.gateway.tlsListener, let securePort {
-            printLine(
-                "with TLS on \(secure.host):\(securePort)\(secure.isOnlyPort ? ", no plain-text port" : "")")
+            let secureAddress = ListenAddress(host: secure.host, port: securePort).meshAddress
+            printLine("with TLS on \(secureAddress)\(secure.isOnlyPort ? ", no plain-text port" : "")")
         }
         if options.general.isDevelopment, configuration.gateway.servesInspector {
             let scheme = options.general.listener.address == nil ? "https" : "http"
-            let address = ListenAddress(host: configuration.host, port: port).meshAddress
             printLine("the inspector is at \(scheme)://\(address)/")
         }
         let name = await signals.next()

@@ -21,6 +21,8 @@ oneMachine: false
 # Spreads the nodes over zones, and the replicas of each partition with them. Kubernetes must copy the zone
 # label to pods, which needs version 1.35 or the feature gate PodTopologyLabelsAdmission.
 zones: false
+# Listens on IPv6 as well as IPv4. Set it if IPv6 is the cluster's only or primary address family.
+ipv6: false
 # Options of `cluster-init`, such as [--replication-factor, 3]. They apply only to a new cluster.
 initOptions: []
 

@@ -7,6 +7,9 @@
 {{/* A name for 127.0.0.1 that matches the certificate. After a restart, DNS can return a pod's old address. */}}
 {{- define "apus.localName" }}localhost.{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc{{ end }}
 
+{{/* The host that listens on every address of a pod. */}}
+{{- define "apus.anyHost" }}{{ if .Values.ipv6 }}[::]{{ else }}0.0.0.0{{ end }}{{ end }}
+
 {{/* A value as a quoted string. `quote` alone would write a large number in exponent notation. */}}
 {{- define "apus.string" }}{{ ternary . (toJson .) (kindIs "string" .) | toJson }}{{ end }}
 
@@ -89,18 +92,18 @@ env:
   - name: APUS_OPERATOR_TOKEN
     {{- include "apus.operatorToken" . | nindent 4 }}
   - {name: APUS_DATA, value: /var/lib/apus/data}
-  - {name: APUS_MESH, value: "0.0.0.0:7430"}
+  - {name: APUS_MESH, value: "{{ include "apus.anyHost" . }}:7430"}
   - {name: APUS_ADVERTISE, value: "$(POD_NAME).{{ .Release.Name }}-nodes:7430"}
   # Clients connect to an actor's owner directly, also from other namespaces.
   - {name: APUS_ADVERTISE_CLIENTS, value: {{ trimPrefix "http://" $address | quote }}}
   {{- if .Values.tls.secret }}
   - {name: APUS_LISTEN, value: none}
-  - {name: APUS_LISTEN_TLS, value: "0.0.0.0:7420"}
+  - {name: APUS_LISTEN_TLS, value: "{{ include "apus.anyHost" . }}:7420"}
   - {name: APUS_TLS_CERTIFICATE, value: /etc/apus/tls/tls.crt}
   - {name: APUS_TLS_KEY, value: /etc/apus/tls/tls.key}
   - {name: APUS_NODE, value: "https://{{ include "apus.localName" . }}:7420"}
   {{- else }}
-  - {name: APUS_LISTEN, value: "0.0.0.0:7420"}
+  - {name: APUS_LISTEN, value: "{{ include "apus.anyHost" . }}:7420"}
   {{- end }}
   {{- if .Values.zones }}
   - name: APUS_ZONE
