@@ -19,7 +19,7 @@ PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting ApusAgents ApusMo
 SWIFT_SOURCES = Package.swift Sources $(filter-out Tests/Released/,$(wildcard Tests/*/)) Examples Benchmarks/Sources Template
 # These scripts must also run on macOS, so they use only POSIX sh.
 POSIX_SCRIPTS = Scripts/build-quietly Scripts/install-missing Scripts/new-project Template/project/apus \
-	Template/project/dev clients/python/run-tests
+	Template/project/dev clients/python/run-tests deploy/build-image deploy/wait-for-cluster
 # Test targets that need no sockets, child processes or long simulations.
 FAST_TESTS = ^Apus(\w+Core|Base|Protocol|Transport)Tests\.
 # All debug goals share one folder and one set of flags, so each module is compiled once. The flags shorten the
@@ -125,7 +125,7 @@ lint: ## Check the Swift, Python and shell sources without changing files
 	@./Scripts/install-missing dash python3 python3-venv shellcheck
 	shellcheck --shell sh $(POSIX_SCRIPTS)
 	for script in $(POSIX_SCRIPTS); do dash -n $$script || exit 1; done
-	shellcheck deploy/build-image deploy/wait-for-cluster Scripts/test-containers Scripts/test-deploy \
+	shellcheck Scripts/test-containers Scripts/test-deploy \
 		Scripts/check-arm64 Scripts/simulate Scripts/test-quietly Tests/Deploy/local-cluster
 	shellcheck --external-sources Examples/Library/run deploy/chaos/remote-steps deploy/chaos/scale
 	swift format lint --strict --parallel --recursive $(SWIFT_SOURCES)
