@@ -86,6 +86,8 @@ new: deps ## Create the project NAME=shop beside this clone (options: APUS=URL, 
 
 deps: ## Install missing C libraries
 	@command -v swift > /dev/null || { echo "Swift 6.3 or newer is required: https://swift.org/install" >&2; exit 1; }
+	@! swift --version 2> /dev/null | grep -E 'Swift version ([1-5]\.|6\.[0-2]([^0-9]|$$))' >&2 || \
+		{ echo "Swift 6.3 or newer is required: https://swift.org/install" >&2; exit 1; }
 	@./Scripts/install-missing $(DEBIAN_PACKAGES)
 	@[ "$$(uname)" != Darwin ] || pkg-config --exists libuv openssl 2> /dev/null || \
 		{ echo "C libraries are missing. Run: brew install libuv openssl@3 pkgconf" >&2; exit 1; }

@@ -32,9 +32,9 @@ package struct IndexEntry: Hashable, Sendable {
     /// The actor's search index terms, except those of the `queued` and `attention` fields.
     package var terms: [[UInt8]] {
         let terms = IndexTerms(kind: address.kind.name, key: KeyCoding.encode(address.key))
-        return [IndexRange.keys(of: terms.kind).prefix + terms.key]
-            + terms.runTerms(run, createdAt: createdAt)
-            + terms.attributeTerms(attributes)
+        let keyTerm: [UInt8] = IndexRange.keys(of: terms.kind).prefix + terms.key
+        let runTerms: [[UInt8]] = terms.runTerms(run, createdAt: createdAt)
+        return [keyTerm] + runTerms + terms.attributeTerms(attributes)
     }
 }
 
