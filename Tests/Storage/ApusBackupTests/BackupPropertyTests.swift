@@ -361,7 +361,7 @@ struct BackupPropertyTests {
         let archive = URL(filePath: #filePath + "/../../../Released/63f6237f-continuous-backup.tar.gz")
             .standardized
         let tar = try Process.run(
-            URL(filePath: "/bin/tar"), arguments: ["-xzf", archive.path, "-C", directory])
+            URL(filePath: "/usr/bin/env"), arguments: ["tar", "-xzf", archive.path, "-C", directory])
         tar.waitUntilExit()
         try #require(tar.terminationStatus == 0)
         for (time, count) in [("2026-12-29T01:16:55.5Z", 1), (nil, 111)] as [(String?, Int)] {

@@ -7,8 +7,12 @@ public enum Misdeed: String, Codable, Sendable, CaseIterable {
     /// Writes where it must not.
     case wild
 
-    /// Those that no process ends by.
-    public static let survived = allCases.filter { $0 != .wild }
+    /// The bugs that do not end the process. Only Linux contains failed casts and stack overflows.
+    #if os(Linux)
+    public static let survived: [Misdeed] = allCases.filter { $0 != .wild }
+    #else
+    public static let survived: [Misdeed] = [.overflow, .index, .missing, .endless, .blocking]
+    #endif
 
     /// Whether the code would eventually continue.
     public var isHold: Bool { self == .endless || self == .blocking }

@@ -139,6 +139,8 @@ struct EncodingTests {
         #expect(try PayloadCoding.encode(boxes, previous: before, &memory) != nil)
     }
 
+    // Only Linux provides the layout of structs.
+    #if os(Linux)
     @Test("Only changed elements are encoded again")
     func onlyChangedElementsAreEncodedAgain() async throws {
         #expect(ValueLayout.of(Line.self) != nil && ValueLayout.of(Book.AssortedValues.self) != nil)
@@ -154,4 +156,5 @@ struct EncodingTests {
             }
         }
     }
+    #endif
 }

@@ -87,12 +87,12 @@ extension ReleasingLog.Lines {
 
 /// A resource whose deinitializer blocks until the test releases it.
 private final class SlowToClose: Sendable {
-    static let closeStarted = DispatchSemaphore(value: 0)
+    static let hasStartedClosing: Atomic<Bool> = Atomic(false)
     static let closePermit = DispatchSemaphore(value: 0)
     let uses = Atomic<Int>(0)
 
     deinit {
-        Self.closeStarted.signal()
+        Self.hasStartedClosing.store(true, ordering: .relaxed)
         Self.closePermit.wait()
     }
 }
@@ -100,11 +100,13 @@ private final class SlowToClose: Sendable {
 extension WatchTests {
     @Test("A slow deinitializer after a timed-out step does not block the shard", .timeLimit(.minutes(1)))
     func slowDeinitDoesNotBlockShard() async throws {
-        let (lines, mayEnd) = (ReleasingLog.Lines(), DispatchSemaphore(value: 0))
+        final class Flag: Sendable { let isSet: Atomic<Bool> = Atomic(false) }
+        let lines = ReleasingLog.Lines()
+        let mayEnd = Flag()
         let lab = Lab(EffectLog()) { workflow, _ in
             _ = try? await workflow.step("late", retry: .never, timeout: .milliseconds(5)) {
                 [resource = SlowToClose()] in
-                while mayEnd.wait(timeout: .now()) == .timedOut { await Task.yield() }
+                while !mayEnd.isSet.load(ordering: .relaxed) { await Task.yield() }
                 resource.uses.add(1, ordering: .relaxed)
             }
             try await workflow.turn("go on") { $0.state.count += 1 }
@@ -120,8 +122,8 @@ extension WatchTests {
             try await host.perform(ActorRequest(target: address, operation: .action("count", input: .null)))
         }
         while try await count() != .output(Payload("1")) { try await Task.sleep(for: .milliseconds(1)) }
-        mayEnd.signal()
-        while SlowToClose.closeStarted.wait(timeout: .now()) == .timedOut { await Task.yield() }
+        mayEnd.isSet.store(true, ordering: .relaxed)
+        while !SlowToClose.hasStartedClosing.load(ordering: .relaxed) { await Task.yield() }
         // The shard must still respond while the deinitializer blocks.
         #expect(try await count() == .output(Payload("1")))
         SlowToClose.closePermit.signal()
