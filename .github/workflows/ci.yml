@@ -36,6 +36,20 @@ jobs:
           Scripts/install-missing make pkg-config
       - run: make ${{ matrix.goal }}
 
+  arm64:
+    name: make test on arm64 (not yet verified)
+    runs-on: ubuntu-24.04-arm
+    container: swift:6.3-bookworm
+    timeout-minutes: 90
+    # Remove this line, and update docs/start/install.md, when the job has passed.
+    continue-on-error: true
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: Scripts/install-missing make pkg-config
+      - run: make test
+
   containers:
     name: make ${{ matrix.goal }}
     # The runner has Docker and kind. Swift runs only inside the image build.
