@@ -35,6 +35,11 @@ extension ActorHost {
         }.min()
     }
 
+    /// The size of the messages that the outboxes have in memory. Call it between rounds.
+    package var outboxMemoryBytes: Int {
+        shards.reduce(0) { $0 + $1.courier.budget.usage.recentBytes + $1.courier.budget.usage.pageBytes }
+    }
+
     /// Checks every run in memory, and the outbox of every partition. Call it between rounds.
     package func assertInvariants() {
         for shard in shards {

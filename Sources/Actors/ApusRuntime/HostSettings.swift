@@ -51,6 +51,9 @@ package struct HostSettings: Sendable {
     /// How long a message waits while it would add to a full outbox or to a full backlog of steps. It is then
     /// delivered anyway, because draining them may depend on later messages of its stream.
     package var blockedStreamTimeout: Duration
+    /// The memory for unacknowledged messages to other actors, divided evenly among the shards. Further
+    /// messages are only on disk.
+    package var outboxMemoryBytesMax: Int = 64 << 20
     /// How long a graceful stop waits for running steps before it cancels them.
     package var stepStopTimeout: Duration
     /// The kinds whose runs this host pauses until an operator resumes them; `*` matches all kinds.

@@ -56,7 +56,11 @@ extension FuzzTarget {
         try? inbox.restore(id: id, value: value)
         var outbox = OutboxCore()
         guard (try? outbox.restore(id: id, value: value)) != nil else { return nil }
-        let shipments = outbox.takeBatches(from: PartitionID(rawValue: 1), committed: .zero, now: 0)
+        let shipments = outbox.streamsNeedingPages.compactMap { stream in
+            outbox.page(of: stream, bytesMax: 1).flatMap {
+                try? outbox.takeBatch(of: $0, items: [(id, value)], from: PartitionID(rawValue: 1), now: 0)
+            }
+        }
         for shipment in shipments {
             let result = BatchResult.received(through: shipment.batch.lastNumber, isHeld: false)
             _ = outbox.handleResult(result, of: shipment.stream, attempt: shipment.attempt, now: 1)

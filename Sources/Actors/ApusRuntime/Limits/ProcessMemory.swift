@@ -102,7 +102,8 @@ extension HostSettings {
         runningStepsMax = min(runningStepsMax, max(1, share / bytesPerRunningStep))
         unpagedStepsMax = min(unpagedStepsMax, max(1, share / bytesPerWaitingStep))
         liveActorsMax = min(liveActorsMax, max(1, share / bytesPerActor / shards))
-        // Records get half of the remaining quarter.
+        // Records get half of the remaining quarter, and outboxes half of the rest.
         backlogBytesMax = min(backlogBytesMax, share / 2)
+        outboxMemoryBytesMax = min(outboxMemoryBytesMax, share / 4)
     }
 }

@@ -1,6 +1,7 @@
 import ApusActorCore
 import ApusBase
 import ApusProtocol
+import DequeModule
 
 /// Sends messages to a partition that another node owns.
 package protocol PartitionCarrier: Sendable {
@@ -20,17 +21,33 @@ final class Courier {
     var duePartitions: Set<PartitionID> = []
     /// The time until which a backup has suspended the delivery of incoming messages.
     var pausedUntil: ContinuousClock.Instant?
+    /// The shard's share of `HostSettings.outboxMemoryBytesMax`.
+    var budget: OutboxBudget
+    /// The streams that wait for room in the budget to read a page. They take turns, so that none starves.
+    private var pageRequests: Deque<(partition: PartitionID, stream: OutboxCore.Stream)> = []
+
+    init(_ settings: HostSettings) {
+        budget = OutboxBudget(bytesMax: settings.outboxMemoryBytesMax / settings.shards)
+    }
 
     var isDeliveryPaused: Bool { pausedUntil.map { ContinuousClock.now < $0 } ?? false }
 
     /// Sends the pending messages of all due partitions. Called at the end of each round.
     func sendPending(on shard: Shard) {
-        guard !duePartitions.isEmpty else { return }
+        guard !duePartitions.isEmpty || !pageRequests.isEmpty else { return }
         let partitions = duePartitions.sorted()
         duePartitions.removeAll(keepingCapacity: true)
         for partition in partitions where !shard.isStopping {
             shard.partitions[partition]?.outbox.sendPending()
         }
+        while !shard.isStopping, let bytesMax = budget.pageBytesMax, let next = pageRequests.popFirst() {
+            shard.partitions[next.partition]?.outbox.sendPage(of: next.stream, bytesMax: bytesMax)
+        }
+    }
+
+    /// Has a stream's next page sent at the end of a round, once the budget has room for it.
+    func requestPage(of stream: OutboxCore.Stream, in partition: PartitionID) {
+        pageRequests.append((partition, stream))
     }
 
     /// Resends the messages for a destination without further delay.

@@ -6,15 +6,23 @@ import Logging
 
 /// The messages from a partition's actors to other actors. A message is stored in its turn's record, sent
 /// after the commit (R17), and resent until the destination acknowledges it (W60).
+///
+/// Messages stay in memory only within the shard's `OutboxBudget`. The others are read from the state store.
 final class Outbox {
     /// The number of acknowledged messages at which a separate record is written to delete them. Below it,
     /// they are deleted with the partition's next record, or after `trimMicros`.
     private static let trimThreshold: UInt64 = 256
     private static let trimMicros: UInt64 = 1_000_000
+    /// The number of items in one read at a takeover. Each can have a payload of 1 MiB.
+    private static let itemsPerRead: Int = 16
 
     private unowned let partition: OwnedPartition
     private let shard: Shard
     private var core = OutboxCore()
+    /// The part of the shard's budget that this outbox uses.
+    private var chargedUsage: OutboxBudget.Usage = OutboxBudget.Usage()
+    /// The streams that wait for memory or for the state store before their next page is read.
+    private var streamsAwaitingPages: Set<OutboxCore.Stream> = []
     /// When to force the deletion of acknowledged messages, in microseconds of the monotonic clock.
     private var trimAt: UInt64?
     /// The actors that have sent messages despite a full outbox, grouped by destination partition. Each actor
@@ -26,12 +34,25 @@ final class Outbox {
         shard = partition.shard
     }
 
-    /// Loads the messages that the previous owner left.
+    /// Counts the messages that the previous owner left.
     func load() throws {
-        for item in try shard.store.items(of: .partition, in: partition.id, space: .outbox) {
-            try core.restore(id: item.id, value: item.body)
-        }
+        try StoredItems(store: shard.store, actor: .partition, partition: partition.id)
+            .forEachItem(in: .outbox, pageCount: Self.itemsPerRead) { item in
+                try core.restore(id: item.id, value: item.body)
+                return .more
+            }
         if !core.isEmpty { shard.courier.busyPartitions.insert(partition.id) }
+    }
+
+    /// Releases the messages and their budget at the end of the epoch.
+    func end() {
+        core = OutboxCore()
+        updateBudget()
+    }
+
+    private func updateBudget() {
+        let usage = partition.hasEnded ? OutboxBudget.Usage() : core.usage
+        shard.courier.budget.replace(exchange(&chargedUsage, with: usage), with: usage)
     }
 
     // MARK: Posting
@@ -74,7 +95,10 @@ final class Outbox {
             !message.isResponse && !message.target.isLimit && shard.kinds[message.target.kind.name] == nil
             && shard.store.formatVersion >= .v4
         let destination = shard.ring.partition(of: message.target)
-        let (number, operation) = core.post(message, to: destination, at: partition.position.next)
+        let (number, operation) = core.post(
+            message, to: destination, at: partition.position.next,
+            fitsInMemory: shard.courier.budget.hasRoom(for: message.byteCount))
+        updateBudget()
         let isUnawaited: Bool = message.isSend || message.isOneWay
         if isUnawaited, !message.target.isLimit, !core.hasRoom(for: 0, 0, to: destination) {
             overflows[destination, default: [:]][message.actorID] = message.target
@@ -109,9 +133,15 @@ final class Outbox {
     }
 
     /// Removes the messages of a record that was rejected.
-    func withdraw() { core.withdraw(at: partition.position.next) }
+    func withdraw() {
+        core.withdraw(at: partition.position.next)
+        updateBudget()
+    }
 
-    func assertInvariants() { core.assertInvariants() }
+    func assertInvariants() {
+        core.assertInvariants()
+        assert(chargedUsage == core.usage, "all messages in memory count against the budget")
+    }
 
     /// Adds the deletion of acknowledged messages to a record.
     func trim(in body: inout TurnBody) {
@@ -132,10 +162,59 @@ final class Outbox {
             shard.settings.rules.contains(.outboxAfterCommit)
             ? partition.committedPosition : partition.position
         for shipment in core.takeBatches(from: partition.id, committed: committed, now: now) {
-            shard.courier.sendBatch(shipment.batch) { [partition] result in
-                partition.shard.executor.post { partition.outbox.handleResult(result, of: shipment) }
-            }
+            send(shipment)
+            if shard.courier.budget.isScarce { core.evictIfFailing(shipment.stream) }
         }
+        updateBudget()
+        for stream in core.streamsNeedingPages where streamsAwaitingPages.insert(stream).inserted {
+            shard.courier.requestPage(of: stream, in: partition.id)
+        }
+        armTimer()
+    }
+
+    /// Reads the next batch of a stream from the state store, and sends it.
+    func sendPage(of stream: OutboxCore.Stream, bytesMax: Int) {
+        guard streamsAwaitingPages.remove(stream) != nil, partition.isServing,
+            let page = core.page(of: stream, bytesMax: bytesMax)
+        else { return }
+        let now = shard.reading.monotonic
+        let position = min(page.position, partition.position)
+        let isApplied = shard.store.appliedPosition(of: partition.id) >= position
+        do {
+            let items = try shard.store.items(
+                from: page.firstID, through: page.lastID, of: .partition, in: partition.id, space: .outbox)
+            guard isApplied || !items.isEmpty else {
+                requestPage(of: stream, afterApplying: position)
+                return
+            }
+            let pairs = items.map { (id: $0.id, value: $0.body) }
+            send(try core.takeBatch(of: page, items: pairs, from: partition.id, now: now))
+        } catch {
+            partition.logReadFailure(error, tryingTo: "read the outbox of")
+            core.postpone(page, now: now)
+        }
+        updateBudget()
+        armTimer()
+    }
+
+    private func requestPage(of stream: OutboxCore.Stream, afterApplying position: LogPosition) {
+        streamsAwaitingPages.insert(stream)
+        partition.whenCommittedAndApplied(position) { [partition] in
+            partition.shard.courier.requestPage(of: stream, in: partition.id)
+        }
+    }
+
+    private func send(_ shipment: OutboxCore.OutgoingBatch) {
+        // Do not capture the batch, whose memory is released when the attempt ends.
+        let stream = shipment.stream
+        let attempt = shipment.attempt
+        shard.courier.sendBatch(shipment.batch) { [partition] result in
+            partition.shard.executor.post { partition.outbox.handleResult(result, of: stream, attempt) }
+        }
+    }
+
+    private func armTimer() {
+        let now = shard.reading.monotonic
         guard let due = [core.nextDue, trimAt].compactMap({ $0 }).min() else {
             return partition.timers.cancel(.partition)
         }
@@ -143,18 +222,20 @@ final class Outbox {
         partition.timers.schedule(.partition, at: shard.reading.wall.rawValue + (due > now ? due - now : 0))
     }
 
-    private func handleResult(_ result: BatchResult, of shipment: OutboxCore.OutgoingBatch) {
+    private func handleResult(_ result: BatchResult, of stream: OutboxCore.Stream, _ attempt: UInt64) {
         guard !shard.isStopping, partition.isServing else { return }
         let now = shard.reading.monotonic
-        let lost = core.handleResult(result, of: shipment.stream, attempt: shipment.attempt, now: now)
+        let lost = core.handleResult(result, of: stream, attempt: attempt, now: now)
+        if shard.courier.budget.isScarce { core.evictIfFailing(stream) }
+        updateBudget()
+        let destination = stream.destination
         if lost > 0 {
             shard.logger.error(
                 """
-                partition \(shipment.batch.destination.rawValue) received \(lost) messages from partition \
+                partition \(destination.rawValue) received \(lost) messages from partition \
                 \(partition.id.rawValue) that are missing from this log; the log has lost records
                 """)
         }
-        let destination = shipment.batch.destination
         if !overflows.isEmpty, core.hasRoom(for: 1, 0, to: destination) { overflows[destination] = nil }
         if core.untrimmedCount >= Self.trimThreshold {
             partition.record([])
@@ -167,6 +248,7 @@ final class Outbox {
     /// Clears the retry delay for `destination`. Returns whether the outbox has any unacknowledged messages.
     func retry(to destination: PartitionID) -> Bool {
         core.retry(to: destination)
+        updateBudget()
         return !core.isEmpty
     }
 

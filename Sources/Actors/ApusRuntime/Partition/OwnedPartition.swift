@@ -212,6 +212,11 @@ final class OwnedPartition: @unchecked Sendable {
         requestApply()
     }
 
+    /// Like `whenApplied`, for a position that may not be committed yet.
+    func whenCommittedAndApplied(_ position: LogPosition, _ then: @escaping () -> Void) {
+        shard.whenCommitted(self, .call { [self] in whenApplied(position, then) })
+    }
+
     func pagedItems(in space: ItemSpace) -> PagedItems {
         PagedItems(space) { [store = shard.store, id] in
             try store.items(from: $0, limit: $1, of: .partition, in: id, space: space).map {
@@ -363,6 +368,7 @@ final class OwnedPartition: @unchecked Sendable {
         shard.partitions.pendingStartCount.subtract(starts, ordering: .relaxed)
         shard.round.withdraw(id)
         actors.abortAll()
+        outbox.end()
         claims.end()
         leases.end()
         shard.liveActors.capacity.deferredStarts.removeAll(of: self)

@@ -15,6 +15,24 @@ protocol ActorStorage: Sendable {
     func items(from id: [UInt8], limit: Int, in space: ItemSpace) throws -> [StoredItem]
 }
 
+/// Whether a scan of stored items continues.
+enum ScanStep { case more, stop }
+
+extension ActorStorage {
+    /// Visits the items of a space in order, and keeps at most `pageCount` of them in memory.
+    func forEachItem(in space: ItemSpace, pageCount: Int, _ visit: (StoredItem) throws -> ScanStep) throws {
+        var first: [UInt8] = []
+        while true {
+            let page = try items(from: first, limit: pageCount, in: space)
+            for item in page {
+                guard try visit(item) == .more else { return }
+            }
+            guard page.count == pageCount, let last = page.last else { return }
+            first = last.id + [0]
+        }
+    }
+}
+
 /// The interface of the actor that all parts use. A part that needs more refines this protocol.
 protocol PartHost: AnyObject {
     var address: ActorAddress { get }

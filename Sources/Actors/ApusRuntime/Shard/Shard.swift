@@ -28,7 +28,7 @@ final class Shard: @unchecked Sendable {
     let partitions: PartitionTable
     let liveActors: LiveActors
     let round = ShardRound()
-    let courier = Courier()
+    let courier: Courier
     let gracefulStop = GracefulStop()
     let openDatabases = OpenDatabases()
     /// The earliest deadline of each partition.
@@ -55,6 +55,7 @@ final class Shard: @unchecked Sendable {
         self.settings = settings
         self.logger = logger
         time = ShardTime(clock)
+        courier = Courier(settings)
         partitions = PartitionTable(on: executor)
         liveActors = LiveActors(StepCapacity(settings, store: store))
         let seed = settings.steppedSeed.map { ~$0 &+ UInt64(index) }

@@ -189,6 +189,37 @@ struct MessageStreamTests {
         #expect(throws: WireError.self) { try restored.restore(id: [1], value: answer) }
     }
 
+    @Test("A restored outbox uses no memory, and reads one message at a time after a failure")
+    func restoredMessagesArePaged() throws {
+        var table = ItemTable()
+        var old = OutboxCore()
+        for number in 1...5 as ClosedRange<UInt64> {
+            table.perform([old.post(Self.message(number), to: Self.remotePartition, at: .zero).operation])
+        }
+        var outbox = OutboxCore()
+        for item in table.items { try outbox.restore(id: item.id, value: item.value) }
+        #expect(outbox.count == 5 && outbox.usage == OutboxBudget.Usage())
+
+        let size = Self.message(1).byteCount
+        var now: UInt64 = 0
+        func sendPage(isAccepted: Bool) throws -> MessageBatch {
+            now += OutboxCore.retryMicros.upperBound
+            #expect(outbox.takeBatches(from: Self.localPartition, committed: .zero, now: now).isEmpty)
+            let page = try #require(outbox.page(of: Self.requestStream, bytesMax: 3 * size))
+            let sent = try outbox.takeBatch(
+                of: page, items: table.items(of: page), from: Self.localPartition, now: now)
+            #expect(outbox.usage.pageBytes == sent.batch.messages.count * size)
+            let result: BatchResult =
+                isAccepted ? .received(through: sent.batch.lastNumber, isHeld: false) : .unavailable
+            _ = outbox.handleResult(result, of: sent.stream, attempt: sent.attempt, now: now)
+            #expect(outbox.usage == OutboxBudget.Usage())
+            return sent.batch
+        }
+        #expect(try sendPage(isAccepted: false) == Self.batch(1...3))
+        #expect(try sendPage(isAccepted: true) == Self.batch(1...1))
+        #expect(try sendPage(isAccepted: true) == Self.batch(2...4, acknowledged: 1))
+    }
+
     /// Simulates two partitions on a network that drops, duplicates and reorders batches. Both crash and lose
     /// their uncommitted records.
     @Test(
@@ -201,6 +232,14 @@ struct MessageStreamTests {
         try world.drain()
         #expect(world.appliedNumbers == Array(1...world.sentCount))
         #expect(world.sentCount > 20)
+    }
+}
+
+extension ItemTable {
+    func items(of page: OutboxCore.Page) -> [(id: [UInt8], value: [UInt8])] {
+        items.filter {
+            !$0.id.lexicographicallyPrecedes(page.firstID) && !page.lastID.lexicographicallyPrecedes($0.id)
+        }
     }
 }
 
@@ -237,12 +276,14 @@ private struct StreamWorld {
         switch random.next() % 16 {
         case 0, 1, 2: post()
         case 3, 4: commitSource()
-        case 5, 6: ship()
+        case 5, 6: try ship()
         case 7, 8, 9: receive(random.next() % 4 == 0)
         case 10, 11: commitTarget()
         case 12, 13: deliverResult(random.next() % 4 == 0)
         case 14 where random.next() % 3 == 0: try crashSource()
         case 15 where random.next() % 3 == 0: try crashTarget()
+        case 14: postAndWithdraw()
+        case 15: outbox.evictIfFailing(MessageStreamTests.requestStream)
         default: break
         }
         outbox.assertInvariants()
@@ -256,12 +297,13 @@ private struct StreamWorld {
         for _ in 0..<200 {
             now += 1_000_000
             commitSource()
-            ship()
+            try ship()
             while !batches.isEmpty { receive(false) }
             commitTarget()
             while !results.isEmpty { deliverResult(false) }
         }
         #expect(outbox.isEmpty)
+        #expect(outbox.usage == OutboxBudget.Usage())
         record(outbox.trim(), [])
         commitSource()
         #expect(sourceTable.items.count == 1, "only the line is left")
@@ -279,12 +321,23 @@ private struct StreamWorld {
             let number = sentCount + UInt64(sourceLog.reduce(0) { $0 + $1.numbers.count } + numbers.count) + 1
             let posted = outbox.post(
                 MessageStreamTests.message(number), to: MessageStreamTests.remotePartition,
-                at: LogPosition(rawValue: sourcePosition + 1))
+                at: LogPosition(rawValue: sourcePosition + 1), fitsInMemory: random.next() % 6 != 0)
             #expect(posted.number == number)
             numbers.append(number)
             operations.append(posted.operation)
         }
         record(operations, numbers)
+    }
+
+    /// Posts messages for a record that is then rejected.
+    private mutating func postAndWithdraw() {
+        let position = LogPosition(rawValue: sourcePosition + 1)
+        for _ in 0..<(1 + random.next() % 3) {
+            _ = outbox.post(
+                MessageStreamTests.message(0), to: MessageStreamTests.remotePartition, at: position,
+                fitsInMemory: random.next() % 2 == 0)
+        }
+        outbox.withdraw(at: position)
     }
 
     private mutating func commitSource() {
@@ -295,9 +348,19 @@ private struct StreamWorld {
         sourceLog.removeAll()
     }
 
-    private mutating func ship() {
+    private mutating func ship() throws {
         let committed = LogPosition(rawValue: sourcePosition - UInt64(sourceLog.count))
         batches += outbox.takeBatches(from: MessageStreamTests.localPartition, committed: committed, now: now)
+        for stream in outbox.streamsNeedingPages {
+            let page = try #require(outbox.page(of: stream, bytesMax: Int(random.next() % 4_000)))
+            let items = sourceTable.items(of: page)
+            guard !items.isEmpty else {
+                #expect(page.position > committed, "a page is missing only until its record is applied")
+                continue
+            }
+            let source = MessageStreamTests.localPartition
+            batches.append(try outbox.takeBatch(of: page, items: items, from: source, now: now))
+        }
     }
 
     private mutating func receive(_ again: Bool) {

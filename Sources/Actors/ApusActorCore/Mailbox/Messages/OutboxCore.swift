@@ -7,6 +7,8 @@ import ApusBase
 /// message is stored in its turn's record, and sent once that record is committed (R17). Each stream has at
 /// most one batch in flight, which is resent until it is acknowledged. A later record deletes the
 /// acknowledged messages.
+///
+/// A message that does not fit in the `OutboxBudget` is dropped from memory, and later read as part of a page.
 package struct OutboxCore: Sendable {
     package struct Stream: Hashable, Comparable, Sendable {
         package var destination: PartitionID
@@ -32,36 +34,16 @@ package struct OutboxCore: Sendable {
     /// The range of the retry delay, in microseconds. The delay doubles with each failure.
     package static let retryMicros: ClosedRange<UInt64> = 20_000...5_000_000
 
-    private struct Entry: Sendable {
-        var message: ActorMessage
-        /// The log position of the record that stores the message.
-        var position: LogPosition
+    /// The stored messages to read for a stream's next batch.
+    package struct Page: Sendable {
+        package var stream: Stream
+        package var firstID: [UInt8]
+        package var lastID: [UInt8]
+        /// The state store has all messages of the page once it has applied this position.
+        package var position: LogPosition
     }
 
-    private struct State: Sendable {
-        /// The highest message number that the destination has acknowledged.
-        var lastAcknowledged: UInt64 = 0
-        /// The highest message number that has been deleted from storage.
-        var lastTrimmed: UInt64 = 0
-        /// The messages after `lastAcknowledged`, in order.
-        var entries: [Entry] = []
-        var bytes = 0
-        var attempt: (number: UInt64, until: UInt64)?
-        var failureCount: UInt64 = 0
-        /// The earliest time of the next attempt, or 0 for no delay.
-        var retryAt: UInt64 = 0
-
-        var lastNumber: UInt64 { lastAcknowledged + UInt64(entries.count) }
-        var lastPosition: LogPosition { entries.last?.position ?? .zero }
-
-        mutating func fail(at now: UInt64) {
-            attempt = nil
-            failureCount = min(failureCount + 1, 16)
-            retryAt = now + min(retryMicros.lowerBound << (failureCount - 1), retryMicros.upperBound)
-        }
-    }
-
-    private var streams: [Stream: State] = [:]
+    private var streams: [Stream: OutboxStream] = [:]
     /// The streams with pending messages.
     private var pendingStreams: Set<Stream> = []
     private var nextAttempt: UInt64 = 1
@@ -69,6 +51,9 @@ package struct OutboxCore: Sendable {
     package private(set) var untrimmedCount: UInt64 = 0
     /// The streams whose acknowledged messages are still stored.
     private var untrimmedStreams: Set<Stream> = []
+    /// The number of messages that are not in memory.
+    private var pagedCount: Int = 0
+    package private(set) var usage: OutboxBudget.Usage = OutboxBudget.Usage()
 
     package init() {}
 
@@ -76,109 +61,179 @@ package struct OutboxCore: Sendable {
     package var isEmpty: Bool { pendingStreams.isEmpty }
 
     /// The number of unacknowledged messages.
-    package var count: Int { pendingStreams.reduce(0) { $0 + (streams[$1]?.entries.count ?? 0) } }
+    package var count: Int { pendingStreams.reduce(0) { $0 + (streams[$1]?.count ?? 0) } }
 
-    /// Loads a stored item. Items must be loaded in identifier order.
+    /// Changes a stream, and updates the totals.
+    private mutating func update<Value>(_ stream: Stream, _ body: (inout OutboxStream) -> Value) -> Value {
+        var state = streams.removeValue(forKey: stream) ?? OutboxStream()
+        let oldUsage = state.usage
+        let wasEmpty = state.isEmpty
+        pagedCount -= state.pagedCount
+        let value = body(&state)
+        pagedCount += state.pagedCount
+        usage.replace(oldUsage, with: state.usage)
+        if wasEmpty, !state.isEmpty { pendingStreams.insert(stream) }
+        if !wasEmpty, state.isEmpty { pendingStreams.remove(stream) }
+        streams[stream] = state
+        return value
+    }
+
+    /// Registers a stored item, without keeping its message. Items must be loaded in identifier order.
     package mutating func restore(id: [UInt8], value: [UInt8]) throws(WireError) {
         let (stream, number) = try Self.readID(id)
-        var state = streams.removeValue(forKey: stream) ?? State()
-        if number == 0 {
+        guard number > 0 else {
             var reader = try ByteReader(versioned: value, "outbox watermark", newest: Self.version)
-            state.lastAcknowledged = try reader.varint().validatedCounter("a message's number")
+            let acknowledged = try reader.varint().validatedCounter("a message's number")
             try reader.finish()
-            guard state.entries.isEmpty else { throw .invalid("a stream's watermark follows its messages") }
-            state.lastTrimmed = state.lastAcknowledged
-        } else {
-            guard number == state.lastNumber + 1 else {
-                throw .invalid("message \(number) of a stream follows message \(state.lastNumber)")
+            guard !pendingStreams.contains(stream) else {
+                throw .invalid("a stream's watermark follows its messages")
             }
-            let message = try ActorMessage.decode(value)
-            guard message.flow == stream.flow else {
-                throw .invalid("a message is in the stream for the opposite direction")
+            update(stream) { state in
+                state.lastAcknowledged = acknowledged
+                state.lastTrimmed = acknowledged
             }
-            state.entries.append(Entry(message: message, position: .zero))
-            state.bytes += message.byteCount
-            pendingStreams.insert(stream)
+            return
         }
-        streams[stream] = state
+        let message = try Self.decode(id: id, value: value, after: streams[stream]?.lastNumber ?? 0)
+        update(stream) { state in
+            state.append(message, at: .zero)
+            state.evict()
+        }
+    }
+
+    /// Decodes a stored message, and checks that it follows the message with the number `previous`.
+    private static func decode(
+        id: [UInt8], value: [UInt8], after previous: UInt64
+    ) throws(WireError) -> ActorMessage {
+        let (stream, number) = try readID(id)
+        guard number == previous + 1 else {
+            throw .invalid("message \(number) of a stream follows message \(previous)")
+        }
+        let message = try ActorMessage.decode(value)
+        guard message.flow == stream.flow else {
+            throw .invalid("a message is in the stream for the opposite direction")
+        }
+        return message
     }
 
     /// Returns whether a stream has room for `count` more messages with a total size of `bytes`.
     package func hasRoom(
         for count: Int, _ bytes: Int, to destination: PartitionID, flow: MessageFlow = .request
     ) -> Bool {
-        guard let state = streams[Stream(destination: destination, flow: flow)], !state.entries.isEmpty
+        guard let state = streams[Stream(destination: destination, flow: flow)], !state.isEmpty
         else { return count <= Self.countMax }
-        return state.entries.count + count <= Self.countMax && state.bytes + bytes <= Self.bytesMax
+        return state.count + count <= Self.countMax && state.bytes + bytes <= Self.bytesMax
+    }
+
+    /// Returns whether a destination has acknowledged the request with a number.
+    package func isAcknowledged(_ number: UInt64, by destination: PartitionID) -> Bool {
+        guard let state = streams[Stream(destination: destination, flow: .request)] else { return false }
+        return state.lastAcknowledged >= number
     }
 
     /// Adds a message that will be stored in the record at `position`.
+    /// - Parameter fitsInMemory: If false, the message and the earlier ones of its stream are paged.
     /// - Returns: its number in its stream, and the operation to add to that record.
     package mutating func post(
-        _ message: ActorMessage, to destination: PartitionID, at position: LogPosition
+        _ message: ActorMessage, to destination: PartitionID, at position: LogPosition,
+        fitsInMemory: Bool = true
     ) -> (number: UInt64, operation: TurnOperation) {
         let stream = Stream(destination: destination, flow: message.flow)
-        var state = streams.removeValue(forKey: stream) ?? State()
-        assert(state.lastPosition <= position, "a stream's messages are in log order")
-        state.entries.append(Entry(message: message, position: position))
-        state.bytes += message.byteCount
-        let number = state.lastNumber
-        streams[stream] = state
-        pendingStreams.insert(stream)
+        let number = update(stream) { state in
+            state.append(message, at: position)
+            if !fitsInMemory { state.evict() }
+            return state.lastNumber
+        }
         return (number, .ofPartition(.put(.outbox, id: Self.id(stream, number), message.encoded())))
     }
 
     /// Removes the messages that were posted for the record at `position`, when that record is discarded.
     package mutating func withdraw(at position: LogPosition) {
-        for stream in pendingStreams {
-            guard var state = streams.removeValue(forKey: stream) else { continue }
-            while state.entries.last?.position == position {
-                state.bytes -= state.entries.removeLast().message.byteCount
-            }
-            if state.entries.isEmpty { pendingStreams.remove(stream) }
-            streams[stream] = state
-        }
+        for stream in pendingStreams { update(stream) { $0.withdraw(at: position) } }
+    }
+
+    /// Drops a stream's messages from memory if its last batch has failed.
+    package mutating func evictIfFailing(_ stream: Stream) {
+        update(stream) { state in if state.failureCount > 0 { state.evict() } }
     }
 
     /// Returns the batches to send now: the committed messages of each stream that has no batch in flight.
+    /// Streams whose next message is paged are listed in `streamsNeedingPages` instead.
     package mutating func takeBatches(
         from source: PartitionID, committed: LogPosition, now: UInt64
     ) -> [OutgoingBatch] {
         var shipments: [OutgoingBatch] = []
         for stream in pendingStreams.sorted() {
-            guard var state = streams[stream] else { continue }
-            if let attempt = state.attempt {
-                guard attempt.until <= now else { continue }
-                // The attempt timed out, so resend the batch. The destination ignores any messages that it
-                // has already applied.
-                state.attempt = nil
-            } else if state.retryAt > now {
+            guard let due = streams[stream].map({ $0.attempt?.deadline ?? $0.retryAt }), due <= now else {
                 continue
             }
-            state.retryAt = 0
-            var messages: [ActorMessage] = []
-            var bytes = 0
-            for entry in state.entries {
-                guard entry.position <= committed, messages.count < MessageBatch.messagesMax,
-                    bytes < MessageBatch.targetByteCount
-                else { break }
-                messages.append(entry.message)
-                bytes += entry.message.byteCount
+            let messages = update(stream) { state in
+                // Resend a batch that has timed out. The destination ignores any messages that it has
+                // already applied.
+                if state.attempt != nil { state.failureCount = max(state.failureCount, 1) }
+                state.attempt = nil
+                state.retryAt = 0
+                return state.recentBatch(committed: committed)
             }
-            if !messages.isEmpty {
-                assert(state.attempt == nil, "a stream has at most one batch in flight")
-                state.attempt = (nextAttempt, now + Self.resendTimeoutMicros)
-                let batch = MessageBatch(
-                    source: source, destination: stream.destination, flow: stream.flow,
-                    acknowledged: state.lastAcknowledged, first: state.lastAcknowledged + 1,
-                    messages: messages)
-                shipments.append(OutgoingBatch(batch: batch, attempt: nextAttempt))
-                nextAttempt += 1
-            }
-            streams[stream] = state
+            guard !messages.isEmpty else { continue }
+            shipments.append(beginAttempt(messages, of: stream, from: source, pageBytes: 0, now: now))
         }
         return shipments
     }
+
+    private mutating func beginAttempt(
+        _ messages: [ActorMessage], of stream: Stream, from source: PartitionID, pageBytes: Int, now: UInt64
+    ) -> OutgoingBatch {
+        let attempt = OutboxStream.Attempt(
+            number: nextAttempt, deadline: now + Self.resendTimeoutMicros, pageBytes: pageBytes)
+        nextAttempt += 1
+        let acknowledged = update(stream) { state in
+            assert(state.attempt == nil, "a stream has at most one batch in flight")
+            state.attempt = attempt
+            return state.lastAcknowledged
+        }
+        let batch = MessageBatch(
+            source: source, destination: stream.destination, flow: stream.flow, acknowledged: acknowledged,
+            first: acknowledged + 1, messages: messages)
+        return OutgoingBatch(batch: batch, attempt: attempt.number)
+    }
+
+    // MARK: Pages
+
+    /// The streams whose next batch is due, and must be read from the state store.
+    package var streamsNeedingPages: [Stream] {
+        guard pagedCount > 0 else { return [] }
+        return pendingStreams.filter { streams[$0]?.needsPage == true }.sorted()
+    }
+
+    /// Returns the next page of a stream, or nil if the stream does not need one now.
+    package func page(of stream: Stream, bytesMax: Int) -> Page? {
+        guard let state = streams[stream], state.needsPage else { return nil }
+        let last = state.lastAcknowledged + UInt64(state.pageCount(bytesMax: bytesMax))
+        return Page(
+            stream: stream, firstID: Self.id(stream, state.lastAcknowledged + 1),
+            lastID: Self.id(stream, last), position: state.lastRecord.position)
+    }
+
+    /// Returns the batch for the first items of a page. The state store has only committed records, so the
+    /// items may be sent (R17).
+    package mutating func takeBatch(
+        of page: Page, items: [(id: [UInt8], value: [UInt8])], from source: PartitionID, now: UInt64
+    ) throws(WireError) -> OutgoingBatch {
+        guard !items.isEmpty else { throw .invalid("a stored message is missing") }
+        let acknowledged = streams[page.stream]?.lastAcknowledged ?? 0
+        var messages: [ActorMessage] = []
+        for (id, value) in items {
+            messages.append(try Self.decode(id: id, value: value, after: acknowledged + UInt64(messages.count)))
+        }
+        let bytes = messages.reduce(0) { $0 + $1.byteCount }
+        return beginAttempt(messages, of: page.stream, from: source, pageBytes: bytes, now: now)
+    }
+
+    /// Delays a stream whose page could not be read.
+    package mutating func postpone(_ page: Page, now: UInt64) { update(page.stream) { $0.fail(at: now) } }
+
+    // MARK: Results
 
     /// Handles the destination's response to a batch.
     /// - Returns: The number of messages that the destination acknowledged beyond the last message in this
@@ -186,34 +241,26 @@ package struct OutboxCore: Sendable {
     package mutating func handleResult(
         _ result: BatchResult, of stream: Stream, attempt: UInt64, now: UInt64
     ) -> UInt64 {
-        guard var state = streams[stream] else { return 0 }
-        defer {
-            streams[stream] = state
-            if state.entries.isEmpty { pendingStreams.remove(stream) }
-        }
-        let isCurrent = state.attempt?.number == attempt
+        guard let known = streams[stream].map({ ($0.lastAcknowledged, $0.lastNumber) }) else { return 0 }
+        let (acknowledged, lastNumber) = known
         guard case .received(let through, let isHeld) = result else {
-            if isCurrent { state.fail(at: now) }
+            update(stream) { state in if state.attempt?.number == attempt { state.fail(at: now) } }
             return 0
         }
-        let lost = through > state.lastNumber ? through - state.lastNumber : 0
-        // Remove the acknowledged messages even if the response belongs to an earlier attempt.
-        if through > state.lastAcknowledged {
-            let arrived = Int(min(UInt64(state.entries.count), through - state.lastAcknowledged))
-            for entry in state.entries.prefix(arrived) { state.bytes -= entry.message.byteCount }
-            state.entries.removeFirst(arrived)
-            assert(!state.entries.isEmpty || state.bytes == 0, "an empty stream uses no capacity")
-            untrimmedCount += through - state.lastAcknowledged
-            untrimmedStreams.insert(stream)
-            state.lastAcknowledged = through
-            state.failureCount = 0
-        }
-        if isCurrent {
+        update(stream) { state in
+            // Remove the acknowledged messages even if the response belongs to an earlier attempt.
+            if through > acknowledged { state.acknowledge(through: through) }
+            // The timeout of an empty stream is never checked, so its attempt must end now.
+            guard state.attempt?.number == attempt || state.isEmpty else { return }
             state.attempt = nil
             state.retryAt = 0
             if isHeld { state.fail(at: now) }
         }
-        return lost
+        if through > acknowledged {
+            untrimmedCount += through - acknowledged
+            untrimmedStreams.insert(stream)
+        }
+        return through > lastNumber ? through - lastNumber : 0
     }
 
     /// Clears the backoff and any attempt in flight for `destination`, so that the next `takeBatches` resends
@@ -221,16 +268,19 @@ package struct OutboxCore: Sendable {
     package mutating func retry(to destination: PartitionID) {
         for flow in MessageFlow.allCases {
             let stream = Stream(destination: destination, flow: flow)
-            guard var state = streams[stream] else { continue }
-            (state.attempt, state.failureCount, state.retryAt) = (nil, 0, 0)
-            streams[stream] = state
+            guard streams[stream] != nil else { continue }
+            update(stream) { state in
+                state.attempt = nil
+                state.failureCount = 0
+                state.retryAt = 0
+            }
         }
     }
 
     /// The next timeout or retry time, at which `takeBatches` must be called.
     package var nextDue: UInt64? {
         pendingStreams.lazy.compactMap { [streams] stream in
-            streams[stream].flatMap { $0.attempt?.until ?? ($0.retryAt > 0 ? $0.retryAt : nil) }
+            streams[stream].flatMap { $0.attempt?.deadline ?? ($0.retryAt > 0 ? $0.retryAt : nil) }
         }.min()
     }
 
@@ -259,14 +309,17 @@ package struct OutboxCore: Sendable {
     /// Checks the counters and indexes against the messages. It visits them all, so only tests call it.
     package func assertInvariants() {
         var expectedUntrimmed: UInt64 = 0
+        var expectedUsage = OutboxBudget.Usage()
         for (stream, state) in streams {
             let untrimmed = state.lastAcknowledged - state.lastTrimmed
             expectedUntrimmed += untrimmed
             assert(untrimmedStreams.contains(stream) == (untrimmed > 0), "acknowledged messages get deleted")
-            assert(pendingStreams.contains(stream) == !state.entries.isEmpty, "pending messages get sent")
-            let bytes = state.entries.reduce(0) { $0 + $1.message.byteCount }
-            assert(state.bytes == bytes, "a stream's size is that of its pending messages")
+            assert(pendingStreams.contains(stream) == !state.isEmpty, "pending messages get sent")
+            state.assertInvariants()
+            expectedUsage.replace(OutboxBudget.Usage(), with: state.usage)
         }
+        assert(usage == expectedUsage, "all messages in memory are counted")
+        assert(pagedCount == streams.values.reduce(0) { $0 + $1.pagedCount }, "paged messages get read")
         assert(untrimmedCount == expectedUntrimmed, "each acknowledged message is counted until its deletion")
     }
 

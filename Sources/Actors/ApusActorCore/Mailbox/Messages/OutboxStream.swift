@@ -1,0 +1,136 @@
+import ApusBase
+
+/// The unacknowledged messages of one stream of an `OutboxCore`, and the state of their delivery.
+///
+/// The oldest messages may be only in the state store. They are called paged, and the others recent.
+struct OutboxStream: Sendable {
+    /// A batch in flight.
+    struct Attempt: Sendable {
+        var number: UInt64
+        var deadline: UInt64
+        /// The size of the batch if it was read from the state store, and otherwise 0.
+        var pageBytes: Int
+    }
+
+    private struct Entry: Sendable {
+        var message: ActorMessage
+        /// The log position of the record that stores the message.
+        var position: LogPosition
+    }
+
+    /// The highest message number that the destination has acknowledged.
+    var lastAcknowledged: UInt64 = 0
+    /// The highest message number that has been deleted from storage.
+    var lastTrimmed: UInt64 = 0
+    var attempt: Attempt?
+    var failureCount: UInt64 = 0
+    /// The earliest time of the next attempt, or 0 for no delay.
+    var retryAt: UInt64 = 0
+
+    /// The sizes of the paged messages, in order.
+    private var pagedSizes: [UInt32] = []
+    private var pagedBytes: Int = 0
+    /// The messages after the paged ones, in order.
+    private var recent: [Entry] = []
+    private var recentBytes: Int = 0
+    /// The position of the last record that added messages, and their number.
+    private(set) var lastRecord: (position: LogPosition, count: Int) = (.zero, 0)
+
+    var count: Int { pagedSizes.count + recent.count }
+    var isEmpty: Bool { pagedSizes.isEmpty && recent.isEmpty }
+    var bytes: Int { pagedBytes + recentBytes }
+    var lastNumber: UInt64 { lastAcknowledged + UInt64(count) }
+    var pagedCount: Int { pagedSizes.count }
+    /// Whether the next batch is due, and must be read from the state store.
+    var needsPage: Bool { !pagedSizes.isEmpty && attempt == nil && retryAt == 0 }
+
+    var usage: OutboxBudget.Usage {
+        var usage = OutboxBudget.Usage()
+        usage.recentBytes = recentBytes
+        usage.pageBytes = attempt?.pageBytes ?? 0
+        return usage
+    }
+
+    mutating func append(_ message: ActorMessage, at position: LogPosition) {
+        assert(lastRecord.position <= position, "a stream's messages are in log order")
+        lastRecord = (position, lastRecord.position == position ? lastRecord.count + 1 : 1)
+        recent.append(Entry(message: message, position: position))
+        recentBytes += message.byteCount
+    }
+
+    /// Drops the recent messages from memory.
+    mutating func evict() {
+        pagedSizes += recent.map { UInt32($0.message.byteCount) }
+        pagedBytes += recentBytes
+        recent = []
+        recentBytes = 0
+    }
+
+    /// Removes the messages of the record at `position`, if it is the last one.
+    mutating func withdraw(at position: LogPosition) {
+        guard lastRecord.position == position else { return }
+        for _ in 0..<lastRecord.count {
+            if let entry = recent.popLast() {
+                recentBytes -= entry.message.byteCount
+            } else if let size = pagedSizes.popLast() {
+                pagedBytes -= Int(size)
+            }
+        }
+        lastRecord.count = 0
+    }
+
+    /// Removes the messages up to a number, which can be higher than `lastNumber`.
+    mutating func acknowledge(through number: UInt64) {
+        let arrived = Int(min(UInt64(count), number - lastAcknowledged))
+        let paged = min(arrived, pagedSizes.count)
+        for size in pagedSizes.prefix(paged) { pagedBytes -= Int(size) }
+        pagedSizes.removeFirst(paged)
+        for entry in recent.prefix(arrived - paged) { recentBytes -= entry.message.byteCount }
+        recent.removeFirst(arrived - paged)
+        if isEmpty {
+            // Release the capacity of the arrays, because a partition has a stream to every other partition.
+            pagedSizes = []
+            recent = []
+        }
+        lastAcknowledged = number
+        failureCount = 0
+    }
+
+    mutating func fail(at now: UInt64) {
+        attempt = nil
+        failureCount = min(failureCount + 1, 16)
+        let delays = OutboxCore.retryMicros
+        retryAt = now + min(delays.lowerBound << (failureCount - 1), delays.upperBound)
+    }
+
+    /// Returns the next batch if it is in memory and committed.
+    func recentBatch(committed: LogPosition) -> [ActorMessage] {
+        guard pagedSizes.isEmpty else { return [] }
+        var messages: [ActorMessage] = []
+        var bytes = 0
+        for entry in recent.prefix(MessageBatch.messagesMax) {
+            guard entry.position <= committed, bytes < MessageBatch.targetByteCount else { break }
+            messages.append(entry.message)
+            bytes += entry.message.byteCount
+        }
+        return messages
+    }
+
+    /// Returns the number of messages in the next page. After a failure it is 1, so that an unavailable
+    /// destination causes few reads and holds little memory.
+    func pageCount(bytesMax: Int) -> Int {
+        var count = 0
+        var bytes = 0
+        for size in pagedSizes.prefix(failureCount > 0 ? 1 : MessageBatch.messagesMax) {
+            count += 1
+            bytes += Int(size)
+            if bytes >= bytesMax { break }
+        }
+        return count
+    }
+
+    func assertInvariants() {
+        assert(pagedBytes == pagedSizes.reduce(0) { $0 + Int($1) }, "paged messages are counted")
+        assert(recentBytes == recent.reduce(0) { $0 + $1.message.byteCount }, "recent messages are counted")
+    }
+}
