@@ -14,7 +14,9 @@ extension ActorDocument {
         add(actor.run.record, actor.parking, actor.parts.schedules.table, next: actor.run.nextEventTime)
         run?.id = actor.run.record.identifier(of: actor.id)
         let mailbox = actor.kind.omittingExpired(actor.parts.queues.mailbox, at: actor.shard.reading.wall)
-        add(mailbox, actor.parts.outbox.undeliveredMessages(actor))
+        add(mailbox)
+        let outbox = actor.parts.outbox
+        add(outbox.undeliveredMessages(actor)) { try? outbox.undeliveredMessage($0, actor) }
     }
 
     /// Describes a hibernated actor, omitting its messages and retention status.
@@ -50,18 +52,18 @@ extension ActorDocument {
         }
     }
 
-    mutating func add(_ mailbox: MailboxCore, _ lost: UndeliveredMessages) {
+    mutating func add(_ mailbox: MailboxCore) {
         for (queue, count) in mailbox.counts { queues[queue] = count }
+    }
+
+    /// Adds the number of undelivered messages, and the most recent ones.
+    mutating func add(_ lost: UndeliveredMessages, read: (UInt64) throws -> UndeliveredMessage?) rethrows {
         guard !lost.numbers.isEmpty else { return }
-        let last = lost.recentMessages.map { message -> JSONMembers in
-            var reason: String?
-            if case .failure(let error)? = try? ReplyRecord.decode(message.error) {
-                reason = "\(error.group).\(error.code): \(error.message)"
-            }
+        let last = try lost.recentMessages(read: read).map { message -> JSONMembers in
             let (noun, name) = UndeliveredMessage.destination(message.queue)
             return [
                 "at": message.failedAt.instant, "to": message.target.description, noun: name,
-                "body": JSONValue.encoded(message.body), "error": reason,
+                "body": JSONValue.encoded(message.body), "error": message.reason,
             ]
         }
         undelivered = .ordered(["count": lost.numbers.count, "last": last])

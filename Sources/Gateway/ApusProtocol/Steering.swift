@@ -62,7 +62,7 @@ public struct Steering: Hashable, Sendable {
         /// - Parameter rollback: Whether to run the compensations of the run's steps first.
         public static func cancel(rollback: Bool) -> Steering.Command { .cancel(undoing: rollback) }
 
-        /// Sends the actor's oldest undelivered messages and calls again, in their order.
+        /// Sends the actor's undelivered messages and calls again, in their order.
         public static let resendUndelivered: Steering.Command = .redeliver(queue: undeliveredQueue)
         /// Deletes the actor's undelivered messages and calls.
         public static let discardUndelivered: Steering.Command = .cancelMessage(.max, queue: undeliveredQueue)

@@ -23,6 +23,10 @@ extension LiveActor: TurnHost {
         shard.replyToRead(request, with: result)
     }
 
+    func afterRecordsAreApplied(_ then: @escaping () -> Void) {
+        shard.post { [partition] in partition.whenCommittedAndApplied(partition.position, then) }
+    }
+
     func turnWillBegin() { run.turnWillBegin() }
 
     func deadlinesChanged() {

@@ -93,6 +93,7 @@ extension LiveActor {
     /// Returns the wake time to store with the actor, or nil if its row is being deleted.
     private func wakeTime(isLeaving: Bool = false) -> WakeTime? {
         if run.status == .destroyed {
+            if parts.outbox.leavesUndelivered { return .atOnce }
             return parts.deduplication.isEmpty
                 ? nil : .at(Tombstone.expiry(destroyedAt: run.record.statusChangedAt))
         }

@@ -9,6 +9,7 @@ import ApusWorkflowCore
 ///
 /// It is stored as the actor's row with the run status `destroyed`. Other requests see no actor. A new actor
 /// at the same address inherits the entries. Otherwise they are deleted after the deduplication period.
+/// The row also keeps the actor's undelivered messages until `UndeliveredTransfer` has moved them.
 struct Tombstone {
     var id: ActorID
     var address: ActorAddress
@@ -94,10 +95,14 @@ struct Tombstone {
         return outcome
     }
 
-    /// Returns the operations that delete all of an actor's data except its deduplication entries.
+    /// Returns the operations that delete all of an actor's data except its deduplication entries and, if
+    /// `keepsUndelivered` is true, its undelivered messages.
     /// - Parameter extra: further operations. Only deduplication and partition-level operations are kept.
-    static func operations(hasInput: Bool, keeping extra: [TurnOperation]) -> [TurnOperation] {
-        var operations = ItemSpace.allCases.filter { $0 != .deduplication && !$0.isPartitionLevel }.map {
+    static func operations(
+        hasInput: Bool, keepsUndelivered: Bool, keeping extra: [TurnOperation]
+    ) -> [TurnOperation] {
+        let kept: [ItemSpace] = keepsUndelivered ? [.deduplication, .undelivered] : [.deduplication]
+        var operations = ItemSpace.allCases.filter { !kept.contains($0) && !$0.isPartitionLevel }.map {
             TurnOperation.deleteRange($0, from: [], through: [UInt8](repeating: 0xFF, count: 32))
         }
         operations.append(.set(.state, []))

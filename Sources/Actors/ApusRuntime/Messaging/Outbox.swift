@@ -23,6 +23,8 @@ final class Outbox {
     private var chargedUsage: OutboxBudget.Usage = OutboxBudget.Usage()
     /// The streams that wait for memory or for the state store before their next page is read.
     private var streamsAwaitingPages: Set<OutboxCore.Stream> = []
+    /// The callbacks of `whenAcknowledged`.
+    private var acknowledgementWaiters: [(numbers: [PartitionID: UInt64], then: () -> Void)] = []
     /// When to force the deletion of acknowledged messages, in microseconds of the monotonic clock.
     private var trimAt: UInt64?
     /// The actors that have sent messages despite a full outbox, grouped by destination partition. Each actor
@@ -47,6 +49,7 @@ final class Outbox {
     /// Releases the messages and their budget at the end of the epoch.
     func end() {
         core = OutboxCore()
+        acknowledgementWaiters = []
         updateBudget()
     }
 
@@ -237,12 +240,29 @@ final class Outbox {
                 """)
         }
         if !overflows.isEmpty, core.hasRoom(for: 1, 0, to: destination) { overflows[destination] = nil }
+        notifyWaiters()
         if core.untrimmedCount >= Self.trimThreshold {
             partition.record([])
         } else if core.untrimmedCount > 0, trimAt == nil {
             trimAt = now + Self.trimMicros
         }
         shard.courier.duePartitions.insert(partition.id)
+    }
+
+    /// Calls `then` when each destination has acknowledged the request with its number. It is not called if
+    /// the epoch ends first.
+    func whenAcknowledged(_ numbers: [PartitionID: UInt64], _ then: @escaping () -> Void) {
+        acknowledgementWaiters.append((numbers, then))
+    }
+
+    private func notifyWaiters() {
+        for waiter in exchange(&acknowledgementWaiters, with: []) {
+            if waiter.numbers.allSatisfy({ core.isAcknowledged($0.value, by: $0.key) }) {
+                waiter.then()
+            } else {
+                acknowledgementWaiters.append(waiter)
+            }
+        }
     }
 
     /// Clears the retry delay for `destination`. Returns whether the outbox has any unacknowledged messages.

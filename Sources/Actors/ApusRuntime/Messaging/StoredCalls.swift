@@ -287,7 +287,8 @@ final class StoredCalls {
             return
         }
         if case .failure(let error) = result,
-            [.moved, .overloaded, .storeUnavailable].contains(error) || message.isSend && error.is(.queueFull)
+            [.moved, .overloaded, .storeUnavailable, .transferringUndelivered].contains(error)
+            || message.isSend && error.is(.queueFull)
         {
             if retries.isEmpty {
                 partition.timers.schedule(

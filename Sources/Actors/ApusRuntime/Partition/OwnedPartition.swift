@@ -40,6 +40,7 @@ final class OwnedPartition: @unchecked Sendable {
     private(set) lazy var dispatcher = Dispatcher(self)
     private(set) lazy var inbox = Inbox(self)
     private(set) lazy var outbox = Outbox(self)
+    private(set) lazy var undeliveredTransfer: UndeliveredTransfer = UndeliveredTransfer(self)
     private(set) lazy var calls = StoredCalls(self)
     private(set) lazy var claims = StepClaims(self)
     private(set) lazy var leases = Leases(self)

@@ -9,6 +9,12 @@ import Logging
 final class OutboxPart: ActorPart {
     /// The undelivered messages; nil until they are read from storage, which most activations never need.
     private var cachedUndelivered: UndeliveredMessages? = UndeliveredMessages()
+    /// The undelivered messages that the state store may lack, by number. They are in unapplied records, so
+    /// `HostSettings.backlogBytesMax` bounds their size for the whole node.
+    private var unappliedMessages: [UInt64: UndeliveredMessage] = [:]
+    private var isAwaitingApply: Bool = false
+    /// Whether the actor is destroyed, and its tombstone keeps undelivered messages for `UndeliveredTransfer`.
+    private(set) var leavesUndelivered: Bool = false
 
     /// Whether `onWake` has sent messages in this activation.
     var hasSentOnWake: Bool = false
@@ -77,16 +83,56 @@ final class OutboxPart: ActorPart {
         return cachedUndelivered ?? UndeliveredMessages()
     }
 
+    /// Returns the undelivered message with a number, or nil if the state store does not have it yet.
+    func undeliveredMessage(_ number: UInt64, _ host: any PartHost) throws -> UndeliveredMessage? {
+        try unappliedMessages[number] ?? host.storage.undeliveredMessage(number)
+    }
+
     /// Returns the operations that store a message as undelivered.
     func storeUndelivered(_ message: UndeliveredMessage, _ host: any PartHost) -> [TurnOperation] {
         host.increment(\.messagesUndelivered)
         var messages = undeliveredMessages(host)
-        defer { cachedUndelivered = messages }
-        return messages.add(message, format: host.admission.version)
+        unappliedMessages[messages.numbers.upperBound] = message
+        let operations = messages.add(message, format: host.admission.version)
+        cachedUndelivered = messages
+        releaseMessagesAfterApply(host)
+        return operations
+    }
+
+    private func releaseMessagesAfterApply(_ host: any PartHost) {
+        guard !isAwaitingApply, let last = unappliedMessages.keys.max() else { return }
+        isAwaitingApply = true
+        host.afterRecordsAreApplied { [self] in
+            isAwaitingApply = false
+            // A run's turn can still be pending, so look before releasing the only readable copy.
+            let isStored = (try? host.storage.item(TurnOperation.itemID(last), in: .undelivered)) != nil
+            guard isStored || unappliedMessages[last] == nil else { return }
+            unappliedMessages = unappliedMessages.filter { $0.key > last }
+            releaseMessagesAfterApply(host)
+        }
     }
 
     /// Returns the operations that delete the oldest undelivered messages, which must be loaded.
-    func removeUndelivered(_ count: Int) -> [TurnOperation] { cachedUndelivered?.removeFirst(count) ?? [] }
+    func removeUndelivered(_ count: Int) -> [TurnOperation] {
+        guard var messages = cachedUndelivered else { return [] }
+        let operations = messages.removeFirst(count)
+        cachedUndelivered = messages
+        unappliedMessages = unappliedMessages.filter { messages.numbers.contains($0.key) }
+        return operations
+    }
+
+    /// Decides whether the undelivered messages outlive the actor, which is being destroyed.
+    func actorWillBeDestroyed(_ host: any PartHost) {
+        guard !host.address.kind.isUndeliveredHolder else { return }
+        // If the messages cannot be read now, assume that there are some.
+        let isLoaded = (try? loadUndelivered(host)) != nil
+        guard !isLoaded || cachedUndelivered?.numbers.isEmpty == false else { return }
+        // An older node would delete the tombstone at its early wake time.
+        leavesUndelivered = host.admission.version >= .v7
+        if isLoaded, !leavesUndelivered {
+            host.logger.warning("\(host.address) was destroyed with its undelivered messages")
+        }
+    }
 
     /// Whether the actor has undelivered messages that the attention filter reports.
     func needsAttention(_ host: any PartHost) throws(ActorError) -> Bool {
@@ -144,7 +190,28 @@ extension TurnHost {
     }
 }
 
+extension ActorStorage {
+    func undeliveredMessage(_ number: UInt64) throws -> UndeliveredMessage? {
+        try item(TurnOperation.itemID(number), in: .undelivered).map { try UndeliveredMessage.decode($0) }
+    }
+}
+
+extension UndeliveredMessage {
+    /// The number of stored messages in one read. Each can have a body of 1 MiB.
+    static let itemsPerRead: Int = 16
+
+    /// The error's code and message; nil if the error cannot be decoded.
+    var reason: String? {
+        guard case .failure(let error)? = try? ReplyRecord.decode(error) else { return nil }
+        return "\(error.group).\(error.code): \(error.message)"
+    }
+}
+
 extension UndeliveredMessages {
+    /// The limits of one record that sends undelivered messages. They leave half of a stream to other actors.
+    static let batchCountMax: Int = OutboxCore.countMax / 2
+    static let batchBytesMax: Int = OutboxCore.bytesMax / 2
+
     init(_ storage: any ActorStorage) throws {
         guard let first = try storage.items(from: [], limit: 1, in: .undelivered).first else {
             self.init()

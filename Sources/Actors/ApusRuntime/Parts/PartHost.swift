@@ -61,6 +61,9 @@ protocol PartHost: AnyObject {
     /// Calls `then` once all records written so far are committed (R17). It is not called if the epoch ends
     /// first.
     func whenCommitted(_ then: @escaping () -> Void)
+    /// Calls `then` once the state store has applied the records that the current job writes. It is not
+    /// called if the epoch ends first.
+    func afterRecordsAreApplied(_ then: @escaping () -> Void)
     /// Replies to a read-only request, once the state that it read is committed.
     func replyToRead(_ request: ShardRequest, with result: Result<ActorReply, ActorError>)
 

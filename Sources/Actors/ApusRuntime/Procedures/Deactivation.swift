@@ -224,7 +224,8 @@ struct Deactivation: ActorProcedure {
         parts.retention.markUsed(actor)
     }
 
-    /// Replaces the actor with a tombstone, or deletes it if it has no stored responses.
+    /// Replaces the actor with a tombstone, or deletes it if it has no stored responses and no undelivered
+    /// messages.
     /// - Parameter extra: The operations that store the destroying request's response and its outgoing
     ///   messages.
     func destroy(recording extra: [TurnOperation], _ then: @escaping () -> Void) {
@@ -242,11 +243,15 @@ struct Deactivation: ActorProcedure {
         }
         let ended = RunRecord(status: .destroyed, since: actor.now.rawValue, startedAt: run.record.startedAt)
         run.replaceRecord(by: ended)
-        run.markChanged(!parts.deduplication.isEmpty)
-        actor.record(
-            parts.deduplication.isEmpty
-                ? [.destroy] + extra.filter(\.isPartitionLevel)
-                : Tombstone.operations(hasInput: run.input != nil, keeping: extra), then)
+        parts.outbox.actorWillBeDestroyed(actor)
+        let keepsUndelivered = parts.outbox.leavesUndelivered
+        let leavesTombstone = keepsUndelivered || !parts.deduplication.isEmpty
+        run.markChanged(leavesTombstone)
+        let operations =
+            leavesTombstone
+            ? Tombstone.operations(hasInput: run.input != nil, keepsUndelivered: keepsUndelivered, keeping: extra)
+            : [.destroy] + extra.filter(\.isPartitionLevel)
+        actor.record(operations, then)
         actor.lifecycle.leave(actor.isParked ? .release : nil)
         partition.actors.stalledRuns.remove(actor.id)
         partition.actors.unreadableActors[actor.id] = nil

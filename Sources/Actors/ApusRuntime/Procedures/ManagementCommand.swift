@@ -86,7 +86,7 @@ struct ManagementCommand {
         case .retryNow: return try commands.retryNow().detailIfUnchanged
         case .resendUndelivered:
             return try UndeliveredCommands(actor: actor, recordCommand: recordCommand)
-                .resend(deferUntilApplied: deferUntilApplied)
+                .resend(request, deferUntilApplied: deferUntilApplied)
         case .discardUndelivered:
             return try UndeliveredCommands(actor: actor, recordCommand: recordCommand).discard()
         case .cancelMessage(let number, let queue):

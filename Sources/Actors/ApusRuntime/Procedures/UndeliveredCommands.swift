@@ -2,11 +2,17 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 
-/// Performs the management commands that resend and discard undelivered messages, each as one record.
+/// Performs the management commands that resend and discard undelivered messages.
 ///
 /// Each method returns a message that explains why nothing changed, or nil if it takes care of the reply.
 struct UndeliveredCommands {
-    private static let batchBytesMax: Int = 4 << 20
+    /// The state of a resend between two batches.
+    struct ResendProgress {
+        var sentCount: Int = 0
+        /// The number of messages that were undelivered when the command began, and are not sent yet.
+        var remainingCount: Int
+    }
+
     private static let nothingToDo: String = "the actor has no undelivered messages"
 
     let actor: LiveActor
@@ -15,24 +21,40 @@ struct UndeliveredCommands {
 
     private var outbox: OutboxPart { actor.parts.outbox }
 
-    /// Moves the oldest messages to the outbox. Those that fail again return under new numbers.
+    /// Moves all messages to the outbox, oldest first. Those that fail again return under new numbers, so they
+    /// keep their order only because no older message stays behind.
+    ///
+    /// Each batch is one record. The request is repeated when the batch has arrived, and replies after the
+    /// last one.
     /// - Parameter deferUntilApplied: Repeats the command later, unless the state store is up to date.
-    func resend(deferUntilApplied: () -> Bool) throws -> String? {
+    func resend(_ request: ShardRequest, deferUntilApplied: () -> Bool) throws -> String? {
         try outbox.loadUndelivered(actor)
-        let undelivered = outbox.undeliveredMessages(actor)
-        guard !undelivered.numbers.isEmpty else { return Self.nothingToDo }
-        guard let batch = try oldestBatch(of: undelivered) else {
+        let numbers = outbox.undeliveredMessages(actor).numbers
+        var progress = request.resendProgress ?? ResendProgress(remainingCount: numbers.count)
+        // Another command may have taken messages since the last batch.
+        progress.remainingCount = min(progress.remainingCount, numbers.count)
+        guard progress.sentCount + progress.remainingCount > 0 else { return Self.nothingToDo }
+        guard let batch = try oldestBatch(of: numbers.prefix(progress.remainingCount)) else {
             let isDeferred = deferUntilApplied()
             guard isDeferred else { throw WireError.invalid("an undelivered message is missing") }
             return nil
         }
-        try actor.checkRoom(for: batch)
-        let posts = batch.map { actor.partition.outbox.post($0).operation }
-        let deletions = outbox.removeUndelivered(batch.count)
-        let remaining = undelivered.numbers.count - batch.count
-        let rest = remaining > 0 ? "; repeat the command for the other \(remaining)" : ""
-        let detail = "\(Self.subject(batch.count)) sent again" + rest
-        actor.record(RunChange(operations: posts + deletions) + recordCommand(detail))
+        if progress.sentCount == 0 { try actor.checkRoom(for: batch) }
+        let partition = actor.partition
+        let posts = batch.map(partition.outbox.post)
+        let deletions = batch.isEmpty ? [] : outbox.removeUndelivered(batch.count)
+        let operations = posts.map(\.operation) + deletions
+        progress.sentCount += batch.count
+        progress.remainingCount -= batch.count
+        guard progress.remainingCount > 0 else {
+            let detail = "\(Self.subject(progress.sentCount)) sent again"
+            actor.record(RunChange(operations: operations) + recordCommand(detail))
+            return nil
+        }
+        request.resendProgress = progress
+        actor.record(operations) {}
+        let lastNumbers = Dictionary(posts.map { ($0.destination, $0.number) }, uniquingKeysWith: max)
+        partition.outbox.whenAcknowledged(lastNumbers) { partition.dispatcher.retry(request) }
         return nil
     }
 
@@ -45,25 +67,18 @@ struct UndeliveredCommands {
         return nil
     }
 
-    /// Returns the messages for one command, or nil if the state store lacks one of them.
-    private func oldestBatch(of undelivered: UndeliveredMessages) throws -> [ActorMessage]? {
+    /// Returns the messages for one record, or nil if the state store lacks one of them.
+    private func oldestBatch(of numbers: Range<UInt64>) throws -> [ActorMessage]? {
         var batch: [ActorMessage] = []
         var bytes = 0
-        // Leave half of a stream to the partition's other actors.
-        for number in undelivered.numbers.prefix(OutboxCore.countMax / 2) where bytes < Self.batchBytesMax {
-            guard let kept = try undelivered.recentMessage(number) ?? storedMessage(number) else {
-                return nil
-            }
+        for number in numbers.prefix(UndeliveredMessages.batchCountMax) {
+            guard bytes < UndeliveredMessages.batchBytesMax else { break }
+            guard let kept = try outbox.undeliveredMessage(number, actor) else { return nil }
             let message = actor.unawaitedMessage(kept.content, to: kept.target, in: nil)
             batch.append(message)
             bytes += message.byteCount
         }
         return batch
-    }
-
-    private func storedMessage(_ number: UInt64) throws -> UndeliveredMessage? {
-        let item = try actor.storage.item(TurnOperation.itemID(number), in: .undelivered)
-        return try item.map { try UndeliveredMessage.decode($0) }
     }
 
     private static func subject(_ count: Int) -> String {

@@ -70,7 +70,8 @@ enum DescribedActor {
             document = try ActorDocument(
                 actor, in: partition.id, store, parking: partition.actors.statusOverride(of: id))
             let storage = StoredItems(store: store, actor: id, partition: partition.id)
-            document.add(try mailbox(), try UndeliveredMessages(storage))
+            document.add(try mailbox())
+            try document.add(UndeliveredMessages(storage), read: storage.undeliveredMessage)
             document.expiresAt = try partition.sweeper.expirySweep.expiry(of: actor)?.instant
         }
         document.kept = try isRetentionExempt().nilIfFalse

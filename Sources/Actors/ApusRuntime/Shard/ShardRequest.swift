@@ -29,6 +29,8 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     /// A unique ID for a stored call or schedule firing, from which the action's idempotency key is derived.
     /// The request identity cannot be used, because its counter is reused after a restore.
     var workID: [UInt8]?
+    /// The progress of a resend that has more than one batch.
+    var resendProgress: UndeliveredCommands.ResendProgress?
 
     init(
         token: RequestToken, request: ActorRequest, partition: PartitionID, deadline: UInt64?,

@@ -87,8 +87,16 @@ final class ActorDirectory {
         if let actor = occupant(of: address) { return .actor(actor) }
         guard partition.isServing else { throw ActorError.notOwner }
         guard let stored = try shard.store.actor(at: address, in: partition.id) else { return .none(nil) }
-        if stored.isTombstone { return .none(try Tombstone(stored, in: partition.id, store: shard.store)) }
+        if stored.isTombstone { return .none(try tombstone(stored)) }
         return .actor(try activate(stored))
+    }
+
+    /// Loads a tombstone. Throws a temporary error while it has undelivered messages, because a new actor
+    /// would delete them, and a message that returns later would overtake them.
+    func tombstone(_ stored: StoredActor) throws -> Tombstone {
+        let progress = try partition.undeliveredTransfer.advance(stored)
+        guard progress == .finished else { throw ActorError.transferringUndelivered }
+        return try Tombstone(stored, in: partition.id, store: shard.store)
     }
 
     /// Loads an actor whose timer has fired, or deletes its expired tombstone.
@@ -101,25 +109,30 @@ final class ActorDirectory {
             else {
                 return
             }
-            if !stored.isTombstone {
-                _ = try activate(stored)
-            } else if let expiry = stored.wakeAt, expiry > partition.now(shard.reading).rawValue {
-                partition.timers.schedule(id, at: expiry)
-            } else {
-                let now = partition.now(shard.reading).rawValue
-                let (records, next) = try Tombstone(stored, in: partition.id, store: shard.store).expire(
-                    at: now)
-                for operations in records {
-                    _ = shard.append(ActorCommit.record(of: id, nil, operations), to: partition)
-                }
-                if let next { partition.timers.schedule(id, at: next) }
-            }
+            if stored.isTombstone { try wakeTombstone(stored) } else { _ = try activate(stored) }
         } catch let error as StoreError where error.isTransient {
             partition.retryRead(of: id, after: error)
         } catch {
             shard.logger.error(
                 "cannot wake actor \(id.rawValue) of partition \(partition.id.rawValue): \(error)")
         }
+    }
+
+    private func wakeTombstone(_ stored: StoredActor) throws {
+        let progress = try partition.undeliveredTransfer.advance(stored)
+        guard progress == .finished else { return }
+        let now = partition.now(shard.reading).rawValue
+        let destroyedAt = try stored.runRecord()?.statusChangedAt ?? 0
+        let expiry = max(stored.wakeAt ?? 0, Tombstone.expiry(destroyedAt: destroyedAt))
+        guard expiry <= now else {
+            partition.timers.schedule(stored.id, at: expiry)
+            return
+        }
+        let (records, next) = try Tombstone(stored, in: partition.id, store: shard.store).expire(at: now)
+        for operations in records {
+            _ = shard.append(ActorCommit.record(of: stored.id, nil, operations), to: partition)
+        }
+        if let next { partition.timers.schedule(stored.id, at: next) }
     }
 
     /// Loads a stored actor. If `hold` is set, the actor is loaded without its code, for one management

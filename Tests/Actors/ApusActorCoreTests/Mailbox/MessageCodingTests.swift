@@ -131,7 +131,7 @@ struct MessageCodingTests {
         }
     }
 
-    @Test("W60: all undelivered messages are stored, and only the last 100 are in memory")
+    @Test("W60: all undelivered messages are stored, and a description has the last 100")
     func undeliveredMessagesAreCounted() throws {
         let message = UndeliveredMessage(time: 300, target: Self.target, queue: "q", body: [7], error: [6])
         let bytes: [UInt8] = [1, 0xAC, 2, 1, 0x6B, 2, 1, 0x74, 0, 1, 0x71, 1, 7, 1, 6]
@@ -160,15 +160,20 @@ struct MessageCodingTests {
             }
         }
         #expect(messages.numbers == 1..<251)
-        #expect(messages.recentMessages.map(\.failedAt) == Array(150..<250))
+        func recentMessages() throws -> [UndeliveredMessage] {
+            let items = Dictionary(uniqueKeysWithValues: table.items.map { ($0.id, $0.value) })
+            return try messages.recentMessages { number in
+                try items[TurnOperation.itemID(number)].map { try UndeliveredMessage.decode($0) }
+            }
+        }
+        #expect(try recentMessages().map(\.failedAt) == Array(150..<250))
         #expect(table.items.count == 250)
         var large = message
         large.body = [UInt8](repeating: 0, count: 3 << 20)
         for _ in 0..<3 { table.perform(messages.add(large, format: .v5)) }
-        #expect(messages.recentMessages.count == 1)
+        #expect(try recentMessages() == [large])
         table.perform(messages.removeFirst(200))
         #expect(messages.numbers == 201..<254 && table.items.count == 53)
-        #expect(messages.recentMessage(252) == nil && messages.recentMessage(253) == large)
     }
 
     @Test("W60: stream watermarks have a stable encoding") func watermarkEncodingIsStable() throws {

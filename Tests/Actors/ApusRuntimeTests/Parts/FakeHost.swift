@@ -137,6 +137,7 @@ final class FakeHost: TurnHost {
 
     func addToCommit(_ operations: [TurnOperation]) { stagedOperations += operations }
     func whenCommitted(_ then: @escaping () -> Void) { commitCallbacks.append(then) }
+    func afterRecordsAreApplied(_ then: @escaping () -> Void) { commitCallbacks.append(then) }
     func touch() {}
     var hasRunFailed: Bool { false }
     func turnWillBegin() {}

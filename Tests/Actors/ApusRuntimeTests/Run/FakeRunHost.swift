@@ -204,6 +204,7 @@ extension FakeRunHost {
     }
     func addToCommit(_ operations: [TurnOperation]) { commit.add(operations) }
     func whenCommitted(_ then: @escaping () -> Void) { record([], then) }
+    func afterRecordsAreApplied(_ then: @escaping () -> Void) {}
     func replyToRead(_ request: ShardRequest, with result: Result<ActorReply, ActorError>) {
         request.reply(result)
     }

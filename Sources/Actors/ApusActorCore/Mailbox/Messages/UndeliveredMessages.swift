@@ -70,10 +70,10 @@ package struct UndeliveredMessage: Hashable, Sendable {
     }
 }
 
-/// An actor's undeliverable messages. All are stored, under consecutive numbers, and only the most recent are
+/// An actor's undeliverable messages. They are stored under consecutive numbers, and only the numbers are
 /// in memory.
 package struct UndeliveredMessages: Sendable {
-    /// The maximum number of recent messages.
+    /// The maximum number of messages in a description.
     package static let recentCountMax: Int = 100
     /// The maximum total size of the recent bodies. The newest message is included even if it is larger.
     private static let recentBytesMax: Int = 4 << 20
@@ -83,12 +83,10 @@ package struct UndeliveredMessages: Sendable {
 
     /// The numbers of the stored messages.
     package private(set) var numbers: Range<UInt64> = 1..<1
-    /// The messages with the last numbers, oldest first.
-    package private(set) var recentMessages: [UndeliveredMessage] = []
 
     package init() {}
 
-    /// Finds the stored messages with a logarithmic number of reads, and loads the recent ones.
+    /// Finds the stored messages with a logarithmic number of reads.
     /// - Parameters:
     ///   - firstID: The identifier of the first stored item.
     ///   - read: Returns the stored item with an identifier.
@@ -105,24 +103,20 @@ package struct UndeliveredMessages: Sendable {
             }
         }
         numbers = first..<last + 1
-        for number in numbers.reversed() {
-            guard !exceedsRecentLimits else { break }
-            guard let item = try read(TurnOperation.itemID(number)) else { break }
-            recentMessages.insert(try UndeliveredMessage.decode(item), at: 0)
+    }
+
+    /// Returns the messages for a description, oldest first.
+    /// - Parameter read: Returns the message with a number.
+    package func recentMessages(read: (UInt64) throws -> UndeliveredMessage?) rethrows -> [UndeliveredMessage] {
+        var messages: [UndeliveredMessage] = []
+        var bytes = 0
+        for number in numbers.suffix(Self.recentCountMax).reversed() {
+            guard let message = try read(number) else { break }
+            bytes += message.body.count
+            guard messages.isEmpty || bytes <= Self.recentBytesMax else { break }
+            messages.append(message)
         }
-        if exceedsRecentLimits { recentMessages.removeFirst() }
-    }
-
-    private var exceedsRecentLimits: Bool {
-        let bytes = recentMessages.reduce(0) { $0 + $1.body.count }
-        let count = recentMessages.count
-        return count > Self.recentCountMax || count > 1 && bytes > Self.recentBytesMax
-    }
-
-    /// Returns the message with one of `numbers`, if it is in memory.
-    package func recentMessage(_ number: UInt64) -> UndeliveredMessage? {
-        let index = recentMessages.count - Int(numbers.upperBound - number)
-        return recentMessages.indices.contains(index) ? recentMessages[index] : nil
+        return messages.reversed()
     }
 
     /// Adds a message, and returns the operations that store it.
@@ -131,8 +125,6 @@ package struct UndeliveredMessages: Sendable {
         if format < .v6 { message.delivery = MessageDelivery() }
         let number = numbers.upperBound
         numbers = numbers.lowerBound..<number + 1
-        recentMessages.append(message)
-        while exceedsRecentLimits { recentMessages.removeFirst() }
         let put = TurnOperation.put(.undelivered, id: TurnOperation.itemID(number), message.encoded())
         return format < .v6 ? [put] : [put, Self.attentionMark]
     }
@@ -141,7 +133,6 @@ package struct UndeliveredMessages: Sendable {
     package mutating func removeFirst(_ count: Int) -> [TurnOperation] {
         assert(count > 0 && count <= numbers.count, "only stored messages are removed")
         numbers.removeFirst(count)
-        recentMessages = recentMessages.suffix(numbers.count)
         let last = TurnOperation.itemID(numbers.lowerBound - 1)
         let deletion = TurnOperation.deleteRange(.undelivered, from: [], through: last)
         guard numbers.isEmpty else { return [deletion] }
