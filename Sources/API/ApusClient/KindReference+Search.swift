@@ -32,6 +32,8 @@ public struct ActorCounts: Sendable {
         public var values: [ActorGrouping: String]
         /// The number of actors in the group.
         public var count: Int
+        /// The number of undelivered messages in a group by `target`, and otherwise `nil`.
+        public var messages: Int?
     }
 
     /// The number of matching actors.
@@ -127,7 +129,8 @@ extension KindReference {
             let values = groupings.compactMap { key in
                 group.values["\(key)"].flatMap { $0 == .null ? nil : (key, $0.text) }
             }
-            return ActorCounts.Group(values: Dictionary(values) { first, _ in first }, count: group.count)
+            return ActorCounts.Group(
+                values: Dictionary(values) { first, _ in first }, count: group.count, messages: group.messages)
         }
         return ActorCounts(
             count: document.count, groups: groups, hasMoreGroups: document.more,

@@ -155,6 +155,7 @@ extension ClusterService: ActorSearching {
         if let reason = try search.filter.attentionReason(), maps.formatVersion < reason.firstVersion {
             throw .needsUpgrade(reason)
         }
+        if search.groupsByTarget, maps.formatVersion < .v7 { throw .targetGroupsNeedUpgrade }
         return try await gather(.search(search)) { documents in
             SearchResult(merging: try documents.map { try SearchResult.decode($0.bytes) }, for: search)
         }

@@ -185,7 +185,7 @@ export interface Page<State = any> {
   unindexed: number
 }
 
-export type Grouping = "kind" | "status" | "step" | "errorType" | "error" | `attr.${string}`
+export type Grouping = "kind" | "status" | "step" | "errorType" | "error" | "target" | `attr.${string}`
 
 export interface WatchOptions extends ListOptions {
   /** The minimum pause between two searches. The default is 1,000. */
@@ -204,6 +204,8 @@ export interface Counts {
   groups: {
     values: Record<string, string | number | bigint | boolean | null>
     count: number
+    /** The number of undelivered messages in a group by `target`. */
+    messages?: number
     oldest?: string
     example?: string
     message?: string

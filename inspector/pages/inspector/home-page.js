@@ -1,8 +1,10 @@
 import { h } from "./dom.js"
 import { filterOf } from "./filter.js"
 import { ask, follow, followHealth } from "./node.js"
-import { attentionList, problemList } from "./problem-list.js"
-import { attentionChecks, byUrgency, problemsPath, problemTotalsPath, summarize } from "./problems.js"
+import { attentionList, problemList, undeliveredList } from "./problem-list.js"
+import {
+  attentionChecks, byUrgency, problemsPath, problemTotalsPath, summarize, undeliveredPath,
+} from "./problems.js"
 import { groupOf } from "./statuses.js"
 import { lacksWorkers, taskList, tasksPath } from "./task-list.js"
 import { View } from "./view.js"
@@ -40,6 +42,10 @@ export class HomePage extends View {
       check,
       poll: this.polls.get(`actors/count?${filterOf(check.query)}&group=kind&limit=1000`, { intervalMs }),
     }))
+    // The node reads every undelivered message for this count, so ask rarely.
+    const senders = attention.find(({ check }) => check.query.attention === "undelivered")?.poll.value?.count
+    const targets = senders > 0 && !isSearching
+      ? this.polls.get(undeliveredPath, { intervalMs: 30_000 }).value : undefined
     const tasks = this.polls.get(tasksPath, { intervalMs: 5_000 }).value
     const [color, headline] = this.#headline(failing, attention, census.value?.count, tasks?.tasks ?? [])
     return [
@@ -47,6 +53,7 @@ export class HomePage extends View {
       h("div.cards",
         problemList(problems?.value, this.polls),
         !isSearching && attentionList(attention),
+        undeliveredList(targets),
         !isSearching && taskList(tasks),
         !isSearching && h("kind-list", { key: "kinds" }),
         !isSearching && h("node-activity", { key: "activity", ".census": census.value?.groups }),

@@ -85,3 +85,24 @@ export function attentionList(counts) {
     h("table.list.attention",
       h("thead", h("tr", headings.map(heading => h("th", { scope: "col" }, heading)))), h("tbody", rows)))
 }
+
+/**
+ * The table of undelivered messages on the home page, by target.
+ * @param {{ groups: { values: { target: string }, count: number, messages: number, oldest: string,
+ *   example: string, message?: string }[], more: boolean } | undefined} response
+ */
+export function undeliveredList(response) {
+  if (!response?.groups.length) return undefined
+  const rows = response.groups.map(({ values: { target }, messages, oldest, example, message, ...group }) =>
+    h("tr", { key: target },
+      h("td.cause", h("b", actorLink(target)),
+        message && h("div.message", "From ", actorLink(example), ": ", brief(message, 240))),
+      h("td.runs", several(messages, "message")), h("td.runs", several(group.count, "sender")),
+      h("td.time", since(oldest, Date.now()))))
+  const headings = ["Target", "Messages", "Senders", "Oldest"]
+  return h("section.card", { key: "undelivered", "aria-labelledby": "undelivered" },
+    h("h2", { id: "undelivered" }, "Undelivered messages by target"),
+    h("table.list.undelivered",
+      h("thead", h("tr", headings.map(heading => h("th", { scope: "col" }, heading)))), h("tbody", rows)),
+    response.more && h("p.notice", `These are the ${problemsMax} targets with the most senders.`))
+}

@@ -14,6 +14,7 @@ import { several } from "./words.js"
 
 export const problemsMax = 20
 export const problemsPath = `actors/count?failing=true&group=kind,status,step,errorType&limit=${problemsMax}`
+export const undeliveredPath = `actors/count?attention=undelivered&group=target&limit=${problemsMax}`
 export const problemTotalsPath = "actors/count?failing=true&group=status"
 
 /**

@@ -19,6 +19,12 @@ extension ActorHost: ActorSearching {
         if let reason = attention?.reason, store.formatVersion < reason.firstVersion {
             throw .needsUpgrade(reason)
         }
+        if search.groupsByTarget {
+            guard attention?.reason == .undelivered else {
+                throw .validation("grouping by target needs the filter attention=undelivered", field: "group")
+            }
+            guard store.formatVersion >= .v7 else { throw .targetGroupsNeedUpgrade }
+        }
         let owned: [PartitionID] = try await readablePartitions()
         let usesRuns = search.usesRuns
         let live = try await PartitionVisit.run(in: owned, of: shards) {
@@ -29,7 +35,9 @@ extension ActorHost: ActorSearching {
             found = try await searchGate.run { [store] in
                 var found = IndexSearch(compiled, attention: attention)
                 for (partition, entries) in live {
-                    try found.search(store.index(of: partition), live: entries)
+                    try found.search(store.index(of: partition), live: entries) { actor in
+                        StoredItems(store: store, actor: actor, partition: partition)
+                    }
                 }
                 return found
             }

@@ -65,7 +65,7 @@ extension ActorSearch {
     var attributeNames: [String] {
         var names = filter.attributes.map(\.name) + filter.missingAttributes
         if case .attribute(let name) = sort.field { names.append(name) }
-        for case .attribute(let name) in groupings ?? [] { names.append(name) }
+        for case .attribute(let name) in groupings?.filter({ $0 != .target }) ?? [] { names.append(name) }
         return names
     }
 

@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -28,15 +29,39 @@ struct GroupCounter {
     mutating func add(_ entry: IndexEntry) throws(ActorError) {
         count += 1
         guard !groupings.isEmpty else { return }
+        let example = SearchResult.Example(
+            since: entry.run.statusChangedAt, address: entry.address, message: entry.run.error?.message)
+        try add(SearchResult.Group(count: 1, oldest: tracksOldestRun ? example : nil), of: entry, target: nil)
+    }
+
+    /// Counts an actor and its undelivered messages for each of their targets. It reads all those messages.
+    mutating func add(_ entry: IndexEntry, undeliveredIn storage: any ActorStorage) throws {
+        count += 1
+        var targets: [ActorAddress: SearchResult.Group] = [:]
+        try storage.forEachItem(in: .undelivered, pageCount: UndeliveredMessage.itemsPerRead) { item in
+            let message = try UndeliveredMessage.decode(item.body)
+            if targets[message.target] == nil {
+                guard targets.count < ActorSearch.groupsMax else { throw Self.tooManyGroups }
+                let oldest = SearchResult.Example(
+                    since: message.failedAt, address: entry.address, message: message.reason)
+                targets[message.target] = SearchResult.Group(count: 1, oldest: oldest)
+            }
+            targets[message.target]?.messageCount += 1
+            return .more
+        }
+        for (target, group) in targets { try add(group, of: entry, target: target) }
+    }
+
+    private mutating func add(
+        _ group: SearchResult.Group, of entry: IndexEntry, target: ActorAddress?
+    ) throws(ActorError) {
         var keys: [[AttributeValue?]] = [[]]
         for grouping in groupings {
-            let values = Self.values(of: grouping, in: entry)
+            let values =
+                grouping == .target ? [Self.value(target?.description ?? "")] : Self.values(of: grouping, in: entry)
             guard keys.count * values.count <= ActorSearch.groupsMax else { throw Self.tooManyGroups }
             keys = keys.flatMap { key in values.map { key + [$0] } }
         }
-        let example = SearchResult.Example(
-            since: entry.run.statusChangedAt, address: entry.address, message: entry.run.error?.message)
-        let group = SearchResult.Group(count: 1, oldest: tracksOldestRun ? example : nil)
         for key in keys { groups[key, default: SearchResult.Group()].add(group) }
         if groups.count > ActorSearch.groupsMax { throw Self.tooManyGroups }
     }

@@ -19,6 +19,8 @@ struct IndexSearch {
     private(set) var unindexedCount = 0
     /// The actors of the current partition that were already checked against the filter, to avoid duplicates.
     private var testedActors: Set<ActorID> = []
+    /// Returns the storage of an actor of the current partition.
+    private var storage: (@Sendable (ActorID) -> any ActorStorage)?
 
     init(_ compiled: CompiledSearch, attention: AttentionFilter? = nil) {
         self.attention = attention
@@ -28,7 +30,12 @@ struct IndexSearch {
     }
 
     /// Searches one partition. The in-memory entries in `live` take precedence over the indexed entries.
-    mutating func search(_ index: any PartitionIndex, live: [IndexEntry]) throws {
+    /// - Parameter storage: Returns an actor's items, which a count by target needs.
+    mutating func search(
+        _ index: any PartitionIndex, live: [IndexEntry],
+        storage: (@Sendable (ActorID) -> any ActorStorage)? = nil
+    ) throws {
+        self.storage = storage
         if compiled.search.needsOnlyCounts { return try count(index, live: live) }
         let counts = try index.counts(with: []).counts
         testedActors.removeAll(keepingCapacity: true)
@@ -161,10 +168,12 @@ struct IndexSearch {
         }
     }
 
-    private mutating func collectIfMatching(_ entry: IndexEntry, _ filter: KindFilter) throws(ActorError) {
+    private mutating func collectIfMatching(_ entry: IndexEntry, _ filter: KindFilter) throws {
         guard filter.matches(entry) else { return }
         if counter == nil {
             page.add(entry)
+        } else if compiled.search.groupsByTarget, let storage {
+            try counter?.add(entry, undeliveredIn: storage(entry.id))
         } else {
             try counter?.add(entry)
         }

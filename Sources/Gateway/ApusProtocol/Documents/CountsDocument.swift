@@ -11,6 +11,7 @@ package struct CountsDocument: WireDocument {
     package struct Group: WireDocument {
         package var values: JSONValue = .null
         package var count: Int = 0
+        package var messages: Int?
         package var oldest: Instant?
         package var example: String?
         package var message: String?

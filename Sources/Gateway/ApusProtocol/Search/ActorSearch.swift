@@ -136,6 +136,8 @@ package struct ActorSearch: Hashable, Sendable {
     /// The path and the query of the HTTP request.
     package var path: String { (groupings == nil ? "/actors?" : "/actors/count?") + query }
 
+    package var groupsByTarget: Bool { groupings?.contains(.target) == true }
+
     /// Whether the search uses only parameters that releases before format version 3 support.
     package var isLegacyCompatible: Bool {
         var basic = ActorFilter(statuses: filter.statuses, fields: filter.fields)
@@ -203,5 +205,6 @@ extension ActorError {
         upgradePending("the filter \"attention\"", needs: reason.firstVersion)
     }
 
+    package static let targetGroupsNeedUpgrade: ActorError = upgradePending("grouping by target", needs: .v7)
     package static let searchNeedsUpgrade = upgradePending("this search", needs: .v3)
 }

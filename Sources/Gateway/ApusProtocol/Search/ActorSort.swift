@@ -60,7 +60,7 @@ public struct ActorSort: Hashable, Sendable, CustomStringConvertible {
 }
 
 /// A property by which to group actors in a count, as with `GROUP BY` in SQL. Its `description` is the name
-/// of the filter parameter for the same property.
+/// of the filter parameter for the same property, if there is one.
 public enum ActorGrouping: Hashable, Sendable, CustomStringConvertible {
     case kind, status, step, errorType
     /// The message of the run's error.
@@ -68,16 +68,22 @@ public enum ActorGrouping: Hashable, Sendable, CustomStringConvertible {
     /// A search attribute. An actor with several values is counted once for each value.
     case attribute(String)
 
-    /// Parses `kind`, `status`, `step`, `errorType`, `error` or `attr.NAME`.
+    /// The target of undelivered messages. A sender is counted once for each of its targets. The filter's
+    /// `attention` must be `undelivered`.
+    public static let target: ActorGrouping = .attribute(reservedTargetName)
+    /// `target` is not a case, because a new case would break exhaustive switches in released programs.
+    private static let reservedTargetName: String = "apus:target"
+
+    /// Parses `kind`, `status`, `step`, `errorType`, `error`, `target` or `attr.NAME`.
     /// - Throws: A validation error for any other text.
     public init(parsing text: String) throws(ActorError) {
-        let fixed: [Self] = [.kind, .status, .step, .errorType, .error]
+        let fixed: [Self] = [.kind, .status, .step, .errorType, .error, .target]
         guard let found = fixed.first(where: { "\($0)" == text }) ?? text.attributeName.map(Self.attribute)
         else {
             throw .validation(
                 """
-                cannot group by "\(text.prefix(80))"; expected kind, status, step, errorType, error or \
-                attr.NAME
+                cannot group by "\(text.prefix(80))"; expected kind, status, step, errorType, error, \
+                target or attr.NAME
                 """, field: "group")
         }
         self = found
@@ -90,6 +96,7 @@ public enum ActorGrouping: Hashable, Sendable, CustomStringConvertible {
         case .step: "step"
         case .errorType: "errorType"
         case .error: "error"
+        case .attribute(Self.reservedTargetName): "target"
         case .attribute(let name): "attr.\(name)"
         }
     }

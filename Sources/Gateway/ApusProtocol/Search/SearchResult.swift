@@ -13,7 +13,8 @@ package struct SearchResult: Hashable, Sendable {
         }
     }
 
-    /// The run in a group that has been in its current status the longest.
+    /// The run in a group that has been in its current status the longest, or the sender of the oldest
+    /// undelivered message.
     package struct Example: Hashable, Sendable {
         package var statusChangedAt: UInt64
         package var address: ActorAddress
@@ -29,6 +30,8 @@ package struct SearchResult: Hashable, Sendable {
     package struct Group: Hashable, Sendable {
         package var count: Int
         package var oldest: Example?
+        /// The number of undelivered messages in a group by target, and otherwise 0.
+        package var messageCount: Int = 0
 
         package init(count: Int = 0, oldest: Example? = nil) {
             self.count = count
@@ -37,6 +40,7 @@ package struct SearchResult: Hashable, Sendable {
 
         package mutating func add(_ other: Group) {
             count += other.count
+            messageCount += other.messageCount
             guard let new = other.oldest else { return }
             if oldest.map({ (new.statusChangedAt, new.address) < ($0.statusChangedAt, $0.address) }) ?? true {
                 oldest = new
@@ -44,7 +48,8 @@ package struct SearchResult: Hashable, Sendable {
         }
     }
 
-    private static let version: UInt8 = 1
+    /// The newest encoding version. Version 2 adds `Group.messageCount`, and is written only if it is used.
+    private static let version: UInt8 = 2
     /// The largest count that decoding accepts. It exceeds any real count, and is small enough that summing
     /// counts cannot overflow.
     private static let countMax = 1 << 48
@@ -122,6 +127,7 @@ package struct SearchResult: Hashable, Sendable {
             return CountsDocument.Group {
                 $0.values = .ordered(members)
                 $0.count = group.count
+                $0.messages = group.messageCount > 0 ? group.messageCount : nil
                 $0.oldest = group.oldest?.statusChangedAt.instant
                 $0.example = group.oldest?.address.description
                 $0.message = group.oldest?.message
@@ -133,7 +139,8 @@ package struct SearchResult: Hashable, Sendable {
     // MARK: Encoding for other nodes
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(version: Self.version, capacity: 256)
+        let countsMessages = groups.values.contains { $0.messageCount > 0 }
+        var writer = ByteWriter(version: countsMessages ? 2 : 1, capacity: 256)
         for number in [count, unindexedCount, searchedPartitions, partitionCount] { writer.varint(number) }
         writer.optional(nextPosition) { $0.position($1) }
         writer.varint(hits.count)
@@ -146,6 +153,7 @@ package struct SearchResult: Hashable, Sendable {
             writer.varint(values.count)
             for value in values { writer.optional(value) { $0.blob($1.bytes) } }
             writer.varint(group.count)
+            if countsMessages { writer.varint(group.messageCount) }
             writer.optional(group.oldest) { writer, oldest in
                 writer.varint(oldest.statusChangedAt)
                 writer.address(oldest.address)
@@ -158,7 +166,7 @@ package struct SearchResult: Hashable, Sendable {
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> SearchResult {
         var reader = ByteReader(bytes)
         let found = try reader.byte()
-        guard found == version else {
+        guard 1...version ~= found else {
             throw .version(what: "search result", found: UInt64(found), newest: UInt64(version))
         }
         var result = SearchResult()
@@ -177,10 +185,10 @@ package struct SearchResult: Hashable, Sendable {
                         try AttributeValue(stored: reader.blob())
                     })
             }
-            let count = try reader.count("actors", limit: countMax)
-            result.groups[values] = Group(
-                count: count, oldest: try reader.optional { reader throws(WireError) in try reader.example() }
-            )
+            var group = Group(count: try reader.count("actors", limit: countMax))
+            if found > 1 { group.messageCount = try reader.count("messages", limit: countMax) }
+            group.oldest = try reader.optional { reader throws(WireError) in try reader.example() }
+            result.groups[values] = group
         }
         try reader.finish()
         return result

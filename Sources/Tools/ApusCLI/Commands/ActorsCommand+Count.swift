@@ -12,7 +12,10 @@ extension ActorsCommand {
 
         @Option(
             help: ArgumentHelp(
-                "Group by kind, status, step, errorType, error or attr.NAME. Separate several with commas.",
+                """
+                Group by kind, status, step, errorType, error, attr.NAME, or the target of undelivered \
+                messages. Separate several with commas.
+                """,
                 valueName: "properties"))
         var group: [String] = []
 

@@ -5,7 +5,7 @@ import ArgumentParser
 struct QueuesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "queues", abstract: "Manage queued and undelivered messages.",
-        subcommands: [Send.self, Show.self, Cancel.self, Redeliver.self, Resend.self, Discard.self])
+        subcommands: [Send.self, Show.self, Cancel.self, Redeliver.self, Undelivered.self, Resend.self, Discard.self])
 
     struct Show: NodeCommand {
         static let configuration = CommandConfiguration(
@@ -85,6 +85,30 @@ struct QueuesCommand: AsyncParsableCommand {
 
         func run() async throws {
             try await target.sendCommand(.redeliver(queue: queue, message: message, to: to))
+        }
+    }
+
+    struct Undelivered: NodeCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Count undelivered messages by their target.",
+            discussion: "Each row shows the sender and the error of the oldest message.")
+
+        @OptionGroup var common: CommonOptions
+
+        @Option(help: "The maximum number of targets to show, from 1 to 1000.")
+        var limit: Int = 100
+
+        func run(on node: NodeConnection) async throws {
+            var search = ActorSearch(limit: limit, groupings: [.target])
+            search.filter.attention = AttentionReason.undelivered.rawValue
+            let bytes = try await node.get(search.path)
+            guard !common.json else {
+                Console.print(json: bytes)
+                return
+            }
+            let counts: CountsDocument = try node.decode(from: bytes)
+            let table = counts.lines([.target], now: .now, .automatic)
+            Console.print(counts.groups.isEmpty ? ["no messages are undelivered"] : table)
         }
     }
 

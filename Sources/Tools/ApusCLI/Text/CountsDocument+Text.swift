@@ -6,9 +6,12 @@ extension CountsDocument {
     package func lines(_ groupings: [ActorGrouping], now: Instant, _ style: Style) -> [String] {
         guard !groups.isEmpty else { return ["\(count)"] }
         let hasExamples = groups.contains { $0.example != nil }
+        let hasMessages = groups.contains { $0.messages != nil }
         let titles = groupings.map { "\($0)".trimmingPrefix("attr.").uppercased() }
+        let counts: [(String, TextTable.Alignment)] =
+            hasMessages ? [("SENDERS", .right), ("MESSAGES", .right)] : [("COUNT", .right)]
         var table = TextTable(
-            titles.map { ($0, .left) } + [("COUNT", .right)]
+            titles.map { ($0, .left) } + counts
                 + (hasExamples ? [("OLDEST", .right), ("EXAMPLE", .left), ("MESSAGE", .left)] : []))
         for group in groups {
             var cells = groupings.map { grouping in
@@ -16,6 +19,7 @@ extension CountsDocument {
                 return value == .null ? "-" : value.string ?? "\(value)"
             }
             cells.append("\(group.count)")
+            if let messages = group.messages { cells.append("\(messages)") }
             if let oldest = group.oldest {
                 cells += [Phrases.duration(now - oldest), group.example ?? "", group.message ?? ""]
             }

@@ -64,6 +64,11 @@ import Testing
         let golden: [UInt8] = [1, 2, 3, 4, 5, 0, 1, 1, 7, 1, 107, 1, 1, 97, 1, 49, 1, 2, 0, 1, 2, 4, 1, 2, 0]
         #expect(result.encoded() == golden)
         #expect(try SearchResult.decode(golden) == result)
+
+        result.groups[[nil, AttributeValue(.boolean(true))]]?.messageCount = 9
+        let withMessages: [UInt8] = [2] + golden[1..<24] + [9, 0]
+        #expect(result.encoded() == withMessages)
+        #expect(try SearchResult.decode(withMessages) == result)
     }
 
     @Test("A search round-trips through its query string")
