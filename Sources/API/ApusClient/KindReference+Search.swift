@@ -130,7 +130,8 @@ extension KindReference {
                 group.values["\(key)"].flatMap { $0 == .null ? nil : (key, $0.text) }
             }
             return ActorCounts.Group(
-                values: Dictionary(values) { first, _ in first }, count: group.count, messages: group.messages)
+                values: Dictionary(values) { first, _ in first }, count: group.count, messages: group.messages
+            )
         }
         return ActorCounts(
             count: document.count, groups: groups, hasMoreGroups: document.more,

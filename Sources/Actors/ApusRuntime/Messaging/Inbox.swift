@@ -123,7 +123,9 @@ final class Inbox {
                 ? try receiveResponse(message, place)
                 : try receiveRequest(message, place, isBatchOverdue: isBatchOverdue)
         } catch let error as ActorError {
-            if [.storeUnavailable, .heldAfterExit, .transferringUndelivered].contains(error) { return .failed }
+            if [.storeUnavailable, .heldAfterExit, .transferringUndelivered].contains(error) {
+                return .failed
+            }
             // If `onCreate` failed because the outbox is full, leave the message with its sender for
             // redelivery. No caller is waiting that could retry it.
             if message.isOneWay || message.isSend, error.is(.outboxFull), mayBlock(place) { return .held }

@@ -288,7 +288,7 @@ final class StoredCalls {
         }
         if case .failure(let error) = result,
             [.moved, .overloaded, .storeUnavailable, .transferringUndelivered].contains(error)
-            || message.isSend && error.is(.queueFull)
+                || message.isSend && error.is(.queueFull)
         {
             if retries.isEmpty {
                 partition.timers.schedule(

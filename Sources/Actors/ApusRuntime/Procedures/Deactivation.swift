@@ -249,7 +249,8 @@ struct Deactivation: ActorProcedure {
         run.markChanged(leavesTombstone)
         let operations =
             leavesTombstone
-            ? Tombstone.operations(hasInput: run.input != nil, keepsUndelivered: keepsUndelivered, keeping: extra)
+            ? Tombstone.operations(
+                hasInput: run.input != nil, keepsUndelivered: keepsUndelivered, keeping: extra)
             : [.destroy] + extra.filter(\.isPartitionLevel)
         actor.record(operations, then)
         actor.lifecycle.leave(actor.isParked ? .release : nil)

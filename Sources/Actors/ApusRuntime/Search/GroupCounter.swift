@@ -58,7 +58,8 @@ struct GroupCounter {
         var keys: [[AttributeValue?]] = [[]]
         for grouping in groupings {
             let values =
-                grouping == .target ? [Self.value(target?.description ?? "")] : Self.values(of: grouping, in: entry)
+                grouping == .target
+                ? [Self.value(target?.description ?? "")] : Self.values(of: grouping, in: entry)
             guard keys.count * values.count <= ActorSearch.groupsMax else { throw Self.tooManyGroups }
             keys = keys.flatMap { key in values.map { key + [$0] } }
         }

@@ -5,7 +5,9 @@ import ArgumentParser
 struct QueuesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "queues", abstract: "Manage queued and undelivered messages.",
-        subcommands: [Send.self, Show.self, Cancel.self, Redeliver.self, Undelivered.self, Resend.self, Discard.self])
+        subcommands: [
+            Send.self, Show.self, Cancel.self, Redeliver.self, Undelivered.self, Resend.self, Discard.self,
+        ])
 
     struct Show: NodeCommand {
         static let configuration = CommandConfiguration(

@@ -224,7 +224,8 @@ package struct OutboxCore: Sendable {
         let acknowledged = streams[page.stream]?.lastAcknowledged ?? 0
         var messages: [ActorMessage] = []
         for (id, value) in items {
-            messages.append(try Self.decode(id: id, value: value, after: acknowledged + UInt64(messages.count)))
+            messages.append(
+                try Self.decode(id: id, value: value, after: acknowledged + UInt64(messages.count)))
         }
         let bytes = messages.reduce(0) { $0 + $1.byteCount }
         return beginAttempt(messages, of: page.stream, from: source, pageBytes: bytes, now: now)

@@ -107,7 +107,8 @@ package struct UndeliveredMessages: Sendable {
 
     /// Returns the messages for a description, oldest first.
     /// - Parameter read: Returns the message with a number.
-    package func recentMessages(read: (UInt64) throws -> UndeliveredMessage?) rethrows -> [UndeliveredMessage] {
+    package func recentMessages(read: (UInt64) throws -> UndeliveredMessage?) rethrows -> [UndeliveredMessage]
+    {
         var messages: [UndeliveredMessage] = []
         var bytes = 0
         for number in numbers.suffix(Self.recentCountMax).reversed() {
