@@ -41,6 +41,7 @@ struct Bench {
     private static let children: [String: @Sendable ([String]) async throws -> Void] = [
         "section": SectionRunner.runChild, "child": Sections.runChild, "node": ClusterChild.run,
         "narrate": Sections.runStreamChild, "hall": { _ in try await Sections.runHallChild() },
+        "queue": QueueBacklog.runChild,
     ]
 
     /// A child has its own process group, so an interrupt from the terminal does not reach it.
@@ -82,7 +83,7 @@ final class BenchNode: Sendable {
 
     init(
         directory: String? = nil, idle: Duration? = nil, polls: Bool = true, shards: Int? = nil,
-        backup: ContinuousBackup.Settings? = nil
+        backup: ContinuousBackup.Settings? = nil, memoryBytes: Int? = nil
     ) async throws {
         let path = directory ?? Self.freshDirectory()
         var configuration = NodeConfiguration(dataDirectory: path, port: 0)
@@ -92,6 +93,7 @@ final class BenchNode: Sendable {
         configuration.settings.usesBusyPolling = polls && Bench.setting("BENCH_POLLING") != 0
         configuration.settings.shards =
             shards ?? Bench.setting("BENCH_SHARDS") ?? configuration.settings.shards
+        if let memoryBytes { configuration.settings.fit(memoryBytes: memoryBytes) }
         configuration.gateway.threadCount =
             Bench.setting("BENCH_CLIENT_THREADS") ?? configuration.gateway.threadCount
         var logger = Logger(label: "bench")

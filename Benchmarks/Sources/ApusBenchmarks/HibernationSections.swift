@@ -75,16 +75,22 @@ extension Sections {
 
     /// Runs one phase in a child process, to measure its memory in isolation.
     static func child(_ part: String, _ directory: String, _ count: Int) throws -> ChildReport {
+        try JSONDecoder().decode(
+            ChildReport.self, from: output(ofChild: ["child", part, directory, String(count)]))
+    }
+
+    /// Runs this program with the arguments, and returns its standard output.
+    static func output(ofChild arguments: [String]) throws -> Data {
         let process = Process()
         process.executableURL = URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath()
-        process.arguments = ["child", part, directory, String(count)]
+        process.arguments = arguments
         let output = Pipe()
         process.standardOutput = output
         try process.run()
         let data = output.fileHandleForReading.readDataToEndOfFile()
         process.waitUntilExit()
-        guard process.terminationStatus == 0 else { throw BenchError("the child \(part) failed") }
-        return try JSONDecoder().decode(ChildReport.self, from: data)
+        guard process.terminationStatus == 0 else { throw BenchError("the child \(arguments) failed") }
+        return data
     }
 
     static func runChild(_ arguments: [String]) async throws {

@@ -139,4 +139,6 @@ struct BenchRegistry: Registry {
     let assistant = Assistant(), hall = Hall(), napper = Napper(), clerk = Clerk(), scribe = Scribe()
     let adder = Adder(), chat = Chat(), alarm = Alarm(), archive = Archive(), narrator = Narrator()
     let fan: Fan = Fan()
+    let faucet: Faucet = Faucet()
+    let drain: Drain = Drain()
 }

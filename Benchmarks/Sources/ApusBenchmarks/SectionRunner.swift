@@ -75,7 +75,8 @@ enum SectionRunner {
         defer { if process.isRunning { kill(process.processIdentifier, SIGKILL) } }
         do {
             try process.run()
-            let seconds = Double(Bench.setting("BENCH_SECTION_SECONDS") ?? (name == "growth" ? 1_800 : 600))
+            let isLong = ["growth", "queue-backlog"].contains(name)
+            let seconds = Double(Bench.setting("BENCH_SECTION_SECONDS") ?? (isLong ? 1_800 : 600))
             try await waitUntil("the section", seconds: seconds, every: .milliseconds(200)) {
                 !process.isRunning
             }
