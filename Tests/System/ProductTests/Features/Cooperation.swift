@@ -55,8 +55,8 @@ struct Notepad: DurableActor {
     let options: ActorOptions = ActorOptions(creation: .explicit)
 }
 
-/// Tests calls between actors, explicit creation, undelivered calls, searches by end users, and webhooks to a
-/// full queue or an ended run.
+/// Tests calls between actors, explicit creation, undelivered calls, backlogs, searches by end users, and
+/// webhooks to a full queue or an ended run.
 struct Cooperation: Feature {
     enum Operation: Codable {
         case create, note(Int), mail(Int), close, destroy, search
@@ -64,6 +64,7 @@ struct Cooperation: Feature {
         case noteEarly(Int)
         /// Creates that notepad, and sends the undelivered calls again.
         case resend
+        case backlog(Backlog.Operation)
     }
 
     private struct Model {
@@ -79,11 +80,15 @@ struct Cooperation: Feature {
     /// The expected complaint; nil if it does not exist.
     private var model: Model?
     private var isInUse: Bool = false
+    /// The number of undelivered calls that destroyed complaints have left.
+    private var orphanCount: Int = 0
+    private var backlog: Backlog = Backlog()
 
     static var targets: [String] { [ActorKeys.deployment] }
-    /// Sends one event to a full queue, and one to an ended run.
+    /// Sends one event to a full queue, and one to an ended run. Then drains a backlog.
     static var closingOperations: [Operation] {
-        [.mail(-1), .mail(-2), .noteEarly(-4), .resend, .close, .mail(-3)]
+        [.mail(-1), .mail(-2), .noteEarly(-4), .resend, .close, .mail(-3), .noteEarly(-5), .destroy]
+            + [.backlog(.fill), .backlog(.drain)]
     }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
@@ -91,7 +96,7 @@ struct Cooperation: Feature {
         let id = dice.nextID()
         return dice.pick([
             .create, .create, .note(id), .note(id), .mail(id), .mail(id), .close, .destroy, .search,
-            .noteEarly(id), .noteEarly(id), .resend,
+            .noteEarly(id), .noteEarly(id), .resend, .backlog(.fill), .backlog(.fill), .backlog(.drain),
         ])
     }
 
@@ -100,6 +105,9 @@ struct Cooperation: Feature {
         isInUse = true
         let response: Response
         switch operation {
+        case .backlog(let step):
+            try await backlog.perform(step, in: world)
+            return
         case .create:
             response = try await world.send(.PUT, Self.path)
             model = model ?? Model()
@@ -133,7 +141,10 @@ struct Cooperation: Feature {
         try verify(
             model == nil ? response.status == 404 : response.isSuccess,
             "only a creation or an event creates the actor", "\(response)")
-        if case .destroy = operation { model = nil }
+        if case .destroy = operation {
+            orphanCount += model?.undelivered.count ?? 0
+            model = nil
+        }
         guard case .close = operation, model != nil else { return }
         try await actor.deployment.settle()
         try await actor.deployment.advance(by: Complaint.period + .seconds(70))
@@ -161,6 +172,15 @@ struct Cooperation: Feature {
         }
     }
 
+    private func checkUndeliveredCalls(_ world: World) async throws {
+        let counts = try await world.get("/actors/count?attention=undelivered&group=target")
+        let group = counts.body["groups"]?.array?.first { $0["values"]?["target"]?.string == "notepad/late" }
+        let expected = orphanCount + (model?.undelivered.count ?? 0)
+        try verify(
+            counts.isSuccess && (group?["messages"]?.integer ?? 0) == expected,
+            "undelivered calls outlive their sender, and are counted by target", "\(expected): \(counts)")
+    }
+
     func check(_ actor: TestActor) async throws {
         guard isInUse else { return }
         let complaint = try await actor.world.get(Self.path)
@@ -170,6 +190,8 @@ struct Cooperation: Feature {
         try verify(
             (senders.body["actors"]?.array?.count ?? 0) == senderCount, "a search finds undelivered calls",
             "\(senders)")
+        try await checkUndeliveredCalls(actor.world)
+        try await backlog.check(in: actor.world)
         let events: Int? = complaint.isSuccess ? complaint.body["queues"]?["mail"]?.integer ?? 0 : nil
         try verify(events == model?.eventCount, "an actor expires only without unread events", "\(complaint)")
         try verify(

@@ -8,6 +8,7 @@ struct ChangedProgram: Registry {
     let books = Books()
     let complaint: Complaint = Complaint()
     let notepad: Notepad = Notepad()
+    let depot: Depot = Depot()
     let helpdesk = Helpdesk()
     let folder: ChangedDossier = ChangedDossier()
     let purse: Purse<Cents> = Purse()

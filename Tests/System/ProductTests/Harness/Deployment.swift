@@ -179,6 +179,8 @@ final class Deployment {
         if splitsDatabaseChanges { settings.stagedPagesPerRecord = 1 }
         // Keep only the first waiting step in memory, so that short queues exercise paging.
         settings.residentWaitersMax = 1
+        // Likewise, leave room for only a few messages.
+        settings.outboxMemoryBytesMax = 16 << 10
         var configuration = NodeConfiguration(
             dataDirectory: slot.directory, port: slot.port, settings: settings, stopTimeout: .seconds(3))
         configuration.clock = clock

@@ -9,6 +9,7 @@ struct Program: Registry {
     let books = Books()
     let complaint: Complaint = Complaint()
     let notepad: Notepad = Notepad()
+    let depot: Depot = Depot()
     let helpdesk = Helpdesk()
     let dossier: Dossier = Dossier()
     let memo: Dossier = Dossier()
