@@ -1,0 +1,138 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import TestTiers
+import Testing
+import WorkflowTrials
+
+@testable import ApusRuntime
+
+private struct Form: Codable, Sendable {
+    var number: Int
+    var padding: String
+}
+
+private struct Applicant: DurableActor {
+    struct Order: Codable, Sendable {
+        var office: String
+        var number: Int
+        var bytes: Int
+    }
+    struct Actions: Declarations {
+        let submit: Action<Order, NoOutput> = .init { turn, order in
+            let form = Form(number: order.number, padding: String(repeating: "x", count: order.bytes))
+            turn.call(\Town.office, order.office) { $0.file(form) }
+        }
+    }
+}
+
+/// An actor that returns all calls until it is created.
+private struct Office: DurableActor {
+    struct State: DurableState { var numbers: [Int] = [] }
+    struct Actions: Declarations {
+        let file: Action<Form, NoOutput> = .init { turn, form in turn.state.numbers.append(form.number) }
+    }
+
+    var options: ActorOptions { ActorOptions(creation: .explicit) }
+}
+
+private struct Town: Registry {
+    let applicant: Applicant = Applicant()
+    let office: Office = Office()
+}
+
+@Suite("Backlogs of undelivered messages")
+struct UndeliveredBacklogTests {
+    private static let sender: String = "applicant/a"
+    private static let holder: String = UndeliveredHolder.kindName + "/a"
+    /// The size of a form of which five fill a batch.
+    private static let largeBytes: Int = 900_000
+
+    private static func order(_ number: Int, to office: String = "e", bytes: Int = 0) -> String {
+        #"{"office":"\#(office)","number":\#(number),"bytes":\#(bytes)}"#
+    }
+
+    private func submit(_ numbers: ClosedRange<Int>, bytes: Int = 0, on node: SteppedNode) throws {
+        for number in numbers {
+            try node.perform(
+                .action("submit", input: Payload(Self.order(number, bytes: bytes))), on: Self.sender)
+        }
+    }
+
+    /// Creates the office, resends the messages of an actor, and returns the numbers that have arrived.
+    private func openOffice(resendingFrom path: String, on node: SteppedNode) throws -> String? {
+        try node.perform(.getOrCreate(input: nil), on: "office/e")
+        try node.command(.resendUndelivered, on: path)
+        return try node.json("state", "numbers", of: "office/e")
+    }
+
+    @Test("W60: messages keep their order through a resend of several batches that fails")
+    func failedResendKeepsOrder() throws {
+        let node = try SteppedNode(Town())
+        try submit(1...7, bytes: Self.largeBytes, on: node)
+        try node.command(.resendUndelivered, on: Self.sender)
+        #expect(try openOffice(resendingFrom: Self.sender, on: node) == "[1,2,3,4,5,6,7]")
+    }
+
+    @Test(
+        "W60: the messages of a destroyed sender reach the holder in order, despite a crash",
+        arguments: TestTier.choose(quick: [2], system: Array(0..<12)))
+    func messagesSurviveTheirSender(recordsBeforeCrash: Int) throws {
+        let node = try SteppedNode(Town())
+        try submit(1...7, bytes: Self.largeBytes, on: node)
+        node.restart(crashingAfter: recordsBeforeCrash)
+        // This message may return while the earlier ones are being moved.
+        try node.submit(.action("submit", input: Payload(Self.order(8))), to: Self.sender)
+        try node.submit(.destroy, to: Self.sender)
+        try node.run(for: .seconds(20))
+        #expect(try openOffice(resendingFrom: Self.holder, on: node) == "[1,2,3,4,5,6,7,8]")
+    }
+
+    @Test("A13: a new actor at the sender's address does not delete or inherit its messages")
+    func newActorLeavesMessagesToHolder() throws {
+        let node = try SteppedNode(Town())
+        try submit(1...3, on: node)
+        try node.submit(.destroy, to: Self.sender)
+        try node.perform(.getOrCreate(input: nil), on: Self.sender)
+        #expect(try node.json("undelivered", "count", of: Self.sender) == nil)
+        #expect(try node.json("undelivered", "count", of: Self.holder) == "3")
+
+        try node.perform(.destroy, on: Self.holder)
+        try node.run(for: .seconds(20))
+        #expect(throws: ActorError.self) { try node.describe(Self.holder) }
+    }
+
+    @Test("Before format version 7, the loss of a sender's messages is logged")
+    func olderFormatLogsTheLoss() throws {
+        let node = try SteppedNode(Town())
+        node.store.formatVersion = .v6
+        try submit(1...3, on: node)
+        try node.perform(.destroy, on: Self.sender)
+        #expect(node.logLines(with: "was destroyed with its undelivered messages").count == 1)
+    }
+
+    @Test("A count groups the messages of all senders by their target")
+    func messagesAreGroupedByTarget() async throws {
+        _ = try await WorkflowHarness { _ in Town() }.run(.live) { node in
+            for (sender, office) in [("a", "e"), ("a", "f"), ("a", "e"), ("b", "e")] {
+                _ = try await node.call("applicant", sender, "submit", Self.order(1, to: office))
+            }
+            try await node.waitFor("the messages have returned") {
+                await node.host.status().text.contains(#""messagesUndelivered":4"#)
+            }
+            let search = try ActorSearch(query: "attention=undelivered&group=target", isCount: true)
+            let counts = try await node.host.search(search).counts(for: search).text
+            #expect(counts.hasPrefix(#"{"count":2,"#))
+            #expect(counts.contains(#"{"values":{"target":"office/e"},"count":2,"messages":3,"#))
+            #expect(counts.contains(#"{"values":{"target":"office/f"},"count":1,"messages":1,"#))
+            #expect(counts.contains(#""example":"applicant/a","message":"actor.not_found: "#))
+
+            await #expect(throws: ActorError.self) {
+                try await node.host.search(ActorSearch(groupings: [.target]))
+            }
+            node.store.formatVersion = .v6
+            await #expect(throws: ActorError.targetGroupsNeedUpgrade) { try await node.host.search(search) }
+            return true
+        }
+    }
+}
