@@ -65,6 +65,7 @@ struct LimitPageTests {
             Limit("Pending messages from one partition to another", OutboxCore.countMax),
             Limit("Total size of those pending messages", bytes: OutboxCore.bytesMax),
             Limit("Backlog of a queue before other actors wait", bytes: HostSettings().queueBacklogBytesMax),
+            Limit("Memory of a node for pending messages", bytes: HostSettings().outboxMemoryBytesMax),
             Limit("Undelivered messages in a description", UndeliveredMessages.recentCountMax),
             Limit("Retained events per event name", RetainedEvents.countMax),
             Limit("Blob", bytes: Blob.bytesMax),
