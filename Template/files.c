@@ -42,6 +42,9 @@ static const unsigned char actortests_swift[] = {
 static const unsigned char apus[] = {
 #embed "project/apus"
 };
+static const unsigned char build_quietly[] = {
+#embed "project/build-quietly"
+};
 static const unsigned char dev[] = {
 #embed "project/dev"
 };
@@ -66,6 +69,7 @@ static const struct apus_template_file files[] = {
     ENTRY("Tests/AppTests/ActorTests.swift", actortests_swift),
     ENTRY("apus", apus),
     ENTRY("apus-schema.json", schema_json),
+    ENTRY("build-quietly", build_quietly),
     ENTRY("compose.yaml", compose_yaml),
     ENTRY("dev", dev),
 };
