@@ -1,6 +1,6 @@
 import ApusAgents
 
-/// The agent's history for clients and for the inspector. The announcement's agent has neither.
+/// The agent's history for clients and for the inspector.
 extension Agent {
     struct ChatMessage: Codable, Sendable {
         var role: String

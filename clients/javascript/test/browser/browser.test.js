@@ -75,9 +75,9 @@ test("StrictMode leaves one connection, and one listener of an effect that takes
   await page.close()
 })
 
-test("the announcement's component and useActorState are right after a reload", async () => {
+test("an event listener and useActorState are both right after a reload", async () => {
   for (let load = 0; load < 2; load++) {
-    const page = await open("Announced", { order: "reloaded" })
+    const page = await open("Listener", { order: "reloaded" })
     await page.shows("connected, event fulfilled, state fulfilled")
     await page.close()
   }

@@ -72,8 +72,8 @@ function Connection() {
   return <p>{useOnline() ? "online" : "offline"} {connStatus} {(error as any)?.code}</p>
 }
 
-/** The component of the announcement, which only listens to events, beside the live state. */
-function Announced() {
+/** Shows a status that comes only from events, beside the live state. */
+function Listener() {
   const order = { name: "orderProcessor", key: [query.get("order")!] }
   const { connection, connStatus } = useActor(order)
   const [status, setStatus] = useState("pending")
@@ -96,6 +96,6 @@ function Changing() {
 }
 
 const Strict = () => <Statuses order={query.get("order")!} />
-const Scene = { Announced, Changing, Strict, Counters, Chosen, Run, Wrong, Connection }[query.get("scene")!]!
+const Scene = { Listener, Changing, Strict, Counters, Chosen, Run, Wrong, Connection }[query.get("scene")!]!
 Object.assign(window, { client })
 createRoot(document.querySelector("main")!).render(<StrictMode><Scene /></StrictMode>)
