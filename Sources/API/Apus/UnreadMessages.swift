@@ -7,38 +7,43 @@ import ApusWorkflowCore
 public struct UnreadMessages<Definition: DurableActor>: Sendable {
     /// Whether the run completed. A run that failed or was cancelled may need its messages if it resumes.
     public let isRunCompleted: Bool
-    fileprivate let messages: [QueuedMessage]
-    fileprivate var takenNumbers: Set<UInt64> = []
+    fileprivate let read: UnreadMessageReader
+    fileprivate var taken: [QueuedMessage] = []
 
     /// Removes all messages from a queue, and returns their bodies in the order of arrival.
-    /// - Throws: An error if a message cannot be decoded. The queue is then unchanged.
+    /// - Throws: An error if a message cannot be decoded, or if the queue holds more than 256 MiB. The queue
+    ///   is then unchanged.
     public mutating func take<Body, Reply>(
         from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>
     ) throws -> [Body] {
         let name = try DeclarationTable<Definition.Queues>.shared.name(queue)
-        let found = messages.filter { $0.queue == name && !takenNumbers.contains($0.number) }
-        let bodies = try found.sorted { $0.number < $1.number }.map { message in
+        guard !taken.contains(where: { $0.queue == name }) else { return [] }
+        let found = try read(name)
+        let bodies = try found.map { message in
             try NumberText.accepting { try PayloadCoding.decode(Body.self, from: message.body) }
         }
-        takenNumbers.formUnion(found.map(\.number))
+        taken += found
         return bodies
     }
 }
 
+/// Returns the unread messages of a queue in the order of arrival.
+package typealias UnreadMessageReader = @Sendable (_ queue: String) throws -> [QueuedMessage]
+
 package protocol UnreadMessageHook {
-    /// Runs `onUnreadMessages`, and returns the sequence numbers of the messages that the hook removed.
+    /// Runs `onUnreadMessages`, and returns the messages that the hook removed.
     func handleUnread(
-        _ messages: [QueuedMessage], status: StoredRunStatus, now: Timestamp
-    ) throws -> (taken: Set<UInt64>, effects: TurnEffects)
+        _ messages: @escaping UnreadMessageReader, status: StoredRunStatus, now: Timestamp
+    ) throws -> (taken: [QueuedMessage], effects: TurnEffects)
 }
 
 extension TypedInstance: UnreadMessageHook {
     package func handleUnread(
-        _ messages: [QueuedMessage], status: StoredRunStatus, now: Timestamp
-    ) throws -> (taken: Set<UInt64>, effects: TurnEffects) {
-        var unread = UnreadMessages<Definition>(isRunCompleted: status == .completed, messages: messages)
+        _ messages: @escaping UnreadMessageReader, status: StoredRunStatus, now: Timestamp
+    ) throws -> (taken: [QueuedMessage], effects: TurnEffects) {
+        var unread = UnreadMessages<Definition>(isRunCompleted: status == .completed, read: messages)
         let effects = try runTurn(now: now) { try definition.onUnreadMessages(&$0, &unread) }.effects
-        return (unread.takenNumbers, effects)
+        return (unread.taken, effects)
     }
 }
 

@@ -13,8 +13,8 @@ extension ActorDocument {
         attributes = actor.parts.attributes.record?.json
         add(actor.run.record, actor.parking, actor.parts.schedules.table, next: actor.run.nextEventTime)
         run?.id = actor.run.record.identifier(of: actor.id)
-        let mailbox = actor.kind.omittingExpired(actor.parts.queues.mailbox, at: actor.shard.reading.wall)
-        add(mailbox)
+        let contents = QueueContents(actor.parts.queues, of: actor.kind, at: actor.shard.reading.wall)
+        add(contents.bestKnownSummaries)
         let outbox = actor.parts.outbox
         add(outbox.undeliveredMessages(actor)) { try? outbox.undeliveredMessage($0, actor) }
     }
@@ -52,8 +52,8 @@ extension ActorDocument {
         }
     }
 
-    mutating func add(_ mailbox: MailboxCore) {
-        for (queue, count) in mailbox.counts { queues[queue] = count }
+    mutating func add(_ summaries: [QueueSummary]) {
+        for queue in summaries { queues[queue.name] = queue.count }
     }
 
     /// Adds the number of undelivered messages, and the most recent ones.

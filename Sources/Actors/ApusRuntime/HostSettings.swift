@@ -46,8 +46,14 @@ package struct HostSettings: Sendable {
 
     /// How long user code may block a shard's thread before this is logged.
     package var blockedThreadThreshold: Duration
-    /// The size up to which a queue accepts messages from other actors beyond its capacity.
-    package var queueBacklogBytesMax: Int = 64 << 20
+    /// The size up to which a queue accepts messages from other actors beyond its capacity. Further messages
+    /// return to their senders.
+    package var queueBacklogBytesMax: Int = 10 << 30
+    /// The lower maximum that applies before format version 7, when every message is in memory. Further
+    /// messages wait for the upgrade.
+    package var unpagedQueueBytesMax: Int = 64 << 20
+    /// The size of the messages that an actor keeps in memory. A larger mailbox is paged.
+    package var queueWindowBytesMax: Int = 1 << 20
     /// How long a message waits while it would add to a full outbox or to a full backlog of steps. It is then
     /// delivered anyway, because draining them may depend on later messages of its stream.
     package var blockedStreamTimeout: Duration

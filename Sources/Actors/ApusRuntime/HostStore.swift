@@ -83,6 +83,19 @@ extension StoredItem {
         bodies.map { StoredItem(id: $0.key, body: $0.value) }
             .sorted { $0.id.lexicographicallyPrecedes($1.id) }
     }
+
+    /// Returns the first `limit` items of such a dictionary from an identifier, without sorting the others.
+    package static func page(of bodies: [[UInt8]: [UInt8]], from first: [UInt8], limit: Int) -> [StoredItem] {
+        var page: [StoredItem] = []
+        for (id, body) in bodies {
+            if page.count == limit, page.last?.id.lexicographicallyPrecedes(id) != false { continue }
+            if id.lexicographicallyPrecedes(first) { continue }
+            let offset = page.prefixCount { $0.id.lexicographicallyPrecedes(id) }
+            page.insert(StoredItem(id: id, body: body), at: offset)
+            if page.count > limit { page.removeLast() }
+        }
+        return page
+    }
 }
 
 extension HostStore {

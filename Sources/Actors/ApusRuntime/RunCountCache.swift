@@ -16,8 +16,26 @@ actor RunCountCache {
         var attention: [String: [String: Double]] = [:]
         /// The time at which the oldest queued message became available, by kind and queue.
         var oldestMessages: [String: [String: UInt64]] = [:]
+        /// The number of queued messages, by kind and queue.
+        var queuedMessages: [String: [String: Double]] = [:]
         /// The time after which a counted message has expired, which changes the counts without a record.
         var nextExpiry: Timestamp = Timestamp(rawValue: .max)
+
+        /// Counts the queues of one actor.
+        mutating func add(_ queues: [QueueSummary], of name: String, _ kind: (any ActorKindDefinition)?) {
+            for reason in AttentionReason.allCases where reason.isDerivedFromQueues {
+                guard kind?.needsAttention(for: reason, queues) == true else { continue }
+                attention[name, default: [:]][reason.rawValue, default: 0] += 1
+            }
+            for queue in queues {
+                if let retention = kind?.retention(ofQueue: queue.name) {
+                    nextExpiry = min(nextExpiry, Timestamp(rawValue: queue.earliestArrival) + retention)
+                }
+                let known = oldestMessages[name]?[queue.name] ?? .max
+                oldestMessages[name, default: [:]][queue.name] = min(known, queue.earliestArrival)
+                queuedMessages[name, default: [:]][queue.name, default: 0] += Double(queue.count)
+            }
+        }
     }
 
     /// A result is cached for this multiple of the time it took to compute, which bounds CPU usage.
@@ -63,7 +81,7 @@ actor RunCountCache {
         let index = try store.index(of: partition)
         partitionCounts.runs = try index.counts(with: []).counts.byStatus
         for kind in partitionCounts.runs.keys {
-            for reason in AttentionReason.allCases {
+            for reason in AttentionReason.allCases where !reason.isDerivedFromQueues {
                 let count = try AttentionFilter(reason: reason, kinds: kinds, now: now).actors(
                     of: kind, in: index
                 )
@@ -72,15 +90,8 @@ actor RunCountCache {
                     partitionCounts.attention[kind, default: [:]][reason.rawValue] = Double(count)
                 }
             }
-            try index.forEachMessage(of: kind) { _, bytes in
-                guard let message = try? QueuedMessage.decode(bytes) else { return }
-                if let expiry = kinds[kind]?.expiry(of: message) {
-                    guard now <= expiry else { return }
-                    partitionCounts.nextExpiry = min(partitionCounts.nextExpiry, expiry)
-                }
-                let known = partitionCounts.oldestMessages[kind]?[message.queue] ?? .max
-                partitionCounts.oldestMessages[kind, default: [:]][message.queue] = min(
-                    known, max(message.enqueuedAt, message.visibleAt))
+            try index.forEachMailbox(of: kind, kinds[kind], at: now) { _, queues in
+                partitionCounts.add(queues, of: kind, kinds[kind])
             }
         }
         return partitionCounts
@@ -90,7 +101,9 @@ actor RunCountCache {
         var runs: [String: [String: Double]] = [:]
         var ages: [String: [String: Double]] = [:]
         var attention: [String: [String: Double]] = [:]
+        var lengths: [String: [String: Double]] = [:]
         for partitionCounts in countsByPartition.values {
+            lengths.merge(partitionCounts.queuedMessages) { $0.merging($1, uniquingKeysWith: +) }
             attention.merge(partitionCounts.attention) { $0.merging($1, uniquingKeysWith: +) }
             for (kind, counts) in partitionCounts.runs {
                 runs[kind, default: [:]].merge(counts.mapValues(Double.init), uniquingKeysWith: +)
@@ -108,6 +121,7 @@ actor RunCountCache {
             + Self.gauges(
                 "apus_oldest_message_age_seconds", "Age of the oldest waiting message, by kind and queue.",
                 "queue", ages)
+            + Self.gauges("apus_queued_messages", "Waiting messages, by kind and queue.", "queue", lengths)
     }
 
     private static func gauges(

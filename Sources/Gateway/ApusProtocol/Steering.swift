@@ -62,6 +62,15 @@ public struct Steering: Hashable, Sendable {
         /// - Parameter rollback: Whether to run the compensations of the run's steps first.
         public static func cancel(rollback: Bool) -> Steering.Command { .cancel(undoing: rollback) }
 
+        /// Returns the command that deletes the oldest messages of a queue: up to 10,000, or about 16 MiB.
+        /// Repeat it until the outcome reports no change.
+        public static func purge(queue: String) -> Steering.Command {
+            .cancelMessage(allMessages, queue: queue)
+        }
+
+        /// The ID by which `cancelMessage` represents a purge. No message has it.
+        package static let allMessages: UInt64 = .max
+
         /// Sends the actor's undelivered messages and calls again, in their order.
         public static let resendUndelivered: Steering.Command = .redeliver(queue: undeliveredQueue)
         /// Deletes the actor's undelivered messages and calls.
@@ -169,6 +178,10 @@ extension Steering {
 }
 
 extension Steering {
+    /// The limits of one purge command, which keep the actor's thread responsive.
+    package static let purgeCountMax: Int = 10_000
+    package static let purgeBytesMax: Int = 16 << 20
+
     /// The prefix of an actor's park reason while the actor is being restored. `restoredPrefix` replaces it
     /// after the last chunk is written.
     package static let restoringPrefix = "its restore has not ended: "

@@ -44,6 +44,7 @@ struct MetricsTests {
         }
         #expect(sum(#"apus_runs{kind="tray","#) == 2)
         #expect(sum(#"apus_oldest_message_age_seconds{kind="tray",queue="sheets"}"#) > 0)
+        #expect(sum(#"apus_queued_messages{kind="tray",queue="sheets"}"#) > 0)
         #expect(sum(#"apus_actors_needing_attention{kind="tray",reason="deadLetters"}"#) == 2)
         #expect(sum("apus_tables_bytes") >= 4_096)
         try await node.stop()

@@ -16,6 +16,21 @@ extension FuzzTarget {
         return message.number < .max - 1 ? nil : "no message can follow \(message.number)"
     }
 
+    /// Checks that a decoded entry or header of a queue index round-trips.
+    package static let queueIndex: FuzzTarget = FuzzTarget(
+        "QueueIndex",
+        corpus: [
+            [1, 1, 0, 0, 0, 9, 5, 0, 3, 0, 1, 7, 0x81, 2],
+            [1, 1, 1, 0, 0, 0, 0, 3, 1, 0x71, 1, 0x81, 2, 0, 1, 9, 5, 0],
+        ]
+    ) { bytes in
+        if let entry = try? QueueEntry.decode(bytes), (try? QueueEntry.decode(entry.encoded())) != entry {
+            return "an entry changed: \(entry)"
+        }
+        guard let header = try? MailboxHeader.decode(bytes) else { return nil }
+        return (try? MailboxHeader.decode(header.encoded())) == header ? nil : "a header changed: \(header)"
+    }
+
     /// Fuzzes stored deduplication entries. The first input byte is the length of the entry's ID.
     package static let deduplicationEntry = FuzzTarget(
         "DeduplicationEntry",

@@ -11,6 +11,17 @@ import Testing
         }
     }
 
+    @Test("A purge is a separate operation, which no message ID or selector can request or restrict")
+    func purgeIsSeparate() throws {
+        let purge: Steering = Steering(.purge(queue: "jobs"))
+        #expect(purge.name == "purge-queue" && !purge.isIdempotent)
+        #expect(try Steering(name: "purge-queue", document: purge.document) == purge)
+        let oneMessage: Payload = Payload(#"{"queue":"jobs","message":18446744073709551615}"#)
+        for name in ["purge-queue", "cancel-message"] {
+            #expect(throws: ActorError.self) { try Steering(name: name, document: oneMessage) }
+        }
+    }
+
     @Test("The commands for undelivered messages are separate operations, but not new cases")
     func undeliveredCommandsAddNoCases() throws {
         let commands: [String: Steering.Command] = [

@@ -98,6 +98,8 @@ struct FuzzTests {
         "ApusWorkflowCore/JobOrigin": "HistoryEntry",
         "ApusClusterCore/Placement/NodeReport": "FormatStatus",
         "ApusActorCore/Mailbox/QueuedMessage": "QueuedMessage",
+        "ApusActorCore/Mailbox/Queues/QueueEntry": "QueueIndex",
+        "ApusActorCore/Mailbox/Queues/MailboxHeader": "QueueIndex",
         "ApusActorCore/Mailbox/RetainedEvents": "RetainedEvents",
         "ApusActorCore/Mailbox/ActionTurn": "ActionTurn",
         "ApusActorCore/Mailbox/Messages/ActorMessage": "ActorMessage",

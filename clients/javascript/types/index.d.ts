@@ -153,7 +153,7 @@ export interface Filter<Name extends string = string> {
   /** Whether the run has an error. */
   failing?: boolean
   /** Selects actors that need attention although their runs have not failed. */
-  attention?: "failedAnswer" | "approval" | "deadLetters" | "undelivered" | "setAsideValues"
+  attention?: "failedAnswer" | "approval" | "deadLetters" | "backlog" | "undelivered" | "setAsideValues"
   /** The minimum time that the run has had its status, such as `90s`, `15m`, `1h` or `2d`. */
   older?: string
   newer?: string

@@ -32,14 +32,8 @@ package struct QueuedMessage: Hashable, Sendable {
     /// The message's number before its first move to or from a dead-letter queue, or nil if it never moved.
     package var originalNumber: UInt64?
 
-    /// The original value of `visibleAt`, kept after the delay ends so that `encoded()` can still write it.
-    private var originalVisibleAt: UInt64 = 0
-    /// The sort key of a delayed message once it becomes available. The message is delivered after undelayed
-    /// messages of the same priority whose numbers are at most this value.
-    private var deliveryPosition: UInt64?
-
     /// The approximate size in memory. It does not change while the message is queued.
-    var byteCount: Int { 256 + body.count }
+    package var byteCount: Int { 256 + body.count }
 
     /// Identifies the message across moves to and from a dead-letter queue.
     package var firstNumber: UInt64 { originalNumber ?? number }
@@ -68,32 +62,9 @@ package struct QueuedMessage: Hashable, Sendable {
     }
 
     /// The time from which the message is available. The queue's retention period starts then.
-    package var availableAt: UInt64 { max(enqueuedAt, visibleAt, originalVisibleAt) }
+    package var availableAt: UInt64 { max(enqueuedAt, visibleAt) }
 
-    /// Makes a delayed message available.
-    /// - Parameter last: The delivery position of the previous delayed message, which this message must not
-    ///   overtake. It is updated to this message's position.
-    mutating func makeAvailable(after last: inout UInt64) {
-        (originalVisibleAt, visibleAt) = (visibleAt, 0)
-        // Assign no delivery position to a redelivered message, so that it is ordered by its original number.
-        guard deliveryCount == 1 else { return }
-        last = max(last, number)
-        deliveryPosition = last
-    }
-
-    /// Returns whether this message is delivered before `other`, if both are available.
-    func isBefore(_ other: QueuedMessage) -> Bool {
-        guard priority == other.priority else { return priority > other.priority }
-        guard deliveryPosition != nil else {
-            return other.deliveryPosition.map { number <= $0 } ?? (number < other.number)
-        }
-        guard other.deliveryPosition != nil else { return !other.isBefore(self) }
-        return (originalVisibleAt, number) < (other.originalVisibleAt, other.number)
-    }
-
-    private var hasDefaultDelivery: Bool {
-        visibleAt == 0 && originalVisibleAt == 0 && priority == 0 && deliveryCount == 1
-    }
+    private var hasDefaultDelivery: Bool { visibleAt == 0 && priority == 0 && deliveryCount == 1 }
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: body.count + 48)
@@ -106,7 +77,7 @@ package struct QueuedMessage: Hashable, Sendable {
         writer.varint(enqueuedAt)
         writer.optional(requester) { $0.blob($1) }
         if version > 1 {
-            writer.varint(max(visibleAt, originalVisibleAt))
+            writer.varint(visibleAt)
             writer.byte(priority)
             writer.varint(deliveryCount)
         }

@@ -147,6 +147,7 @@ extension ItemSpace {
         case ...13: .v2
         case ...20, 23: .v3
         case 26, 27, 29, 30: .v4
+        case 21: .v7
         default: .v5
         }
     }

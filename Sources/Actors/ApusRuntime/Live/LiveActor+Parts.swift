@@ -102,6 +102,7 @@ extension LiveActor: QueueHost {
     var hasRunEnded: Bool { run.record.status.hasEnded }
     var hasRunFailed: Bool { run.status == .failed }
     var isQuarantined: Bool { run.record.parking?.cause == .quarantined }
+    var isLowOnDisk: Bool { shard.store.isLowOnDisk(partition.id) }
     var waiterCount: Int { slot.queue.senderCount }
 
     func isRunWaiting(on queue: String) -> Bool { run.isWaiting(on: queue) }

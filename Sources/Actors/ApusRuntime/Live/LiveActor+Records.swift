@@ -73,13 +73,23 @@ extension LiveActor {
             commit.isEmpty && operations.isEmpty
             ? 0 : parts.database.connection.commitCount(in: commit.operations + operations)
         let changesRun = runState.shared.core.isChanged || wake == nil
-        let body = try commit.seal(
-            of: id, operations, entry, &runState.shared.core, wake: wake, version: shard.store.formatVersion,
-            &shard.round.scratch)
+        let isIndexed = parts.queues.needsIndexing(windowBytes: shard.settings.queueWindowBytesMax)
+        let indexChanges = isIndexed ? try QueuePaging(actor: self).indexChanges(for: operations) : []
+        let body: TurnBody
+        do {
+            body = try commit.seal(
+                of: id, indexChanges.isEmpty ? operations : operations + indexChanges, entry,
+                &runState.shared.core, wake: wake, version: shard.store.formatVersion, &shard.round.scratch)
+        } catch {
+            // The index in memory already assumes this record.
+            if !indexChanges.isEmpty { parts.queues.storage?.didFail(with: error) }
+            throw error
+        }
         slot.load.countRecord(bytes: body.byteCount, at: shard.reading.monotonic)
         if changesRun { partition.claims.removeIfStopped(self.id, run: run.record) }
         lastPosition = shard.append(body, to: partition)
         if changes > 0 { parts.database.connection.markRecorded(changes, at: lastPosition) }
+        if isIndexed { QueuePaging(actor: self).didAppend() }
     }
 
     /// Updates the run's status, including the events that it is waiting for, for the next record.

@@ -113,11 +113,10 @@ extension LiveActor {
     }
 
     /// Runs a synchronous action or `onDestroy` for a call from another actor, and records the response.
-    /// - Returns: false if a one-way call must wait for room in one of the actor's queues.
     /// - Throws: `cluster.upgrade_pending` or a type mismatch, so that the call can be stored and retried.
     func receive(
         _ action: String, _ input: [UInt8], _ message: ActorMessage, at place: InboxPosition
-    ) throws(ActorError) -> Bool {
+    ) throws(ActorError) {
         touch()
         do {
             let site: TurnSite = message.destroysTarget ? .hook("onDestroy") : .action(action)
@@ -141,11 +140,8 @@ extension LiveActor {
         } catch {
             let error = turns.publicError(error, of: "action \(action)")
             if error.awaitedVersion != nil || error.isTypeMismatch { throw error }
-            let lacksRoom = error.is(.queueFull) && parts.queues.hasExhaustedBacklog(self)
-            if message.isOneWay, lacksRoom, !hasRunEnded { return false }
             place.partition.inbox.reject(message, place, error)
         }
-        return true
     }
 }
 

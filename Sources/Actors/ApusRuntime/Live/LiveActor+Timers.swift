@@ -25,6 +25,7 @@ extension LiveActor {
         var deadline = min(run.nextDeadline, parts.deadline)
         deadline = min(deadline, slot.queue.nextTimeout)
         if waiterCount > 0 { deadline = min(deadline, parts.queues.nextExpiry(self)) }
+        if parts.queues.hasFailedRead { deadline = 0 }
         if !commit.isEmpty, run.isWaiting { deadline = min(deadline, run.progressDeadline) }
         next = min(next, deadline)
         guard armedDeadline.map({ next < $0 }) ?? true else { return }
@@ -36,6 +37,7 @@ extension LiveActor {
         armedDeadline = nil
         guard lifecycle.isActive else { return deactivation.abandonTasks() }
         guard turnSite == nil else { return slot.queue.afterTurn.append { [self] in timerFired() } }
+        guard !parts.queues.hasFailedRead else { return deactivation.discard(because: .storeUnavailable) }
         // Tests disable this rule to make timers fire up to 500 ms early.
         let time = shard.settings.rules.contains(.noEarlyTimers) ? now : now + .milliseconds(500)
         expireWaiters(time.rawValue)

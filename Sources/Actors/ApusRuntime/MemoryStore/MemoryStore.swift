@@ -206,6 +206,17 @@ package final class MemoryStore: HostStore {
         }
     }
 
+    package func items(
+        from first: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) -> [StoredItem] {
+        let items = mutableState.withLock { live in
+            actor == .partition
+                ? live.tables.partitionItems[partition]?[space]
+                : live.tables.rows[partition]?[actor]?.items[space]
+        }
+        return StoredItem.page(of: items ?? [:], from: first, limit: limit)
+    }
+
     package func item(
         _ id: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) -> [UInt8]? {

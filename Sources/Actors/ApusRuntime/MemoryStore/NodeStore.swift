@@ -95,6 +95,12 @@ package final class NodeStore: HostStore {
     package func items(of actor: ActorID, in partition: PartitionID, space: ItemSpace) -> [StoredItem] {
         base.items(of: actor, in: partition, space: space)
     }
+    package func items(
+        from first: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) -> [StoredItem] { base.items(from: first, limit: limit, of: actor, in: partition, space: space) }
+    package func item(
+        _ id: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) -> [UInt8]? { base.item(id, of: actor, in: partition, space: space) }
     package func wakeTimes(in partition: PartitionID) -> [(id: ActorID, wakeAt: UInt64)] {
         base.wakeTimes(in: partition)
     }

@@ -20,8 +20,8 @@ final class Inbox {
     private enum DeliveryOutcome {
         /// The message's effect and stream position were recorded.
         case performed
-        /// The message cannot be accepted yet, for example because its queue is full. It stays in the
-        /// sender's outbox.
+        /// The message cannot be accepted yet, for example because the node lacks room for a new actor.
+        /// It stays in the sender's outbox.
         case held
         /// The target actor is being unloaded or is running a turn.
         case busy(LiveActor)
@@ -40,7 +40,7 @@ final class Inbox {
     /// The undelivered messages of actors that cannot be loaded. Each entry is cached until the state store
     /// has applied the record at `position`.
     private var undeliveredCache: [ActorID: (messages: UndeliveredMessages, position: LogPosition)] = [:]
-    private var fullBacklogLog: LogThrottle = LogThrottle(every: .seconds(60))
+    private var upgradeLog: LogThrottle = LogThrottle(every: .seconds(60))
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
@@ -60,7 +60,6 @@ final class Inbox {
         else { return done(.unavailable) }
         reportLoss(before: batch)
         var isHeld = false
-        var isBatchOverdue: Bool = false
         if case .perform(let start) = core.decision(for: batch) {
             for index in start..<batch.messages.count where !isHeld {
                 guard batch.flow == .answer || partition.outbox.hasRoomForResponse(to: batch.source) else {
@@ -72,8 +71,7 @@ final class Inbox {
                     number: batch.firstNumber + UInt64(index))
                 shard.caller = .message(batch.messages[index], place, done)
                 defer { shard.caller = nil }
-                if index == start, batch.flow == .request { isBatchOverdue = isOverdue(place) }
-                switch perform(batch.messages[index], place, isBatchOverdue: isBatchOverdue) {
+                switch perform(batch.messages[index], place) {
                 case .performed:
                     // If the stream did not advance, the record was rejected and the sender must retry.
                     guard core.lastApplied(from: place.source, place.flow) >= place.number else {
@@ -107,9 +105,7 @@ final class Inbox {
             """)
     }
 
-    private func perform(
-        _ message: ActorMessage, _ place: InboxPosition, isBatchOverdue: Bool
-    ) -> DeliveryOutcome {
+    private func perform(_ message: ActorMessage, _ place: InboxPosition) -> DeliveryOutcome {
         if (message.isResponse ? message.sender : message.target).isLimit {
             if message.isResponse {
                 partition.claims.receive(message, at: place)
@@ -121,7 +117,7 @@ final class Inbox {
         do {
             return message.isResponse
                 ? try receiveResponse(message, place)
-                : try receiveRequest(message, place, isBatchOverdue: isBatchOverdue)
+                : try receiveRequest(message, place)
         } catch let error as ActorError {
             if [.storeUnavailable, .heldAfterExit, .transferringUndelivered].contains(error) {
                 return .failed
@@ -133,7 +129,7 @@ final class Inbox {
             if error.awaitedVersion != nil {
                 // A format upgrade is required. Store a call to retry it later, but leave a queue message in
                 // the sender's outbox.
-                guard case .call = message.content else { return .held }
+                guard case .call = message.content else { return waitForUpgrade(message, error) }
                 partition.calls.begin(message, place)
                 return .performed
             }
@@ -166,13 +162,10 @@ final class Inbox {
 
     // MARK: Requests
 
-    private func receiveRequest(
-        _ message: ActorMessage, _ place: InboxPosition, isBatchOverdue: Bool
-    ) throws -> DeliveryOutcome {
+    private func receiveRequest(_ message: ActorMessage, _ place: InboxPosition) throws -> DeliveryOutcome {
         let address = message.target
         let kind = try shard.kind(address)
         if waitsForBacklog(message, place) { return .held }
-        if message.isOneWay, !partition.calls.canSuspend(to: address) { return waitForRoom(message) }
         if message.isOneWay, let actor = partition.actors.occupant(of: address) {
             // Block the stream while the actor is busy. Otherwise the sender's next message could overtake
             // this one-way call.
@@ -207,14 +200,12 @@ final class Inbox {
             shard.liveActors.capacity.deferredStarts.trackCreation(in: partition)
         }
         guard actor.lifecycle.isActive, actor.turnSite == nil else { return .busy(actor) }
-        return try deliver(
-            message, place, to: actor, isDeclared: missing == nil, isBatchOverdue: isBatchOverdue)
+        return try deliver(message, place, to: actor, isDeclared: missing == nil)
     }
 
     /// Passes a request to its target, which is active and outside a turn.
     private func deliver(
-        _ message: ActorMessage, _ place: InboxPosition, to actor: LiveActor, isDeclared: Bool,
-        isBatchOverdue: Bool
+        _ message: ActorMessage, _ place: InboxPosition, to actor: LiveActor, isDeclared: Bool
     ) throws -> DeliveryOutcome {
         let address = message.target
         let kind = actor.kind
@@ -223,13 +214,9 @@ final class Inbox {
         case .send(let queue, let body, let delivery):
             actor.run.add(caller: message.sender)
             if !isDeclared { actor.commit.awaitsDeploy = true }
-            // A lack of memory only delays each batch, because the consumer may need a later message.
-            let savesMemory: Bool =
-                shard.liveActors.capacity.isShortOfMemory && !isBatchOverdue && mayBlock(place)
-            let isAccepted = try actor.parts.queues.intake.receive(
+            try actor.parts.queues.intake.receive(
                 body, to: kind.storedNames.queue(queue), delivery, in: message.trace,
-                mayUseBacklog: !savesMemory, position: { markApplied(place) }, actor)
-            guard isAccepted else { return waitForRoom(message) }
+                position: { markApplied(place) }, actor)
         case .call(_, let input) where message.createsTarget:
             if Payload(input) != .null, actor.input == nil {
                 shard.logger.warning(
@@ -241,8 +228,7 @@ final class Inbox {
                 partition.calls.begin(message, place)
             } else {
                 if actor.run.hasUnseenState { return .unchecked(actor) }
-                let isAccepted = try actor.receive(kind.storedNames.action(action), input, message, at: place)
-                guard isAccepted else { return waitForRoom(message) }
+                try actor.receive(kind.storedNames.action(action), input, message, at: place)
             }
         case .answer, .returned: break
         }
@@ -292,13 +278,13 @@ final class Inbox {
         blockedStreams[place.source]?.number == place.number && !mayBlock(place)
     }
 
-    /// Leaves a message with its sender until its target has room, without a time limit.
-    private func waitForRoom(_ message: ActorMessage) -> DeliveryOutcome {
-        fullBacklogLog.logIfDue(shard.reading.monotonic) { _ in
+    /// Leaves a message with its sender until the format version is raised.
+    private func waitForUpgrade(_ message: ActorMessage, _ error: ActorError) -> DeliveryOutcome {
+        upgradeLog.logIfDue(shard.reading.monotonic) { _ in
             shard.logger.warning(
                 """
-                the backlog of \(message.target) is full; its senders wait, and so do later messages from \
-                their partitions to partition \(partition.id.rawValue)
+                a message to \(message.target) waits, and so do later messages from its partition to \
+                partition \(partition.id.rawValue): \(error.message)
                 """)
         }
         return .held

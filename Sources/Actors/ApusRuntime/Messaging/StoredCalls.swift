@@ -66,14 +66,10 @@ final class StoredCalls {
     func suspend(_ request: ShardRequest) -> Bool {
         let address = request.request.target
         let count = suspendedCalls[address]?.count ?? 0
-        guard request.isStoredCall, canSuspend(to: address) else { return false }
+        guard request.isStoredCall, count < shard.settings.waitersMax else { return false }
         suspendedCalls[address] = (count + 1, partition.position)
         request.abandon()
         return true
-    }
-
-    func canSuspend(to address: ActorAddress) -> Bool {
-        (suspendedCalls[address]?.count ?? 0) < shard.settings.waitersMax
     }
 
     func hasSuspended(to address: ActorAddress) -> Bool { suspendedCalls[address] != nil }

@@ -64,7 +64,9 @@ struct MessageIntake {
         }
         queues.expire(in: [queue], host)
         // A run's request is already committed, so load must not fail it. `waitersMax` bounds such requests.
-        if request.isStoredCall, waits || hasRoomInBacklog(of: queue, host) { rules.capacity = .max }
+        if request.isStoredCall, waits || backlogRejection(in: queue, rules, host) == nil {
+            rules.capacity = .max
+        }
         let outgoing = OutgoingMessage(
             queue: queue, body: body.bytes, rules: rules,
             delay: .milliseconds(Int64(clamping: options.delayMillis)), options: options,
@@ -112,21 +114,32 @@ struct MessageIntake {
         host.logger.warning("webhook events wait in queue \"\(queue)\" of \(host.address); \(cause)")
     }
 
-    /// Whether a queue accepts a message from another actor even beyond its capacity. That message is already
-    /// committed, and leaving it with its sender would delay the later messages between the two partitions.
-    private func hasRoomInBacklog(of queue: String, _ host: any QueueHost) -> Bool {
-        let mayBeRead = !host.hasRunEnded || host.hasRunFailed
-        return mayBeRead && queues.mailbox.byteCount(in: queue) < host.settings.queueBacklogBytesMax
+    /// Returns why a queue accepts no message from another actor beyond its capacity, or nil if it does. That
+    /// message is already committed, so its sender cannot wait for room.
+    private func backlogRejection(in queue: String, _ rules: QueueRules, _ host: any QueueHost) -> ActorError?
+    {
+        var error = ActorError.queueFull(queue, capacity: rules.capacity)
+        let byteCount = queues.mailbox.byteCount(in: queue)
+        if host.hasRunEnded, !host.hasRunFailed { return error }
+        if byteCount >= host.backlogBytesMax {
+            if byteCount < host.settings.queueBacklogBytesMax, !host.hasRunEnded {
+                return .upgradePending("a queue of more than \(host.backlogBytesMax) bytes", needs: .v7)
+            }
+            error.message = "queue \"\(queue)\" has reached its maximum size of \(host.backlogBytesMax) bytes"
+            return error
+        }
+        guard host.isLowOnDisk else { return nil }
+        error.message = "queue \"\(queue)\" cannot exceed its capacity while a node is low on disk space"
+        return error
     }
 
     /// Queues a message from another actor.
-    /// - Parameter mayUseBacklog: whether the node has the memory to exceed the queue's capacity.
     /// - Parameter position: advances the partition's inbox; called only if the message is accepted.
-    /// - Returns: false if the queue and its backlog are full. The message then stays with its sender.
+    /// - Throws: `queue.full` if the message must return to its sender.
     func receive(
         _ body: [UInt8], to queue: String, _ delivery: MessageDelivery, in trace: TraceContext? = nil,
-        mayUseBacklog: Bool = true, position: () -> TurnOperation, _ host: any QueueHost
-    ) throws(ActorError) -> Bool {
+        position: () -> TurnOperation, _ host: any QueueHost
+    ) throws(ActorError) {
         let options = MessageOptions(priority: delivery.priority, deduplicationKey: delivery.deduplicationKey)
         // Accept messages for an undeclared queue, because the sender may be running a newer deployment.
         var rules =
@@ -143,24 +156,24 @@ struct MessageIntake {
         host.touch()
         if queues.deduplication.isKnown(messageKey: delivery.deduplicationKey, in: queue) {
             host.record([position()]) {}
-            return true
+            return
         }
         guard try !host.rejectsMessages || host.hasRunFailed else { throw ActorError.runEnded }
         queues.expire(in: [queue], host)
-        if mayUseBacklog || host.hasRunFailed, hasRoomInBacklog(of: queue, host) { rules.capacity = .max }
+        if queues.mailbox.count(in: queue) >= rules.capacity {
+            if let rejection = backlogRejection(in: queue, rules, host) { throw rejection }
+            rules.capacity = .max
+        }
         let outgoing = OutgoingMessage(
             queue: queue, body: body, rules: rules,
             delay: .microseconds(Int64(clamping: delivery.delayMicros)),
             options: options, sender: RequestOrigin(trace: trace).encoded())
         guard let message = queues.enqueue(outgoing, host) else {
-            // Reject instead of waiting if no run can drain the queue.
-            if host.hasRunEnded { throw .queueFull(queue, capacity: rules.capacity) }
-            return false
+            throw .queueFull(queue, capacity: rules.capacity)
         }
         let memory = queues.storeKey(delivery.deduplicationKey, of: message, host)
         store(message, [position()] + memory, host) {}
         warnIfNeverRead(queue, host)
-        return true
     }
 
     /// Records a new message. If the run is already waiting for it, the message is accepted and consumed in a

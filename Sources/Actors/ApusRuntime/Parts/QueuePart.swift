@@ -13,6 +13,8 @@ protocol QueueHost: TurnHost {
     var hasRunFailed: Bool { get }
     var isParked: Bool { get }
     var isQuarantined: Bool { get }
+    /// Whether a node that stores the actor has less free disk space than its reserve.
+    var isLowOnDisk: Bool { get }
     func isRunWaiting(on queue: String) -> Bool
     /// Delivers a message directly to the waiting run without storing it in the queue. Calls `then` after the
     /// commit.
@@ -29,6 +31,7 @@ protocol QueueHost: TurnHost {
 }
 
 extension QueueHost {
+    var isLowOnDisk: Bool { false }
     func offerLateEvent(_ message: QueuedMessage) {}
 }
 
@@ -39,6 +42,12 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     static let messagesPerRecordMax = QueuedMessage.numbersPerRecord
 
     private(set) var mailbox = MailboxCore()
+    /// The source of the mailbox's stored part; nil until the actor is loaded or its mailbox is paged.
+    private(set) var storage: StoredMailbox?
+    /// Whether `QueuePaging` waits for the state store to apply a record.
+    var awaitsApply: Bool = false
+    /// Whether the stored messages are being replaced or deleted without the mailbox.
+    private var isDetached: Bool = false
     let deduplication: DeduplicationPart
     private let outbox: OutboxPart
     let blobs: BlobPart
@@ -51,13 +60,47 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 
     var intake: MessageIntake { MessageIntake(queues: self) }
 
+    // MARK: Paging
+
     func restore(_ host: any PartHost) throws {
-        for item in try host.storage.items(in: .message) {
-            var message = try QueuedMessage.decode(item.body)
-            message.queue = host.kind.storedNames.queue(message.queue)
-            mailbox.restore(message)
-        }
+        let stored = StoredMailbox(host.storage)
+        storage = stored
+        mailbox = try MailboxCore(loading: stored) { host.kind.storedNames.queue($0) }
+        mailbox.loadFirstMessages(windowBytes: host.settings.queueWindowBytesMax)
+        if let failure = stored.failure { throw failure }
     }
+
+    /// Whether the mailbox has returned an incomplete result. The activation must then end without a record.
+    var hasFailedRead: Bool { mailbox.isPaged && storage?.failure != nil }
+
+    /// Whether the actor's next record must be passed to `index`.
+    func needsIndexing(windowBytes: Int) -> Bool {
+        mailbox.hasUnrecordedChanges || mailbox.isPaged || mailbox.needsPaging(windowBytes: windowBytes)
+    }
+
+    /// Returns the changes to the mailbox's index that must share a record with `operations`.
+    func index(
+        _ operations: some Sequence<TurnOperation>, mayPage: Bool, _ host: any PartHost
+    ) throws -> [TurnOperation] {
+        if let failure = storage?.failure { throw failure }
+        guard !isDetached else { return [] }
+        let windowBytes = host.settings.queueWindowBytesMax
+        let changes = try mailbox.record(operations)
+        guard mayPage, mailbox.needsPaging(windowBytes: windowBytes) else { return changes }
+        let stored = storage ?? StoredMailbox(host.storage)
+        storage = stored
+        return mailbox.beginPaging(windowBytes: windowBytes, in: stored)
+    }
+
+    func didApply(through mark: Int) {
+        awaitsApply = false
+        mailbox.didApply(through: mark)
+    }
+
+    /// Stops maintaining the index. The next record must delete it, and the activation must end.
+    func detach() { isDetached = true }
+
+    // MARK: Adding
 
     /// Adds a message to the mailbox and returns it. Returns nil if the queue is full.
     /// - Parameter identity: The sending request, whose idempotency key distinguishes messages with equal
@@ -111,14 +154,9 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         }
     }
 
-    /// Whether a backlog is so large that even a turn that cannot be retried fails to add to it.
-    func hasExhaustedBacklog(_ host: any PartHost) -> Bool {
-        mailbox.counts.contains { !hasRoomForOwnBacklog(in: $0.queue, host) }
-    }
-
     /// The actor's own turns get twice the limit, so that messages from other actors cannot make them fail.
     private func hasRoomForOwnBacklog(in queue: String, _ host: any PartHost) -> Bool {
-        mailbox.byteCount(in: queue) < 2 * host.settings.queueBacklogBytesMax
+        mailbox.byteCount(in: queue) < 2 * host.backlogBytesMax
     }
 
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
@@ -202,24 +240,24 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     /// Drops messages that have waited longer than their queue's retention, and fails their senders.
     func expire(in queues: [String], _ host: any QueueHost) {
         for queue in queues {
-            guard let (expired, error) = removeExpired(from: queue, host) else { continue }
-            for message in expired {
-                host.addToCommit(delete(message, with: error, host))
-                host.flushIfOverLimit()
-            }
-            host.record([]) {
-                for message in expired { host.notifyWaiters(of: message.number, .failure(error)) }
+            while let (expired, error) = removeExpired(from: queue, host) {
+                for message in expired {
+                    host.addToCommit(delete(message, with: error, host))
+                    host.flushIfOverLimit()
+                }
+                let numbers = expired.map(\.number)
+                host.record([]) {
+                    for number in numbers { host.notifyWaiters(of: number, .failure(error)) }
+                }
             }
         }
     }
 
-    /// Removes and returns a queue's expired messages with the error for their senders, or returns nil if
-    /// none have expired.
+    /// Removes and returns the next batch of a queue's expired messages with the error for their senders, or
+    /// returns nil if none have expired.
     private func removeExpired(from queue: String, _ host: any TurnHost) -> ([QueuedMessage], ActorError)? {
         guard let retention = host.kind.retention(ofQueue: queue) else { return nil }
-        let time = host.now.rawValue
-        let span = UInt64(clamping: retention.wholeMicroseconds)
-        let expired = time > span ? mailbox.expire(queue, before: time - span) : []
+        let expired = mailbox.expire(queue, before: host.kind.expiryCutoff(ofQueue: queue, at: host.now))
         guard !expired.isEmpty else { return nil }
         host.logger.warning(
             "unread messages expired in queue \"\(queue)\" of \(host.address): \(expired.count)")
@@ -229,7 +267,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         )
     }
 
-    private func delete(
+    /// Returns the operations that delete a stored message and store its sender's error.
+    func delete(
         _ message: QueuedMessage, with error: ActorError, _ host: any PartHost
     ) -> [TurnOperation] {
         [.deleteMessage(message.number)] + storeReply(message.requester, .failure(error), host)
@@ -306,7 +345,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     }
 
     /// Whether a dead-letter queue accepts more messages. Only a default one is bounded, because it uses
-    /// memory that the program has not asked for.
+    /// space that the program has not asked for.
     func canKeepDeadLetters(in queue: String, _ host: any PartHost) -> Bool {
         if host.kind.queues[queue] != nil { return true }
         return host.admission.version >= .v7
@@ -351,6 +390,14 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         if (before..<before + count).contains(capacity) {
             host.logger.warning("dead-letter queue \"\(queue)\" of \(host.address) exceeds its capacity")
         }
+    }
+}
+
+extension PartHost {
+    /// The size of a full queue in the current format version.
+    var backlogBytesMax: Int {
+        if admission.version >= .v7 { return settings.queueBacklogBytesMax }
+        return min(settings.queueBacklogBytesMax, settings.unpagedQueueBytesMax)
     }
 }
 

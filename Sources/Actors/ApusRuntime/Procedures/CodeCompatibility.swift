@@ -169,7 +169,8 @@ struct CodeCompatibility: ActorProcedure {
         let mailbox = parts.queues.mailbox
         // No code reads a default dead-letter queue.
         let queues = mailbox.counts.filter { actor.kind.deadLetters.source(ofDefault: $0.queue) == nil }
-        let messages = actor.hasRunEnded ? [] : queues.flatMap { mailbox.messages(in: $0.queue) }
+        let messages = (actor.hasRunEnded ? [] : queues).lazy.flatMap { mailbox.messages(in: $0.queue) }
+        let queuesStorage = parts.queues.storage
         let invocations = parts.schedules.table.pendingInvocations
         let kind = actor.kind
         let connections = parts.connections.map { Array($0.table.openRecords.values) } ?? []
@@ -181,9 +182,15 @@ struct CodeCompatibility: ActorProcedure {
                 PendingWork.action($0.action, input: $0.input).findings(
                     in: kind, failure: "a schedule cannot fire")
             }
-            findings += messages.flatMap {
-                PendingWork.message(queue: $0.queue, body: $0.body)
+            for message in messages {
+                let found = PendingWork.message(queue: message.queue, body: message.body)
                     .findings(in: kind, failure: "a queued message cannot be delivered")
+                // Report at once, because a long backlog could exhaust the memory or the timeout.
+                for finding in found { check.report(finding) }
+                check.restartTimeout()
+            }
+            if let failure = queuesStorage?.failure {
+                findings.append(DeployFinding("the queued messages cannot be read: \(failure)"))
             }
             // The run may read its input after the point where the replay ends.
             if let input {

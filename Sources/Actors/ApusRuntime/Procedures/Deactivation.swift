@@ -197,8 +197,7 @@ struct Deactivation: ActorProcedure {
             !parts.isBusy(at: actor.now), parts.schedules.table.wakeTime == nil,
             parts.connections?.table.hasRecords != true, (try? parts.outbox.needsAttention(actor)) == false
         else { return }
-        let mailbox = parts.queues.mailbox
-        let messages = mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }
+        let messages = parts.queues.mailbox.allMessages
         guard let expiry = actor.kind.expiryOfUnreadMessages(messages, of: run.record) else { return }
         if expiry <= actor.now.rawValue { destroyExpired() }
     }
@@ -234,6 +233,7 @@ struct Deactivation: ActorProcedure {
             shard.logger.warning("\(address) was destroyed with unread messages: \(count)")
         }
         actor.commit.removeAll()
+        parts.queues.detach()
         var extra = extra + run.releaseOtherRuns()
         // Store a `destroyed` outcome for each running action, so that a retry receives the same error.
         for action in parts.actions.runningActions + parts.streaming.runningActions {
@@ -283,8 +283,8 @@ struct Deactivation: ActorProcedure {
 
     /// Unloads the actor after a record was rejected, so that it restarts from the last written record.
     ///
-    /// If a management command produced the record, only that command fails. In all other cases, an active
-    /// run is also marked as stalled.
+    /// If a management command produced the record, only that command fails. After a failed read, the next
+    /// activation tries again. In all other cases, an active run is also marked as stalled.
     func discard(because error: ActorError) {
         guard !actor.commit.isDiscarded, !actor.lifecycle.isLost else { return }
         shard.logger.warning("a change to \(address) was not stored: \(error.message)")
@@ -303,7 +303,7 @@ struct Deactivation: ActorProcedure {
             }
             shard.whenCommitted(partition, .call { [response] in request.reply(.failure(response)) })
         }
-        let stored = isCommand ? actor.commit.run : stallStoredRun(after: error)
+        let stored = isCommand || error == .storeUnavailable ? actor.commit.run : stallStoredRun(after: error)
         run.close()
         // Clean up in a later job, because the callers on this stack continue as if the record had been
         // written. Their commit callbacks are dropped.

@@ -63,6 +63,9 @@ struct ImageRestore: ActorProcedure {
         }
         let hasUndelivered = try parts.outbox.needsAttention(actor)
         var operations = try piece.head.map(replace) ?? []
+        // The piece changes stored messages directly, so the next activation must index them again.
+        parts.queues.detach()
+        operations.append(.deleteQueueIndex)
         operations += piece.items.map { .put($0.space, id: $0.id, $0.body) }
         // Undelivered messages are not part of an image, so the actor keeps its own and their mark.
         operations.removeAll { $0 == UndeliveredMessages.attentionMark }
@@ -99,11 +102,15 @@ struct ImageRestore: ActorProcedure {
         let returned = run.record.status.hasEnded ? [] : run.requeueUncompletedMessages()
         let last = QueuedMessage.lastNumber(at: head.position)
         let mailbox = parts.queues.mailbox
-        let queued = mailbox.numbers.union(mailbox.movedMessages.map(\.origin))
-        actor.recordInBatches(parts.deduplication.forgetRestoredWork { $0 > last && !queued.contains($0) })
+        let movedMessages = mailbox.movedMessages
+        let origins = Set(movedMessages.map(\.origin))
+        let forgotten = parts.deduplication.forgetRestoredWork { number in
+            number > last && !origins.contains(number) && !mailbox.containsMessage(number)
+        }
+        actor.recordInBatches(forgotten)
         // Delete messages that were moved to another queue after the backup. The image restores the
         // originals.
-        let moved = mailbox.movedMessages.filter { $0.origin <= last }.map(\.number).sorted()
+        let moved = movedMessages.filter { $0.origin <= last }.map(\.number)
         run.replaceRecord(by: restored)
         parts.streams.runReplaced(actor)
         // Keep the retention items, so that an actor that is exempt from its retention policy stays exempt.

@@ -89,6 +89,8 @@ struct ManagementCommand {
                 .resend(request, deferUntilApplied: deferUntilApplied)
         case .discardUndelivered:
             return try UndeliveredCommands(actor: actor, recordCommand: recordCommand).discard()
+        case .cancelMessage(Steering.Command.allMessages, let queue):
+            return try MessageCommands(actor: actor, recordCommand: recordCommand).purge(queue)
         case .cancelMessage(let number, let queue):
             return try MessageCommands(actor: actor, recordCommand: recordCommand).cancel(
                 number, in: queue, commands)

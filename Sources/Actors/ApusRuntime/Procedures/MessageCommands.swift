@@ -4,7 +4,7 @@ import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
-/// Performs the management commands that cancel and redeliver queued messages, each as one record.
+/// Performs the management commands that cancel, purge and redeliver queued messages, each as one record.
 ///
 /// Each method returns nil if it recorded a change, or a message that explains why nothing changed.
 struct MessageCommands {
@@ -17,11 +17,13 @@ struct MessageCommands {
     let recordCommand: (_ detail: String) -> RunChange
 
     private var queues: QueuePart { actor.parts.queues }
+    private var contents: QueueContents { QueueContents(queues, of: actor.kind, at: actor.now) }
 
     /// Deletes a message, and fails the request of a sender that waits for its reply.
     func cancel(_ number: UInt64, in queue: String, _ run: RunCommands) throws -> String? {
         let error = ActorError(.messageCancelled, "an operator cancelled the message in queue \"\(queue)\"")
-        guard let message = queues.mailbox.messages(in: queue).first(where: { $0.number == number }) else {
+        guard let message = try contents.reading({ queues.mailbox.message(number) }), message.queue == queue
+        else {
             return try run.cancelTakenMessage(number, in: queue, with: error).detailIfUnchanged
         }
         queues.remove(message)
@@ -32,13 +34,45 @@ struct MessageCommands {
         return nil
     }
 
+    /// Deletes a batch of a queue's oldest messages, and fails the requests that wait for their replies.
+    func purge(_ queue: String) throws -> String? {
+        let declared = actor.kind.queues
+        let isKnown = declared[queue] != nil || !actor.kind.deadLetters.sources(of: queue).isEmpty
+        guard isKnown || queues.mailbox.count(in: queue) > 0 else {
+            throw ActorError.queueUnknown(queue, kind: actor.address.kind, known: Array(declared.keys))
+        }
+        queues.expire(in: [queue], actor)
+        let messages = try contents.messages(
+            in: queue, limit: Steering.purgeCountMax, bytesMax: Steering.purgeBytesMax)
+        guard !messages.isEmpty else { return "queue \"\(queue)\" is empty" }
+        let error = ActorError(.messageCancelled, "an operator purged queue \"\(queue)\"")
+        let operations = messages.flatMap { queues.delete($0, with: error, actor) }
+        // Remove the last message first, so that the window is not refilled with the others.
+        for message in messages.reversed() { queues.remove(message) }
+        let numbers = messages.map(\.number)
+        let change = RunChange(operations: operations) {
+            for number in numbers { actor.notifyWaiters(of: number, .failure(error)) }
+        }
+        let remaining = queues.mailbox.count(in: queue)
+        let subject = numbers.count == 1 ? "1 message was" : "\(numbers.count) messages were"
+        let rest = remaining > 0 ? "; repeat the command for the other \(remaining)" : ""
+        actor.record(change + recordCommand("\(subject) deleted from queue \"\(queue)\"" + rest))
+        return nil
+    }
+
     /// Moves dead letters to the end of their original queue, and resets their attempt counts. If `number` is
     /// nil, moves as many of the oldest messages as fit in the queue and in one batch.
-    func redeliver(_ number: UInt64?, from name: String, to named: String?) throws(ActorError) -> String? {
+    func redeliver(_ number: UInt64?, from name: String, to named: String?) throws -> String? {
         let queue = deadLetterQueue(named: name)
         let (target, rules) = try source(of: queue, named: named)
-        let mailbox = actor.kind.omittingExpired(queues.mailbox, at: actor.now)
-        let letters = mailbox.messages(in: queue).filter { number == nil || $0.number == number }
+        let letters: [QueuedMessage]
+        var total = 1
+        if let number {
+            letters = try contents.message(number, in: queue).map { [$0] } ?? []
+        } else {
+            letters = try contents.messages(in: queue, limit: Self.batchMax, bytesMax: Self.batchBytesMax)
+            total = try contents.summaries().first { $0.name == queue }?.count ?? 0
+        }
         guard !letters.isEmpty else {
             return number.map { Self.notFoundMessage($0, queue) } ?? "queue \"\(queue)\" is empty"
         }
@@ -50,15 +84,15 @@ struct MessageCommands {
         var operations: [TurnOperation] = []
         var count = 0
         var bytes = 0
-        for letter in letters.prefix(Self.batchMax) where bytes < Self.batchBytesMax {
+        for letter in letters where bytes < Self.batchBytesMax {
             guard let put = queues.requeue(letter, in: target, rules, actor) else { break }
             operations += [.deleteMessage(letter.number), put]
             count = count + 1
             bytes = bytes + put.byteCount
         }
-        guard count > 0 else { throw .queueFull(target, capacity: rules.capacity) }
+        guard count > 0 else { throw ActorError.queueFull(target, capacity: rules.capacity) }
         let subject = count == 1 ? "message \(letters[0].number) was" : "\(count) messages were"
-        let rest = count < letters.count ? "; repeat the command for the other \(letters.count - count)" : ""
+        let rest = count < total ? "; repeat the command for the other \(total - count)" : ""
         let detail = "\(subject) moved from queue \"\(queue)\" to queue \"\(target)\"" + rest
         actor.record(RunChange(operations: operations) + recordCommand(detail))
         actor.messagesArrived()

@@ -64,7 +64,7 @@ struct RunEventHandler {
             if record.status == .failed { shard.counters.runsFailed += 1 }
             if record.status == .cancelled { shard.counters.runsCancelled += 1 }
             guard actor.slot.queue.senderCount > 0 else { return }
-            actor.slot.queue.failSenders(.runEnded, isPending: actor.parts.queues.mailbox.numbers.contains)
+            actor.slot.queue.failSenders(.runEnded, isPending: actor.parts.queues.mailbox.containsMessage)
         case .hookAwaitsUpgrade(let error): actor.deactivation.discard(because: error)
         case .codeAbandoned(let isFirstCall):
             if isFirstCall, shard.liveActors.nonHibernatingKinds.insert(actor.address.kind.name).inserted {

@@ -44,8 +44,13 @@ struct DeployCheckRun {
                 last = page.last?.address
                 for actor in page where !actor.isTombstone && isSelected(actor.address) {
                     let found = try await checker.findings(of: actor) {
-                        space, first, last throws(StoreError) in
-                        try file.items(of: actor.id, space: space, from: first, through: last)
+                        space, first, end throws(StoreError) in
+                        switch end {
+                        case .count(let count):
+                            try file.items(of: actor.id, space: space, from: first, limit: count)
+                        case .through(let last):
+                            try file.items(of: actor.id, space: space, from: first, through: last)
+                        }
                     }
                     check.actorCount += 1
                     try add(found, of: actor.address) {

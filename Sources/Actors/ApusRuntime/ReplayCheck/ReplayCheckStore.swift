@@ -5,8 +5,14 @@ import Synchronization
 
 /// A read-only store that contains one actor at a time, and discards all records.
 final class ReplayCheckStore: HostStore {
-    /// Reads the actor's items between two inclusive IDs. A nil upper bound reads to the end of the space.
-    typealias ItemReader = @Sendable (ItemSpace, [UInt8], [UInt8]?) throws(StoreError) -> [StoredItem]
+    /// Where a read ends.
+    enum ReadEnd {
+        case through([UInt8])
+        case count(Int)
+    }
+
+    /// Reads the actor's items, starting at an identifier.
+    typealias ItemReader = @Sendable (ItemSpace, [UInt8], ReadEnd) throws(StoreError) -> [StoredItem]
 
     let identity: StoreIdentity
     private let current: Mutex<(actor: StoredActor, items: ItemReader)?> = Mutex(nil)
@@ -64,16 +70,20 @@ final class ReplayCheckStore: HostStore {
     func items(
         of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [StoredItem] {
-        try reader(of: actor)?(space, [], nil) ?? []
+        try reader(of: actor)?(space, [], .count(.max)) ?? []
     }
 
     func items(
         from: [UInt8], through: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
-    ) throws(StoreError) -> [StoredItem] { try reader(of: actor)?(space, from, through) ?? [] }
+    ) throws(StoreError) -> [StoredItem] { try reader(of: actor)?(space, from, .through(through)) ?? [] }
+
+    func items(
+        from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) throws(StoreError) -> [StoredItem] { try reader(of: actor)?(space, from, .count(limit)) ?? [] }
 
     func item(
         _ id: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
-    ) throws(StoreError) -> [UInt8]? { try reader(of: actor)?(space, id, id).first?.body }
+    ) throws(StoreError) -> [UInt8]? { try reader(of: actor)?(space, id, .through(id)).first?.body }
 }
 
 extension StoredActor {

@@ -62,9 +62,11 @@ package final class ReplayChecker {
     /// Checks a copy of an actor that lacks the database and the blobs, which `onWake` may read.
     func findings(ofCopy actor: StoredActor, items: [ItemSpace: [StoredItem]]) async throws -> [DeployFinding]
     {
-        let found = try await findings(of: actor) { space, first, last in
-            (items[space] ?? []).filter {
-                !$0.id.lexicographicallyPrecedes(first) && last?.lexicographicallyPrecedes($0.id) != true
+        let found = try await findings(of: actor) { space, first, end in
+            let later = (items[space] ?? []).lazy.filter { !$0.id.lexicographicallyPrecedes(first) }
+            switch end {
+            case .through(let last): return Array(later.filter { !last.lexicographicallyPrecedes($0.id) })
+            case .count(let count): return Array(later.prefix(count))
             }
         }
         return found.filter { $0.severity != .undecided("onWake") }
@@ -85,7 +87,7 @@ package final class ReplayChecker {
         let found = await activate(try stored.wakeableCopy())
         // The run of a kind without a workflow completes with an empty history. Replay it, to learn whether
         // the kind has a workflow now.
-        guard try stored.runRecord()?.status == .completed, try items(.history, [], nil).isEmpty else {
+        guard try stored.runRecord()?.status == .completed, try items(.history, [], .count(1)).isEmpty else {
             return found
         }
         _ = await activate(try stored.wakeableCopy(reopensRun: true))

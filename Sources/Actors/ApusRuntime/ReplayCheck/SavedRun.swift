@@ -107,11 +107,13 @@ package struct SavedRun: Codable, Sendable {
                 return StoredItem(
                     id: TurnOperation.itemID(try HistoryEntry.decode(body).sequence), body: body)
             }
-            // Use a placeholder item ID, because an encoded message or schedule contains its own identifier.
-            let item = { (body: Data) in StoredItem(id: [0], body: Array(body)) }
-            return [
-                .history: entries, .message: messages?.map(item) ?? [], .schedule: schedules?.map(item) ?? [],
-            ]
+            // Use placeholder IDs, because an encoded message or schedule contains its own identifier. Messages
+            // are read in pages, so theirs must increase.
+            let queued = (messages ?? []).enumerated().map { offset, body in
+                StoredItem(id: TurnOperation.itemID(UInt64(offset)), body: Array(body))
+            }
+            let scheduled = (schedules ?? []).map { StoredItem(id: [0], body: Array($0)) }
+            return [.history: entries, .message: queued, .schedule: scheduled]
         }
     }
 }

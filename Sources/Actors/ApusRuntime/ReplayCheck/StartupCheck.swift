@@ -40,11 +40,13 @@ package struct StartupCheck {
         _ actor: StoredActor, in partition: PartitionID, with checker: ReplayChecker
     ) async throws {
         let findings = try await checker.findings(of: actor) {
-            [store] space, first, last throws(StoreError) in
-            guard let last else {
-                return try store.items(from: first, limit: .max, of: actor.id, in: partition, space: space)
+            [store] space, first, end throws(StoreError) in
+            switch end {
+            case .count(let count):
+                try store.items(from: first, limit: count, of: actor.id, in: partition, space: space)
+            case .through(let last):
+                try store.items(from: first, through: last, of: actor.id, in: partition, space: space)
             }
-            return try store.items(from: first, through: last, of: actor.id, in: partition, space: space)
         }
         let problems = findings.filter { $0.severity == .problem }.map(\.reason)
         guard !problems.isEmpty else { return }

@@ -34,10 +34,11 @@ struct ExpiryRule {
         }
         guard expiry <= horizon else { return expiry }
         guard try !hasPendingWork(actor, run) else { return nil }
-        let messages = try store.items(of: actor.id, in: partition, space: .message).map {
-            try QueuedMessage.decode($0.body)
-        }
-        guard let release = kind.expiryOfUnreadMessages(messages, of: run) else {
+        let storage = StoredMailbox(StoredItems(store: store, actor: actor.id, partition: partition))
+        let messages = try MailboxCore(loading: storage) { $0 }.allMessages
+        let release = kind.expiryOfUnreadMessages(messages, of: run)
+        if let failure = storage.failure { throw failure }
+        guard let release else {
             keptForEvents()
             return nil
         }
@@ -99,7 +100,7 @@ extension ActorKindDefinition {
     ///
     /// The actor must be kept until then, because providers do not resend acknowledged events.
     /// The same holds for the messages that other actors sent after the run had failed.
-    func expiryOfUnreadMessages(_ messages: [QueuedMessage], of run: RunRecord) -> UInt64? {
+    func expiryOfUnreadMessages(_ messages: some Sequence<QueuedMessage>, of run: RunRecord) -> UInt64? {
         var expiry: UInt64 = 0
         for message in messages {
             let awaitsRecovery = run.status == .failed && message.enqueuedAt > run.statusChangedAt

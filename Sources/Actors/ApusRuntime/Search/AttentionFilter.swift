@@ -11,26 +11,22 @@ struct AttentionFilter: Sendable {
     let now: Timestamp
 
     func actors(of name: String, in index: any PartitionIndex) throws(StoreError) -> Set<ActorID> {
-        guard reason == .deadLetters else {
+        guard reason.isDerivedFromQueues else {
             return Set(try index.postings(in: .attention(reason.itemID, of: name)).map(\.actor))
         }
-        // Scan the messages, because only the kind's code declares which queues hold dead letters. The index
-        // has no term for them.
+        // The index has no term for these reasons, because they depend on the declarations of the queues.
         guard let kind = kinds[name], !kind.queues.isEmpty else { return [] }
         var found: Set<ActorID> = []
-        try index.forEachMessage(of: name) { actor, bytes in
-            guard !found.contains(actor), let message = try? QueuedMessage.decode(bytes) else { return }
-            if kind.deadLetters.contains(message.queue), !kind.hasExpired(message, at: now) {
-                found.insert(actor)
-            }
+        try index.forEachMailbox(of: name, kind, at: now) { actor, queues in
+            if kind.needsAttention(for: reason, queues) { found.insert(actor) }
         }
         return found
     }
 
     func matches(_ actor: DescribedActor) throws -> Bool {
-        guard reason != .deadLetters else {
-            let kind = kinds[actor.address.kind.name]
-            return try actor.mailbox().counts.contains { $1 > 0 && kind?.deadLetters.contains($0) == true }
+        if reason.isDerivedFromQueues {
+            guard let kind = kinds[actor.address.kind.name] else { return false }
+            return kind.needsAttention(for: reason, try actor.queues().summaries())
         }
         if case .live(let live) = actor, reason == .setAsideValues {
             return SetAsideValues.exist(in: live.instance.encodedState)

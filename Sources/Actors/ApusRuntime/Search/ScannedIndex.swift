@@ -61,12 +61,15 @@ struct ScannedIndex: PartitionIndex {
         actors.compactMap { entriesByActor[$0] }
     }
 
-    func forEachMessage(of kind: String, _ visit: (ActorID, [UInt8]) -> Void) throws(StoreError) {
-        for entry in entriesByActor.values where entry.address.kind.name == kind {
-            for item in try store.items(of: entry.id, in: partition, space: .message) {
-                visit(entry.id, item.body)
-            }
-        }
+    /// Returns all actors of the kind, because this index does not know their queues.
+    func actorsWithMessages(of kind: String) -> [ActorID] {
+        entriesByActor.values.filter { $0.address.kind.name == kind }.map(\.id)
+    }
+
+    func items(
+        from first: [UInt8], limit: Int, of actor: ActorID, in space: ItemSpace
+    ) throws(StoreError) -> [StoredItem] {
+        try store.items(from: first, limit: limit, of: actor, in: partition, space: space)
     }
 }
 

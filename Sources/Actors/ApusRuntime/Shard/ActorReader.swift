@@ -52,14 +52,17 @@ extension ListQueues: ActorReader {
     /// Lists the declared queues, plus any undeclared queues that still contain messages.
     func read(_ actor: DescribedActor) throws -> Output {
         let declared = try actor.kind.queues
-        let mailbox = try actor.mailbox()
+        let summaries = try actor.queues().summaries()
         let deadLetters = try actor.kind.deadLetters
-        let names = Set(declared.keys).union(mailbox.counts.map(\.queue))
+        let names = Set(declared.keys).union(summaries.map(\.name))
         let queues = names.sorted().map { name in
             let deadLetter = deadLetters.queue(for: name)
+            let summary = summaries.first { $0.name == name }
             return Queue {
                 $0.name = name
-                $0.count = mailbox.count(in: name)
+                $0.count = summary?.count ?? 0
+                $0.bytes = summary?.byteCount
+                $0.oldestAvailableAt = summary?.earliestArrival.instant
                 $0.capacity = declared[name]?.rules.capacity
                 $0.deadLetter = names.contains(deadLetter) ? deadLetter : nil
             }
@@ -71,13 +74,14 @@ extension ListQueues: ActorReader {
 extension ListMessages: ActorReader {
     func read(_ actor: DescribedActor) throws -> Output {
         let declared = try actor.kind.queues
-        let all = try actor.mailbox().messages(in: queue)
+        let contents = try actor.queues()
         let isKnown = try declared[queue] != nil || !actor.kind.deadLetters.sources(of: queue).isEmpty
-        guard isKnown || !all.isEmpty else {
+        guard isKnown || contents.mailbox.count(in: queue) > 0 else {
             throw ActorError.queueUnknown(queue, kind: actor.address.kind, known: Array(declared.keys))
         }
-        let remaining = all.drop { $0.number <= after }
-        let page = remaining.prefix(limit).map { message in
+        let bytesMax = 1 << 20
+        let page = try contents.messages(in: queue, after: after, limit: limit, bytesMax: bytesMax).map {
+            message in
             Message {
                 $0.id = message.number
                 $0.body = .encoded(message.body)
@@ -87,10 +91,11 @@ extension ListMessages: ActorReader {
                 $0.delivery = UInt64(message.deliveryCount)
                 $0.sender = message.sender.flatMap { try? RequestContext.decode($0) }?.name
             }
-        }.prefix(encodedWithin: 1 << 20)
+        }.prefix(encodedWithin: bytesMax)
+        let next = try contents.messages(in: queue, after: page.last?.id ?? after, limit: 1, bytesMax: 0)
         return Output {
             $0.messages = page
-            $0.more = page.count < remaining.count
+            $0.more = !next.isEmpty
         }
     }
 }

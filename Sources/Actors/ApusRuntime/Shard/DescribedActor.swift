@@ -44,19 +44,11 @@ enum DescribedActor {
         return try store.item(RetentionItem.exemptionID, of: id, in: partition.id, space: .retention) != nil
     }
 
-    /// The queued messages that have not expired.
-    func mailbox() throws -> MailboxCore {
-        let all = try mailboxWithExpiredMessages()
-        let shard = partition.shard
-        guard all.count > 0, let kind = try? kind else { return all }
-        return kind.omittingExpired(all, at: shard.reading.wall)
-    }
-
-    private func mailboxWithExpiredMessages() throws -> MailboxCore {
-        try liveActor?.parts.queues.mailbox
-            ?? storedItems(.message).reduce(into: MailboxCore()) {
-                $0.restore(try QueuedMessage.decode($1.body))
-            }
+    func queues() throws -> QueueContents {
+        let now = partition.shard.reading.wall
+        if let actor = liveActor { return QueueContents(actor.parts.queues, of: actor.kind, at: now) }
+        let storage = StoredMailbox(StoredItems(store: store, actor: id, partition: partition.id))
+        return try QueueContents(loading: storage, of: try? kind, at: now)
     }
 
     func description() throws -> ActorDocument {
@@ -70,7 +62,7 @@ enum DescribedActor {
             document = try ActorDocument(
                 actor, in: partition.id, store, parking: partition.actors.statusOverride(of: id))
             let storage = StoredItems(store: store, actor: id, partition: partition.id)
-            document.add(try mailbox())
+            document.add(try queues().summaries())
             try document.add(UndeliveredMessages(storage), read: storage.undeliveredMessage)
             document.expiresAt = try partition.sweeper.expirySweep.expiry(of: actor)?.instant
         }
@@ -90,18 +82,25 @@ enum DescribedActor {
                 id: actor.id, address: actor.address, createdAt: actor.createdAt,
                 state: actor.instance.encodedState, run: actor.run.record.encoded(), input: actor.input,
                 wakeAt: nil)
-            let mailbox = actor.parts.queues.mailbox
-            let messages = mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }
             return try SavedRun(stored, store.identity.cluster).snapshot(
-                history: actor.run.entriesIfInterrupted, messages: messages.lazy.map { $0.encoded() },
+                history: actor.run.entriesIfInterrupted, messages: savedMessages(),
                 schedules: actor.parts.schedules.table)
         case .stored(let actor, let partition):
             let lineage = try actor.runRecord()?.lineage ?? RunLineage()
             return try SavedRun(actor, store.identity.cluster).snapshot(
                 history: store.history(of: id, in: partition.id, lineage),
-                messages: storedItems(.message).map(\.body),
+                messages: savedMessages(),
                 schedules: store.schedules(of: id, in: partition.id))
         }
+    }
+
+    /// Returns the oldest messages of each queue, encoded. A saved run is built in memory, so it is limited.
+    private func savedMessages() throws -> [[UInt8]] {
+        let contents = try queues()
+        let messages = try contents.mailbox.counts.flatMap {
+            try contents.messages(in: $0.queue, limit: 50_000, bytesMax: 16 << 20)
+        }
+        return messages.map { $0.encoded() }
     }
 
     /// Returns the `HistoryDocument` of the current run, or of the previous run if `isPrevious` is true.

@@ -70,6 +70,10 @@ package struct ListQueues: ReadOperation {
     package struct Queue: WireDocument {
         package var name: String = ""
         package var count: Int = 0
+        /// The approximate size of the messages.
+        package var bytes: Int?
+        /// The earliest time at which a message became or becomes available.
+        package var oldestAvailableAt: Instant?
         package var capacity: Int?
         package var deadLetter: String?
         package init() {}

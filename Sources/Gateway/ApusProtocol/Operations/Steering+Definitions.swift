@@ -25,12 +25,16 @@ extension Steering {
             .unschedule(name: try $0.name("schedule", of: "one of the actor's schedules"))
         },
         define("cancel-message", "Delete a queued message", #"{"queue":"orders","message":1}"#) {
-            guard let message = try $0.integer("message") else {
+            guard let message = try $0.integer("message"), message != Command.allMessages else {
                 throw ActorError.validation(
                     "\"message\" must be the numeric ID of a queued message", field: "message")
             }
             return .cancelMessage(message, queue: try queue($0))
         },
+        define(
+            "purge-queue", "Delete the oldest messages of a queue", #"{"queue":"orders"}"#,
+            repetition: .needsIdentity, since: .v7
+        ) { .purge(queue: try queue($0)) },
         define(
             "redeliver", "Move dead letters back", #"{"queue":"failed","message":1,"to":"orders"}"#,
             repetition: .needsIdentity
@@ -69,6 +73,7 @@ extension Steering {
         case .unschedule(let name): ("unschedule", ["schedule": name])
         case .resendUndelivered: ("resend-undelivered", [:])
         case .discardUndelivered: ("discard-undelivered", [:])
+        case .cancelMessage(Command.allMessages, let queue): ("purge-queue", ["queue": queue])
         case .cancelMessage(let message, let queue): ("cancel-message", ["queue": queue, "message": message])
         case .redeliver(let queue, let id, let to): ("redeliver", ["queue": queue, "message": id, "to": to])
         case .readImage(let piece): ("read-image", ["piece": "\(piece)"])

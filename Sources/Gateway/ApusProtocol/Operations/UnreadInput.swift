@@ -31,7 +31,7 @@ package struct UnreadInput: Sendable {
     ]
     /// The commands that change all messages by default.
     private static let messageCommands: Set<String> = [
-        "redeliver", "resend-undelivered", "discard-undelivered",
+        "redeliver", "purge-queue", "resend-undelivered", "discard-undelivered",
     ]
     /// The names that would select some of those messages. In other commands, they can be annotations.
     private static let messageSelectors: Set<String> = Set(
@@ -144,6 +144,7 @@ package struct UnreadInput: Sendable {
         let messageNames: Set<String> = Self.messageSelectors.union(Self.partSelectors)
         let selectsPart: Bool = Self.option(resembling: name, among: messageNames) != nil
         if selectsPart, readNames.contains("message") { return "select one message with \"message\"" }
+        if selectsPart, operation == "purge-queue" { return "to delete one message, use cancel-message" }
         if selectsPart, Self.messageCommands.contains(operation) {
             return "it applies to all undelivered messages of the actor"
         }

@@ -34,8 +34,8 @@ struct FilterOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            Select actors that need attention: failedAnswer, approval, deadLetters, undelivered or \
-            setAsideValues.
+            Select actors that need attention: failedAnswer, approval, deadLetters, backlog, \
+            undelivered or setAsideValues.
             """,
             valueName: "reason"))
     var attention: String?

@@ -6,7 +6,8 @@ struct QueuesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "queues", abstract: "Manage queued and undelivered messages.",
         subcommands: [
-            Send.self, Show.self, Cancel.self, Redeliver.self, Undelivered.self, Resend.self, Discard.self,
+            Send.self, Show.self, Cancel.self, Purge.self, Redeliver.self, Undelivered.self, Resend.self,
+            Discard.self,
         ])
 
     struct Show: NodeCommand {
@@ -25,7 +26,8 @@ struct QueuesCommand: AsyncParsableCommand {
             let (document, bytes) = try await node.read(ListQueues(), of: address)
             if common.json { return Console.print(json: bytes) }
             var table = TextTable(
-                "QUEUE", "MESSAGES", "CAPACITY", "DEAD LETTERS TO", right: ["MESSAGES", "CAPACITY"])
+                "QUEUE", "MESSAGES", "CAPACITY", "DEAD LETTERS TO", "OLDEST",
+                right: ["MESSAGES", "CAPACITY"])
             for queue in document.queues { table.add(queue.cells) }
             Console.print(table.isEmpty ? ["\(address) has no queues"] : table.lines(.automatic))
         }
@@ -60,7 +62,12 @@ struct QueuesCommand: AsyncParsableCommand {
         @Option(help: ArgumentHelp("The message's ID, as shown by `apus queues show`.", valueName: "id"))
         var message: UInt64
 
-        func validate() throws { try target.requireOneActor(for: "--message") }
+        func validate() throws {
+            try target.requireOneActor(for: "--message")
+            if message == Steering.Command.allMessages {
+                throw ValidationError("\(message) is not the ID of a message")
+            }
+        }
 
         func run() async throws { try await target.sendCommand(.cancelMessage(message, queue: queue)) }
     }
@@ -144,7 +151,10 @@ extension ManagementArguments {
 
 extension ListQueues.Queue {
     fileprivate var cells: [String] {
-        [name, String(count), capacity.map(String.init) ?? "", deadLetter ?? ""]
+        [
+            name, String(count), capacity.map(String.init) ?? "", deadLetter ?? "",
+            oldestAvailableAt.map { Phrases.time($0) } ?? "",
+        ]
     }
 }
 

@@ -291,19 +291,24 @@ struct DeliveryTests {
         return results.all.last
     }
 
-    @Test("A full backlog blocks its stream without a time limit, but does not block responses")
-    func fullQueueBlocksStream() async throws {
+    @Test("W171: a message for a queue at its maximum size returns, and its stream continues")
+    func fullQueueReturnsMessage() async throws {
         let node = try Node(holds: false) { workflow, _ in try await workflow.sleep("nap", for: .days(9)) }
         node.takeOwnership(try node.partition("e"))
         for _ in 0..<5 { _ = try await node.perform("e", .send(queue: "jobs", body: Payload(#""x""#))) }
-        var (message, response) = (try node.batch(to: "e"), try node.batch(to: "e"))
-        message.messages[0].content = .send(queue: "jobs", body: Array(#""y""#.utf8), MessageDelivery())
-        response.flow = .answer
-        response.messages[0].content = .answer(to: 9, reply: [])
-        #expect(try await deliver(message, to: node) == .received(through: 0, isHeld: true))
-        node.clock.advance(by: .days(1))
-        #expect(try await deliver(response, to: node) == .received(through: 1, isHeld: false))
-        #expect(try await deliver(message, to: node) == .received(through: 0, isHeld: true))
+        var batch = try node.batch(to: "e")
+        batch.messages.append(batch.messages[0])
+        batch.messages[0].content = .send(queue: "jobs", body: Array(#""y""#.utf8), MessageDelivery())
+        #expect(try await deliver(batch, to: node) == .received(through: 2, isHeld: false))
+        #expect(try await node.describe("e").contains(#""jobs":5,"numbers":1"#))
+        let posted = node.base.items(of: .partition, in: batch.destination, space: .outbox)
+        let returned = posted.compactMap { item -> [UInt8]? in
+            guard case .returned("jobs", let body, _, _)? = try? ActorMessage.decode(item.body).content else {
+                return nil
+            }
+            return body
+        }
+        #expect(returned == [Array(#""y""#.utf8)])
         node.host.abandon()
     }
 

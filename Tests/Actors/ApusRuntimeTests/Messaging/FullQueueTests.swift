@@ -24,12 +24,8 @@ struct FullQueueTests {
                 shard.executor.post { shard.liveActors.capacity.setMemoryPressure(isShort: true) }
             }
             try await node.send("lab", "a", "numbers", "1")
-            try await node.waitFor("the queue is full") {
-                try await MessageTests.description(node, "e").contains(#""jobs":5"#)
-            }
             try await node.waitFor("the consumer has continued") {
-                node.clock.advance(by: .seconds(10))
-                return try await node.history("lab", "e").contains("nap")
+                try await node.history("lab", "e").contains("nap")
             }
             #expect(try await MessageTests.description(node, "e").contains(#""jobs":20"#))
             return true

@@ -124,10 +124,10 @@ struct MessageBurstTests {
         "W60: each message arrives once and in order, or is reported and arrives when it is resent",
         arguments: 1...UInt64(TestTier.choose(quick: 2, system: 36)))
     func sentEqualsReceivedPlusReported(seed: UInt64) async throws {
-        // Half of the seeds reach the limit of the backlog, and half hibernate between messages.
+        // Half of the seeds page their queues, and half hibernate between messages.
         let nodes = try TwoNodes(
             Stations(), idle: seed % 4 < 2 ? .seconds(1) : .days(999), seed: seed,
-            backlogBytesMax: seed % 2 == 0 ? 1_000 : nil)
+            windowBytesMax: seed % 2 == 0 ? 1_000 : nil)
         var scenario = Scenario(nodes: nodes, random: SplitMix64(seed: seed))
         for key in Scenario.keys { _ = try await nodes.perform("station", key, .getOrCreate(input: nil)) }
         for _ in 0..<40 { try await scenario.performRandomOperation() }

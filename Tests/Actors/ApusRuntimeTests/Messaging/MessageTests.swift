@@ -333,7 +333,7 @@ struct MessageTests {
             }
         }
         try await runLive(script) { node in
-            node.configure { $0.queueBacklogBytesMax = 0 }
+            node.configure { $0.unpagedQueueBytesMax = 0 }
             node.crash()
             // Use format version 3. In later versions, messages wait until their target's kind is deployed
             // instead of returning to the sender.

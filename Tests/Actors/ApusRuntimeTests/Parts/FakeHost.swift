@@ -25,6 +25,7 @@ final class FakeHost: TurnHost {
     var isOwner = true
     var isParked = false
     var hasRunEnded = false
+    var isLowOnDisk: Bool = false
     var isOutboxFull = false
     var mayFireSchedules = true
     var overflowTarget: ActorAddress?

@@ -33,10 +33,15 @@ struct QueuePartTests {
         return request
     }
 
-    private func receive(key: String? = nil) throws -> Bool {
+    /// Returns the code of the error with which the message is rejected, or nil if it is accepted.
+    private func receive(key: String? = nil) -> String? {
         let delivery = MessageDelivery(delayMicros: 0, priority: 0, deduplicationKey: key)
-        return try queues.intake.receive(
-            Array("1".utf8), to: "jobs", delivery, position: { .wake(at: 0) }, host)
+        do {
+            try queues.intake.receive(Array("1".utf8), to: "jobs", delivery, position: { .wake(at: 0) }, host)
+            return nil
+        } catch {
+            return error.code
+        }
     }
 
     private func take(from host: FakeHost) -> [QueuedMessage] {
@@ -70,19 +75,27 @@ struct QueuePartTests {
     @Test("A deduplication key applies within a turn and across senders")
     func aDeduplicationKeyAppliesWithinATurnAndAcrossSenders() throws {
         host.result(of: "queueTwice")
-        #expect(try receive(key: "same"))
+        #expect(receive(key: "same") == nil)
         #expect(take(from: host).map { Payload($0.body).text } == ["1"])
     }
 
     @Test(
-        "Other actors exceed a queue's capacity, and wait when its backlog is full", arguments: [false, true])
-    func otherActorsWaitForTheBacklog(isParked: Bool) throws {
+        "Other actors exceed a queue's capacity, up to its maximum size", arguments: [false, true])
+    func otherActorsExceedTheCapacity(isParked: Bool) {
         host.isParked = isParked
         host.settings.queueBacklogBytesMax = 1_000
-        #expect(try (1...5).map { _ in try receive() } == [true, true, true, true, false])
+        #expect((1...5).map { _ in receive() } == [nil, nil, nil, nil, "full"])
         #expect(send("1").outcome == "queue.full")
         #expect(take(from: host).count == 4)
         #expect(queues.mailbox.byteCount(in: "jobs") == 0)
+    }
+
+    @Test("While disk space is low, other actors cannot exceed a queue's capacity")
+    func lowDiskEnforcesTheCapacity() {
+        host.isLowOnDisk = true
+        #expect((1...3).map { _ in receive() } == [nil, nil, "full"])
+        host.isLowOnDisk = false
+        #expect(receive() == nil)
     }
 
     @Test("The sender of an expired message receives an error, also on retry")
@@ -109,9 +122,7 @@ struct QueuePartTests {
     @Test("Retention counts from the end of the delay")
     func retentionCountsFromTheEndOfTheDelay() throws {
         let delivery = MessageDelivery(delayMicros: 120_000_000, priority: 0, deduplicationKey: nil)
-        #expect(
-            try queues.intake.receive(
-                Array("1".utf8), to: "quotes", delivery, position: { .wake(at: 0) }, host))
+        try queues.intake.receive(Array("1".utf8), to: "quotes", delivery, position: { .wake(at: 0) }, host)
         let counts = [100, 70, 20].map { seconds in
             host.now = host.now + .seconds(seconds)
             queues.promoteDue(in: "quotes", at: host.now.rawValue)

@@ -25,7 +25,7 @@ final class TwoNodes: Sendable {
     private let sequence = Atomic<UInt64>(0)
     private static let session = SessionID(high: 9, low: 9)
 
-    init(_ registry: some Registry, idle: Duration, seed: UInt64, backlogBytesMax: Int? = nil) throws {
+    init(_ registry: some Registry, idle: Duration, seed: UInt64, windowBytesMax: Int? = nil) throws {
         let kinds = try RegistryReader.kinds(of: registry)
         let count = base.identity.ring.partitionCount
         owners = Mutex(
@@ -34,7 +34,7 @@ final class TwoNodes: Sendable {
         let stores = [NodeStore(base, holds: seed % 3 == 0), NodeStore(base, holds: seed % 3 == 0)]
         self.stores = stores
         var settings = HostSettings(shards: 2, idleOverride: idle)
-        if let backlogBytesMax { settings.queueBacklogBytesMax = backlogBytesMax }
+        if let windowBytesMax { settings.queueWindowBytesMax = windowBytesMax }
         hosts = stores.map { [clock, carrier, settings] store in
             ActorHost(
                 kinds: kinds, store: store, clock: clock,

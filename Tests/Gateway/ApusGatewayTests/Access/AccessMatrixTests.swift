@@ -123,6 +123,7 @@ struct AccessMatrixTests {
         ("POST", "/v2/actors/counter/a/cancel-message", #"{"queue":"requests","message":1}"#, ["operate"]),
         ("POST", "/v2/actors/counter/a/redeliver", #"{"queue":"requests"}"#, ["operate"]),
         ("POST", "/v2/actors/counter/a/resend-undelivered", "{}", ["operate"]),
+        ("POST", "/v2/actors/counter/a/purge-queue", #"{"queue":"requests"}"#, ["operate"]),
         ("POST", "/v2/actors/counter/a/discard-undelivered", "{}", ["operate"]),
         ("GET", "/v2/actors/counter/a/streams/log", nil, ["call", "operate"]),
         ("POST", "/v2/actors/counter/a/blobs", "content", ["call", "operate"]),

@@ -124,6 +124,20 @@ struct CommandTests {
         }
     }
 
+    @Test("The command that purges a queue changes nothing without --yes")
+    func purgeNeedsConfirmation() async throws {
+        try await withWorld { world in
+            _ = try await world.send(.POST, "/actors/piece/a/queues/failed", #"{"body":1}"#)
+            let purge = ["queues", "purge", "piece", "a", "--queue", "orders"]
+            for (options, isPurged) in [([], false), (["--yes"], true)] {
+                try await world.runCLI(purge + options, port: world.deployment.ports[0])
+                let queues = try await world.get("/actors/piece/a").body["queues"]
+                #expect((queues?["orders"] == nil) == isPurged)
+                #expect(queues?["failed"] != nil)
+            }
+        }
+    }
+
     @Test("The Swift client awaits a run with the call or follow scope, and throws other rejections")
     func awaitNeedsCallOrFollowScope() async throws {
         try await withWorld { world in

@@ -64,7 +64,9 @@ struct LimitPageTests {
             Limit("One message or call input to another actor", bytes: ActorMessage.payloadBytesMax),
             Limit("Pending messages from one partition to another", OutboxCore.countMax),
             Limit("Total size of those pending messages", bytes: OutboxCore.bytesMax),
-            Limit("Backlog of a queue before other actors wait", bytes: HostSettings().queueBacklogBytesMax),
+            Limit(
+                "Size of a queue before messages from other actors return",
+                bytes: HostSettings().queueBacklogBytesMax),
             Limit("Memory of a node for pending messages", bytes: HostSettings().outboxMemoryBytesMax),
             Limit("Undelivered messages in a description", UndeliveredMessages.recentCountMax),
             Limit("Retained events per event name", RetainedEvents.countMax),

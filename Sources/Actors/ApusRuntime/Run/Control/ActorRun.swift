@@ -198,7 +198,9 @@ struct ActorRun {
     }
 
     /// Runs `onUnreadMessages` for a message that arrived after the run ended. The caller records the turn.
-    func offerUnread(_ message: QueuedMessage) -> RecordableTurn? { run.leftovers.offer([message]) }
+    func offerUnread(_ message: QueuedMessage) -> RecordableTurn? {
+        run.leftovers.offer { $0 == message.queue ? [message] : [] }
+    }
 
     /// Records the response to a call together with `extraOperation`. Returns false if no call awaits it.
     func receiveResponse(

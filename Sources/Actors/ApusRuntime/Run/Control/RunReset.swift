@@ -96,9 +96,9 @@ struct RunReset {
     /// Extends `recovery` to take back the queued retries of the messages whose failed scopes it reopens.
     private func recallingRetries(for recovery: RunRecovery) -> RunRecovery {
         var extended = recovery
-        let queued = host.queues.mailbox.numbers
+        let mailbox = host.queues.mailbox
         let reopened = ReopenedMessages(in: shared.core.history, by: recovery)
-        for (message, completion) in reopened.all(where: { queued.contains($0.number) })
+        for (message, completion) in reopened.all(where: { mailbox.containsMessage($0.number) })
         where !recovery.deletedSequences.contains(completion.sequence) {
             extended.reclaimedMessages.insert(message.number)
             extended.deletedSequences.insert(completion.sequence)

@@ -6,6 +6,9 @@ import Logging
 
 /// Handles messages that are still queued when a run ends or calls `endIfQueuesAreEmpty`.
 struct LeftoverMessages {
+    /// The size of the largest queue that `onUnreadMessages` can take, because it is read into memory.
+    static let takenBytesMax: Int = 256 << 20
+
     let recorder: RunRecorder
 
     private var host: any RunHost { recorder.host }
@@ -52,15 +55,24 @@ struct LeftoverMessages {
         let queues = host.queues
         guard queues.mailbox.count > 0, !counts.isEmpty else { return nil }
         defer { logRemaining() }
-        return runsHook ? offer(counts.flatMap { queues.mailbox.messages(in: $0.queue) }) : nil
+        guard runsHook else { return nil }
+        let names = Set(counts.map(\.queue))
+        let mailbox = queues.mailbox
+        return offer { queue in
+            guard names.contains(queue) else { return [] }
+            guard mailbox.byteCount(in: queue) <= Self.takenBytesMax else {
+                throw ActorError.tooLarge("the content of queue \"\(queue)\"", limit: Self.takenBytesMax)
+            }
+            return Array(mailbox.messages(in: queue))
+        }
     }
 
     /// Runs `onUnreadMessages`, and removes the messages that it takes. The caller must record the turn.
     /// Returns nil, and keeps all messages, if the actor has no such hook or the hook fails.
-    func offer(_ messages: [QueuedMessage]) -> RecordableTurn? {
+    func offer(_ messages: @escaping UnreadMessageReader) -> RecordableTurn? {
         let queues = host.queues
         guard let hooks = host.instance as? any UnreadMessageHook else { return nil }
-        var taken: Set<UInt64> = []
+        var taken: [QueuedMessage] = []
         let status = recorder.status
         let now = host.now
         let turn = host.turns.performHook("onUnreadMessages", in: recorder.traces.trace(at: .root)) {
@@ -69,11 +81,8 @@ struct LeftoverMessages {
             return result.effects
         }
         guard var turn else { return nil }
-        if !taken.isEmpty { queues.remove(numbers: taken) }
-        for message in messages where taken.contains(message.number) {
-            let reply = queues.storeReply(message.requester, .failure(.runEnded), host)
-            turn.operations += [.deleteMessage(message.number)] + reply
-        }
+        queues.remove(numbers: Set(taken.map(\.number)))
+        for message in taken { turn.operations += queues.delete(message, with: .runEnded, host) }
         return turn
     }
 

@@ -24,16 +24,15 @@ struct BatchWindow {
     /// Returns when the batch is due: the time at which it became full or its window ends, whichever is
     /// earlier. Returns nil if no message is available.
     func dueTime(in mailbox: MailboxCore) -> UInt64? {
-        guard let arrivals = mailbox.arrivalTimes(ofFirst: size, in: queue) else { return nil }
-        let isFull = mailbox.readyMessages(in: queue).count >= size
-        return min(arrivals.lowerBound + windowMicros, isFull ? arrivals.upperBound : .max)
+        guard let arrivals = mailbox.arrivals(ofFirst: size, in: queue) else { return nil }
+        return min(arrivals.earliest + windowMicros, arrivals.completedAt ?? .max)
     }
 
     /// Reduces `limit` so that a message that has failed before is taken alone, if the wait asks for that.
     func count(upTo limit: Int, in mailbox: MailboxCore) -> Int {
         guard isolatesRetries else { return limit }
-        let new = mailbox.readyMessages(in: queue).prefix(limit).prefix {
-            $0.deliveryCount == 1 && $0.originalNumber == nil
+        let new = mailbox.readyEntries(in: queue).prefix(limit).prefix {
+            !$0.isRedelivered && $0.originalNumber == nil
         }
         return max(1, new.count)
     }

@@ -35,7 +35,7 @@ struct MessageReceivers {
         for queue in shared.core.waits.queues {
             var start = previous
             if !mailbox.hasDueMessage(in: queue, at: time.rawValue) {
-                guard let first = mailbox.readyMessages(in: queue).first else { continue }
+                guard let first = mailbox.firstReady(in: queue) else { continue }
                 if let horizon, first.enqueuedAt > horizon.rawValue { continue }
                 start = max(previous, previous == 0 ? skipRejections(in: queue) : lastRejection(in: queue))
             }
@@ -57,7 +57,7 @@ struct MessageReceivers {
     }
 
     private func firstArrival(in queue: String, acceptsAny: Bool) -> UInt64? {
-        guard let head = mailbox.readyMessages(in: queue).first?.enqueuedAt else { return nil }
+        guard let head = mailbox.firstReady(in: queue)?.enqueuedAt else { return nil }
         var earliest: UInt64?
         var previous = skipRejections(in: queue)
         while let ticket = shared.core.waits.receiver(on: queue, after: previous) {

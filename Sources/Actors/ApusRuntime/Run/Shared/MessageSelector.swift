@@ -2,7 +2,8 @@ import Apus
 import ApusActorCore
 import ApusBase
 
-/// Finds the first queued message that matches a wait's filter. The filter runs only once for each message.
+/// Finds the first queued message that matches a wait's filter. It continues after the messages that the
+/// filter has rejected.
 final class MessageSelector {
     private enum Verdict { case match, mismatch, undecodable }
 
@@ -10,11 +11,19 @@ final class MessageSelector {
     struct Pass {
         /// The bodies by message number, so that each is decoded only once.
         fileprivate var bodies: [UInt64: MessageFilter.Candidate] = [:]
+        fileprivate var byteCount: Int = 0
         fileprivate(set) var evaluationCount: Int = 0
     }
 
+    /// Bounds the rejections and the decoded bodies that are kept in memory.
+    private static let rememberedCountMax: Int = 16_384
+    private static let rememberedBytesMax: Int = 4 << 20
+
     private let filter: MessageFilter
     private let queue: String
+    /// The filter has rejected all available messages up to this cursor.
+    private var cursor: QueueCursor = QueueCursor()
+    /// Saves evaluations when a requeued message resets the cursor.
     private var rejectedNumbers: Set<UInt64> = []
 
     init(_ filter: MessageFilter, in queue: String) {
@@ -26,14 +35,19 @@ final class MessageSelector {
 
     /// Returns the arrival time of the first ready message that the filter has not already rejected.
     func firstArrival(in mailbox: MailboxCore) -> UInt64? {
-        mailbox.readyMessages(in: queue).first { !rejectedNumbers.contains($0.number) }?.enqueuedAt
+        mailbox.readyEntries(in: queue, after: cursor).first { !rejectedNumbers.contains($0.number) }?
+            .enqueuedAt
     }
 
     private func evaluate(_ message: QueuedMessage, on host: any RunHost, pass: inout Pass) -> Verdict {
         guard let matches = filter.matches else { return .match }
         var body = pass.bodies[message.number] ?? MessageFilter.Candidate(message.body)
         let isMatch: Bool? = host.runUserCode(.value) { matches(&body) }
-        pass.bodies[message.number] = body
+        if pass.byteCount < Self.rememberedBytesMax,
+            pass.bodies.updateValue(body, forKey: message.number) == nil
+        {
+            pass.byteCount += message.byteCount
+        }
         pass.evaluationCount += 1
         guard let isMatch else { return .undecodable }
         return isMatch ? .match : .mismatch
@@ -44,22 +58,27 @@ final class MessageSelector {
     func select(at time: Timestamp, recorder: RunRecorder, pass: inout Pass) -> QueuedMessage? {
         let host = recorder.host
         host.queues.promoteDue(in: queue, at: time.rawValue)
-        let ready = host.queues.mailbox.readyMessages(in: queue)
-        // Prune the numbers of messages that are no longer queued, once they are the majority.
-        if rejectedNumbers.count > 2 * ready.count { rejectedNumbers.formIntersection(ready.map(\.number)) }
-        for message in ready where !rejectedNumbers.contains(message.number) {
-            let isStale = filter.staleMessageNumberMax.map { message.number <= $0 } ?? false
-            switch evaluate(message, on: host, pass: &pass) {
-            case .undecodable where !isStale:
-                recorder.stall(
-                    "message \(message.number) of queue \"\(queue)\" cannot be decoded for a condition")
-                return nil
-            case .undecodable, .mismatch: rejectedNumbers.insert(message.number)
-            case .match where isStale:
-                host.queues.remove(message)
-                host.addToCommit([.deleteMessage(message.number)])
-            case .match: return message
+        var entries = host.queues.mailbox.readyEntries(in: queue, after: cursor)
+        while let entry = entries.next() {
+            if !rejectedNumbers.contains(entry.number) {
+                guard let message = host.queues.mailbox.message(entry, in: queue) else { return nil }
+                let isStale = filter.staleMessageNumberMax.map { message.number <= $0 } ?? false
+                switch evaluate(message, on: host, pass: &pass) {
+                case .undecodable where !isStale:
+                    recorder.stall(
+                        "message \(message.number) of queue \"\(queue)\" cannot be decoded for a condition")
+                    return nil
+                case .undecodable, .mismatch:
+                    if rejectedNumbers.count < Self.rememberedCountMax {
+                        rejectedNumbers.insert(entry.number)
+                    }
+                case .match where isStale:
+                    host.queues.remove(message)
+                    host.addToCommit([.deleteMessage(message.number)])
+                case .match: return message
+                }
             }
+            cursor = entries.cursor
         }
         return nil
     }

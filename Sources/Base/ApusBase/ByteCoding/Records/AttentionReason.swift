@@ -1,7 +1,6 @@
 /// A reason why an actor needs human attention even though its run has not failed.
 ///
-/// Each reason is an item in `ItemSpace.attention`, except `deadLetters`, which is derived from the actor's
-/// queues.
+/// Each reason is an item in `ItemSpace.attention`, unless it `isDerivedFromQueues`.
 package enum AttentionReason: String, CaseIterable, Sendable {
     /// The chat's most recent answer failed. Stopped answers are ignored.
     case failedAnswer
@@ -13,6 +12,8 @@ package enum AttentionReason: String, CaseIterable, Sendable {
     case setAsideValues
     /// Messages that the actor sent could not be delivered. The item needs format version 6.
     case undelivered
+    /// A queue contains more messages than its capacity.
+    case backlog
 
     /// The reasons that a chat reports.
     package static let chatReasons: [Self] = [.failedAnswer, .approval]
@@ -21,7 +22,15 @@ package enum AttentionReason: String, CaseIterable, Sendable {
     package static let itemValue: [UInt8] = [1]
 
     /// The oldest format version in which a search accepts this reason.
-    package var firstVersion: FormatVersion { self == .undelivered ? .v6 : .v4 }
+    package var firstVersion: FormatVersion {
+        switch self {
+        case .backlog: .v7
+        case .undelivered: .v6
+        default: .v4
+        }
+    }
+
+    package var isDerivedFromQueues: Bool { self == .deadLetters || self == .backlog }
 
     package var itemID: [UInt8] { Array(rawValue.utf8) }
 }

@@ -65,6 +65,8 @@ package enum ItemSpace: UInt8, CaseIterable, Sendable {
     case migration = 30
     /// The reasons why a chat needs attention; identifier: the name of the `AttentionReason`.
     case attention = 29
+    /// The counters and the delivery order of a paged mailbox (`MailboxHeader`, `QueueEntry`).
+    case queueIndex = 21
 
     /// Whether the items in this space belong to the partition rather than to an actor. See
     /// `TurnOperation.ofPartition`.

@@ -10,8 +10,12 @@ package protocol PartitionIndex: Sendable {
     func postings(in ranges: [IndexRange], isDescending: Bool, limit: Int) throws(StoreError) -> [[Posting]]
     /// Returns the index entries of `actors`, omitting actors that do not exist.
     func entries(of actors: [ActorID], withAttributes: Bool) throws(StoreError) -> [IndexEntry]
-    /// Calls `visit` with each encoded message that is queued for any actor of the given kind.
-    func forEachMessage(of kind: String, _ visit: (ActorID, [UInt8]) -> Void) throws(StoreError)
+    /// Returns the actors of a kind that may have queued messages.
+    func actorsWithMessages(of kind: String) throws(StoreError) -> [ActorID]
+    /// Returns up to `limit` items of an actor, starting at the identifier `first`.
+    func items(
+        from first: [UInt8], limit: Int, of actor: ActorID, in space: ItemSpace
+    ) throws(StoreError) -> [StoredItem]
 }
 
 extension PartitionIndex {
@@ -22,9 +26,6 @@ extension PartitionIndex {
 
 /// The index in a partition's state store.
 struct StoredIndex: PartitionIndex {
-    /// The maximum number of messages per read, which limits how long the state store stays locked.
-    private static let messagesPerRead = 32
-
     let stateStores: StateStoreSet
     let stateStore: StateStore
 
@@ -49,20 +50,17 @@ struct StoredIndex: PartitionIndex {
         }
     }
 
-    func forEachMessage(of kind: String, _ visit: (ActorID, [UInt8]) -> Void) throws(StoreError) {
-        for posting in try postings(in: .queued(of: kind)) {
-            var first: [UInt8] = []
-            while true {
-                let items = try stateStore.read { (file) throws(StoreError) in
-                    try file.items(
-                        from: first, through: nil, of: posting.actor, space: .message,
-                        limit: Self.messagesPerRead)
-                }
-                for item in items ?? [] { visit(posting.actor, item.body) }
-                guard items?.count == Self.messagesPerRead, let last = items?.last else { break }
-                first = last.id + [0]
-            }
-        }
+    func actorsWithMessages(of kind: String) throws(StoreError) -> [ActorID] {
+        try postings(in: .queued(of: kind)).map(\.actor)
+    }
+
+    func items(
+        from first: [UInt8], limit: Int, of actor: ActorID, in space: ItemSpace
+    ) throws(StoreError) -> [StoredItem] {
+        defer { stateStores.closeIdle() }
+        return try stateStore.read { (file) throws(StoreError) in
+            try file.items(from: first, through: nil, of: actor, space: space, limit: limit)
+        } ?? []
     }
 
     private func read<Element: Sendable>(

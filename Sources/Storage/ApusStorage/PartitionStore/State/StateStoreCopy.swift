@@ -18,12 +18,12 @@ package final class StateStoreCopy: Sendable {
         }
     }
 
-    /// Returns an actor's items in an inclusive range of identifiers.
+    /// Returns up to `limit` of an actor's items in an inclusive range of identifiers.
     package func items(
-        of actor: ActorID, space: ItemSpace, from: [UInt8] = [], through: [UInt8]? = nil
+        of actor: ActorID, space: ItemSpace, from: [UInt8] = [], through: [UInt8]? = nil, limit: Int = .max
     ) throws(StoreError) -> [StoredItem] {
         try file.withLock { file throws(StoreError) in
-            try file.items(from: from, through: through, of: actor, space: space)
+            try file.items(from: from, through: through, of: actor, space: space, limit: limit)
         }
     }
 }

@@ -58,9 +58,10 @@ struct StepPermits {
 
     /// Whether a wake costs little more than a step. A larger actor would be reloaded for every grant.
     private var isCheapToLoad: Bool {
-        let itemCount =
-            shared.core.history.entryCount + shared.core.waits.count + host.queues.mailbox.count
-        let byteCount = shared.core.history.restoredResultBytes + host.queues.mailbox.byteCount
+        // A wake does not load the messages of a paged mailbox.
+        let mailbox = host.queues.mailbox.isPaged ? MailboxCore() : host.queues.mailbox
+        let itemCount = shared.core.history.entryCount + shared.core.waits.count + mailbox.count
+        let byteCount = shared.core.history.restoredResultBytes + mailbox.byteCount
         return itemCount <= Self.cheapItemsMax && byteCount <= Self.cheapBytesMax
     }
 

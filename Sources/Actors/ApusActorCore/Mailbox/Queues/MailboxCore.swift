@@ -1,0 +1,356 @@
+import ApusBase
+import DequeModule
+
+/// An actor's message queues and their delivery order. `QueuePart` drives it on the actor's shard.
+///
+/// A mailbox that outgrows its window becomes *paged*: it keeps only its counters and the first messages of
+/// each lane in memory, and reads the others from `MailboxStorage`. Paging changes no result (W170).
+package struct MailboxCore: Sendable {
+    /// The total size in bytes at which `take` and `expire` stop adding messages. The first message is
+    /// included regardless of its size.
+    package static let takenBytesMax = 4 << 20
+    /// The number of lanes whose windows together have the size of the mailbox's window.
+    private static let lanesPerWindow: Int = 16
+
+    private var queues: [String: MessageQueue] = [:]
+    private var index: MailboxIndex = MailboxIndex()
+    private var nextNumber: UInt64 = 1
+    private var lastQueueID: UInt32 = 0
+    private var pagedLaneBytes: Int = 0
+    /// Whether the state store has an index that this mailbox could not use.
+    private var hasOutdatedIndex: Bool = false
+    /// The approximate size of all messages, including those that are only stored.
+    package private(set) var byteCount: Int = 0
+
+    package init() {}
+
+    package var isPaged: Bool { index.isPaged }
+    private var laneBytes: Int { index.isPaged ? pagedLaneBytes : .max }
+
+    // MARK: Loading and recording
+
+    /// Loads the counters of a paged mailbox, or all messages of another one. Call `loadFirstMessages` before
+    /// you change the mailbox or ask for its next message.
+    /// - Parameter currentName: Returns the current name of a stored queue.
+    package init(loading storage: any MailboxStorage, currentName: (String) -> String) throws {
+        index.storage = storage
+        var page = try storage.page(from: [], limit: 1, in: .message)
+        guard !page.isEmpty else { return }
+        if let stored = try storage.body(of: MailboxHeader.itemID, in: .queueIndex) {
+            let header = try MailboxHeader.decode(stored)
+            let names = header.queueNames.mapValues(currentName)
+            // If a deployment has merged two queues, their lanes must be indexed again.
+            hasOutdatedIndex = Set(names.values).count < names.count
+            guard hasOutdatedIndex else {
+                restore(header, names: names)
+                return
+            }
+        }
+        while let last = page.last {
+            for item in page {
+                var message = try QueuedMessage.decode(item.body)
+                message.queue = currentName(message.queue)
+                insert(message, as: entry(for: message))
+            }
+            page = try storage.page(from: last.id + [0], limit: 256, in: .message)
+        }
+    }
+
+    private mutating func restore(_ header: MailboxHeader, names: [UInt32: String]) {
+        index.restore(header)
+        for (lane, counters) in header.sortedLanes {
+            guard let name = names[lane.queue] else { continue }
+            queues[name, default: MessageQueue(name: name, id: lane.queue)].restore(lane, counters)
+            lastQueueID = max(lastQueueID, lane.queue)
+            byteCount += counters.byteCount
+            reserve(through: counters.lastNumber)
+        }
+    }
+
+    /// Reads the first message of each lane of a paged mailbox.
+    package mutating func loadFirstMessages(windowBytes: Int) {
+        guard index.isPaged else { return }
+        pagedLaneBytes = windowBytes / Self.lanesPerWindow
+        for name in Array(queues.keys) { queues[name]?.loadFirstMessages(from: index) }
+    }
+
+    /// Whether a change in memory is missing from the records that were passed to `record`.
+    package var hasUnrecordedChanges: Bool { index.hasUnrecordedChanges }
+
+    package func needsPaging(windowBytes: Int) -> Bool {
+        !index.isPaged && (byteCount > windowBytes || hasOutdatedIndex)
+    }
+
+    /// Indexes all messages, and shrinks the windows. Pass the next record to `record` first.
+    /// - Returns: The operations that the next record must contain.
+    package mutating func beginPaging(windowBytes: Int, in storage: any MailboxStorage) -> [TurnOperation] {
+        index.storage = storage
+        hasOutdatedIndex = false
+        pagedLaneBytes = windowBytes / Self.lanesPerWindow
+        let messages = queues.values.flatMap { queue in
+            queue.lanes.flatMap(\.window).map { ($0, QueueEntry($0, queue: queue.id)) }
+        }
+        let operations = index.beginPaging(messages)
+        for name in Array(queues.keys) { queues[name]?.trim(toBytes: pagedLaneBytes) }
+        return operations + [storeHeader()]
+    }
+
+    /// Notes the messages that the actor's next record stores and deletes.
+    /// - Returns: The changes to the index that the same record must contain.
+    package mutating func record(_ operations: some Sequence<TurnOperation>) throws -> [TurnOperation] {
+        var changes: [TurnOperation] = []
+        for operation in operations {
+            switch operation {
+            case .put(.message, _, let body):
+                let stored = entry(for: try QueuedMessage.decode(body))
+                changes += index.record(stored.number, as: stored)
+            case .delete(.message, let id): changes += index.record(try TurnOperation.itemNumber(id), as: nil)
+            default: break
+            }
+        }
+        return changes.isEmpty ? [] : changes + [storeHeader()]
+    }
+
+    private mutating func storeHeader() -> TurnOperation {
+        index.storeHeader(queueNames: Dictionary(uniqueKeysWithValues: queues.map { ($1.id, $0) }))
+    }
+
+    /// Identifies the records so far for `didApply`; nil if no change is kept for the state store.
+    package var unappliedMark: Int? { index.hasUnappliedRecords ? index.recordCount : nil }
+
+    /// The approximate size of the changes that are kept until the state store has applied them.
+    package var unappliedByteCount: Int { index.changedByteCount }
+
+    /// Frees the changes that the state store has applied.
+    package mutating func didApply(through mark: Int) { index.discardChanges(through: mark) }
+
+    // MARK: Totals
+
+    /// The total number of messages in all queues.
+    package var count: Int { queues.values.reduce(0) { $0 + $1.count } }
+
+    /// The approximate size of the messages in the windows.
+    package var windowByteCount: Int { queues.values.flatMap(\.lanes).reduce(0) { $0 + $1.windowByteCount } }
+
+    package func count(in queue: String) -> Int { queues[queue]?.count ?? 0 }
+
+    /// Returns the approximate size of a queue's messages.
+    package func byteCount(in queue: String) -> Int { queues[queue]?.byteCount ?? 0 }
+
+    /// The number of messages in each non-empty queue, sorted by queue name.
+    package var counts: [(queue: String, count: Int)] {
+        queues.filter { $0.value.count > 0 }.map { ($0.key, $0.value.count) }.sorted { $0.queue < $1.queue }
+    }
+
+    /// Returns the totals of the messages that became available at `time` or later; nil if there are none.
+    package func summary(of queue: String, since time: UInt64) -> QueueSummary? {
+        guard let summary = queues[queue]?.summary(since: time, in: index) else { return nil }
+        return summary.count > 0 ? summary : nil
+    }
+
+    // MARK: Adding
+
+    /// Requeues a received message, which must not be queued.
+    package mutating func restore(_ message: QueuedMessage) {
+        let entry = entry(for: message)
+        index.add(message, as: entry)
+        insert(message, as: entry)
+    }
+
+    private mutating func insert(_ message: QueuedMessage, as entry: QueueEntry) {
+        let limit = laneBytes
+        queues[message.queue]?.insert(message, as: entry, windowBytes: limit)
+        byteCount += entry.byteCount
+        reserve(through: message.number)
+    }
+
+    /// Describes a message, and creates its queue if necessary.
+    private mutating func entry(for message: QueuedMessage) -> QueueEntry {
+        if let id = queues[message.queue]?.id { return QueueEntry(message, queue: id) }
+        lastQueueID &+= 1
+        queues[message.queue] = MessageQueue(name: message.queue, id: lastQueueID)
+        return QueueEntry(message, queue: lastQueueID)
+    }
+
+    /// Ensures that new messages get numbers above `number`, so that numbers assigned by earlier activations
+    /// are not reused.
+    package mutating func reserve(through number: UInt64) { nextNumber = max(nextNumber, number + 1) }
+
+    /// The last assigned message number.
+    package var lastNumber: UInt64 { nextNumber - 1 }
+
+    /// Adds a message that becomes available at `visibleAt`, or immediately if that is 0.
+    /// - Returns: nil if the queue already has `capacity` messages.
+    package mutating func enqueue(
+        _ body: [UInt8], to queue: String, capacity: Int, at time: UInt64, requester: [UInt8]?,
+        visibleAt: UInt64 = 0, priority: UInt8 = 0, keyHash: UInt64 = 0, sender: [UInt8]? = nil,
+        origin: UInt64? = nil
+    ) -> QueuedMessage? {
+        guard count(in: queue) < capacity else { return nil }
+        let message = QueuedMessage(
+            number: nextNumber, queue: queue, body: body, enqueuedAt: time, requester: requester,
+            visibleAt: visibleAt, priority: priority, keyHash: keyHash, sender: sender, origin: origin)
+        restore(message)
+        return message
+    }
+
+    /// Sets the request that awaits a message's completion.
+    /// - Returns: the message, or nil if it is not queued.
+    package mutating func setRequester(_ requester: [UInt8], of number: UInt64) -> QueuedMessage? {
+        guard var message = message(number) else { return nil }
+        message.requester = requester
+        let entry = entry(for: message)
+        index.add(message, as: entry, replacing: entry)
+        queues[message.queue]?.update(message, as: entry)
+        return message
+    }
+
+    // MARK: Reading
+
+    /// Returns the available message that a queue delivers next.
+    package func firstReady(in name: String) -> QueueEntry? { queues[name]?.firstReady }
+
+    /// Returns a queue's available messages in delivery order.
+    package func readyEntries(in name: String, after cursor: QueueCursor = QueueCursor()) -> ReadyEntries {
+        queues[name].map { ReadyEntries($0, after: cursor, in: index) } ?? ReadyEntries()
+    }
+
+    package func message(_ entry: QueueEntry, in name: String) -> QueuedMessage? {
+        queues[name]?.message(entry, in: index)
+    }
+
+    /// Returns the queued message with this number.
+    package func message(_ number: UInt64) -> QueuedMessage? {
+        for queue in queues.values {
+            if let entry = queue.entry(number, in: index) { return queue.message(entry, in: index) }
+        }
+        return nil
+    }
+
+    /// Returns whether the message with this number is queued.
+    package func containsMessage(_ number: UInt64) -> Bool {
+        queues.values.contains { $0.entry(number, in: index) != nil }
+    }
+
+    /// Returns the ready and the delayed messages of a queue in the order of their numbers. They are read as
+    /// the sequence advances.
+    /// - Parameter time: Messages that became available before this time are omitted.
+    package func messages(
+        in name: String, after number: UInt64 = 0, since time: UInt64 = 0
+    ) -> some Sequence<QueuedMessage> {
+        let queue = queues[name]
+        let index = index
+        let pages = sequence(state: number) { last -> [QueueEntry]? in
+            guard let page = queue?.entries(after: last, in: index), let end = page.last else { return nil }
+            last = end.number
+            return page
+        }
+        return pages.lazy.joined().filter { $0.availableAt >= time }.compactMap {
+            queue?.message($0, in: index)
+        }
+    }
+
+    /// The messages of all queues, which are read as the sequence advances.
+    package var allMessages: some Sequence<QueuedMessage> { counts.lazy.flatMap { messages(in: $0.queue) } }
+
+    /// The current and original numbers of the messages that were moved to or from a dead-letter queue.
+    package var movedMessages: [(number: UInt64, origin: UInt64)] {
+        let moved = queues.values.flatMap { queue in
+            queue.entries(counted: \.movedCount, in: index) { $0.originalNumber != nil }
+        }
+        return moved.sorted { $0.number < $1.number }.map { ($0.number, $0.originalNumber ?? $0.number) }
+    }
+
+    // MARK: Times
+
+    /// Returns a counter that increases whenever a message of a queue becomes available.
+    package func arrivalCount(in name: String) -> UInt64 { queues[name]?.arrivalCount ?? 0 }
+
+    /// Returns when a queue's next `count` messages became available, or nil if none is available.
+    package func arrivals(ofFirst count: Int, in name: String) -> BatchArrivals? {
+        queues[name]?.arrivals(ofFirst: count, in: index)
+    }
+
+    /// Returns whether `promoteDue` would make a message available.
+    package func hasDueMessage(in name: String, at time: UInt64) -> Bool {
+        queues[name]?.nextDueTime.map { $0 <= time } ?? false
+    }
+
+    /// Makes a queue's delayed messages available if they are due.
+    package mutating func promoteDue(in name: String, at time: UInt64) {
+        queues[name]?.promoteDueMessages(at: time, in: index)
+    }
+
+    /// Returns when the next delayed message in these queues becomes available.
+    package func nextVisibleTime(in names: [String]) -> UInt64? {
+        names.compactMap { queues[$0]?.nextDueTime }.min()
+    }
+
+    /// A lower bound on the times at which a queue's messages became available. `expire` raises it.
+    package func earliestArrival(in name: String) -> UInt64 { queues[name]?.earliestArrival ?? .max }
+
+    // MARK: Removing
+
+    /// Removes a message, which must be queued.
+    package mutating func remove(_ message: QueuedMessage) {
+        let entry = entry(for: message)
+        let limit = laneBytes
+        index.remove(entry)
+        queues[message.queue]?.remove(entry, windowBytes: limit, in: index)
+        byteCount -= entry.byteCount
+    }
+
+    /// Removes the queued messages among `numbers`.
+    package mutating func remove(numbers: Set<UInt64>) {
+        for number in numbers.sorted() {
+            if let message = message(number) { remove(message) }
+        }
+    }
+
+    private mutating func remove(_ entries: [QueueEntry], from name: String) -> [QueuedMessage] {
+        let messages = entries.compactMap { message($0, in: name) }
+        for message in messages { remove(message) }
+        return messages
+    }
+
+    /// Removes and returns messages that became available before `time`, about `takenBytesMax` at most.
+    package mutating func expire(_ name: String, before time: UInt64) -> [QueuedMessage] {
+        guard earliestArrival(in: name) < time else { return [] }
+        let expired = queues[name]?.findExpired(before: time, bytesMax: Self.takenBytesMax, in: index) ?? []
+        return remove(expired, from: name).sorted { $0.number < $1.number }
+    }
+
+    /// Removes and returns the messages that were requeued after an earlier delivery.
+    package mutating func removeRedelivered() -> [QueuedMessage] {
+        var removed: [QueuedMessage] = []
+        for name in Array(queues.keys) {
+            let entries = queues[name]?.entries(
+                counted: \.redeliveredCount, in: index, where: \.isRedelivered)
+            removed += remove(entries ?? [], from: name)
+        }
+        return removed.sorted { $0.number < $1.number }
+    }
+
+    /// Dequeues messages across the given queues, by descending priority and then in arrival order (W31,
+    /// W32).
+    package mutating func take(from names: [String], upTo limit: Int, at time: UInt64) -> [QueuedMessage] {
+        for name in names { promoteDue(in: name, at: time) }
+        var taken: [QueuedMessage] = []
+        var bytes = 0
+        while taken.count < limit, bytes < Self.takenBytesMax {
+            var next: (entry: QueueEntry, queue: String)?
+            for name in names {
+                guard let first = firstReady(in: name) else { continue }
+                if next.map({ first.isBefore($0.entry) }) ?? true { next = (first, name) }
+            }
+            guard let next, let message = message(next.entry, in: next.queue) else { break }
+            remove(message)
+            // Add 48 bytes for each message's overhead in the workflow history entry. This also keeps the
+            // message count below the limit in `HistoryEntry.decode`.
+            bytes += 48 + message.queue.utf8.count + message.body.count + (message.requester?.count ?? 0)
+            bytes += message.sender?.count ?? 0
+            taken.append(message)
+        }
+        return taken
+    }
+}

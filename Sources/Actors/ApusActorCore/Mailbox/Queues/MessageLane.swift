@@ -1,0 +1,142 @@
+import ApusBase
+import DequeModule
+
+/// The messages of a queue that have the same priority and timing, sorted by due time and number. The first
+/// ones are in memory, and `MailboxIndex` has the others.
+struct MessageLane: Sendable {
+    /// Iterates over the lane's entries, reading the index in growing pages.
+    struct Entries: Sequence, IteratorProtocol {
+        fileprivate let lane: MessageLane
+        fileprivate let index: MailboxIndex
+        fileprivate var offset: Int
+        /// The position after which the index is read next; nil if it has no more entries.
+        fileprivate var lastRead: LanePosition?
+        fileprivate var page: ArraySlice<QueueEntry> = []
+        fileprivate var pageSize: Int = 1
+
+        mutating func next() -> QueueEntry? {
+            if offset < lane.window.count {
+                offset += 1
+                return QueueEntry(lane.window[offset - 1], queue: lane.id.queue)
+            }
+            if page.isEmpty, let position = lastRead {
+                page = index.entries(in: lane.id, after: position, limit: pageSize)[...]
+                lastRead = page.count == pageSize ? page.last?.position : nil
+                pageSize = Swift.min(8 * pageSize, 512)
+            }
+            return page.popFirst()
+        }
+    }
+
+    let id: LaneID
+    private(set) var counters: LaneCounters
+    /// All messages up to `boundary`. It is empty only if the lane is empty or has not been filled.
+    private(set) var window: Deque<QueuedMessage> = []
+    private(set) var windowByteCount: Int = 0
+    /// The position after which messages are only in the index; nil if all messages are in the window.
+    private var boundary: LanePosition?
+    /// A lower bound on the times at which the messages became available, which lets expiry skip its scan.
+    var earliestArrival: UInt64
+    /// The earliest due time that the queue has not reached. `MessageQueue` maintains it.
+    var nextDueTime: UInt64?
+
+    /// Creates a lane whose messages, if any, are all in the index.
+    init(_ id: LaneID, counters: LaneCounters = LaneCounters()) {
+        self.id = id
+        self.counters = counters
+        boundary = counters.count > 0 ? .start : nil
+        earliestArrival = counters.count > 0 ? 0 : .max
+    }
+
+    var isInMemory: Bool { boundary == nil }
+    var first: QueueEntry? { window.first.map { QueueEntry($0, queue: id.queue) } }
+
+    /// Whether no later message of the lane became available before this one.
+    func isChronological(from entry: QueueEntry) -> Bool {
+        id.timing != .immediate || entry.number > counters.unorderedThrough
+    }
+
+    func entries(after position: LanePosition = .start, in index: MailboxIndex) -> Entries {
+        Entries(
+            lane: self, index: index, offset: window.prefixCount { $0.position <= position },
+            lastRead: boundary.map { max($0, position) })
+    }
+
+    /// Returns the index in `window` of the message at a position.
+    func offset(of position: LanePosition) -> Int? {
+        if window.first?.position == position { return 0 }
+        let offset = window.prefixCount { $0.position < position }
+        return offset < window.count && window[offset].position == position ? offset : nil
+    }
+
+    mutating func insert(_ message: QueuedMessage, as entry: QueueEntry) {
+        counters.add(entry)
+        earliestArrival = min(earliestArrival, entry.availableAt)
+        if let boundary, entry.position > boundary { return }
+        windowByteCount += entry.byteCount
+        if let last = window.last, last.position > entry.position {
+            window.insert(message, at: window.prefixCount { $0.position < entry.position })
+        } else {
+            window.append(message)
+        }
+    }
+
+    /// Replaces a message by one with the same entry.
+    mutating func update(_ message: QueuedMessage) {
+        if let offset = offset(of: message.position) { window[offset] = message }
+    }
+
+    mutating func remove(_ entry: QueueEntry) {
+        counters.remove(entry)
+        if let offset = offset(of: entry.position) {
+            window.remove(at: offset)
+            windowByteCount -= entry.byteCount
+        }
+        if window.count == counters.count { boundary = nil }
+        if counters.count == 0 { earliestArrival = .max }
+    }
+
+    /// Drops the last messages from the window, except the first message.
+    mutating func trim(toBytes limit: Int) {
+        guard windowByteCount > limit, window.count > 1 else { return }
+        let wasOversized = windowByteCount / 4 > limit
+        while windowByteCount > limit, window.count > 1 { windowByteCount -= window.removeLast().byteCount }
+        boundary = window.last?.position
+        // Copy the messages, because a deque never releases its capacity.
+        if wasOversized { window = Deque(Array(window)) }
+    }
+
+    /// Reads the next messages if the window is empty: at least one, and about `limit` bytes.
+    mutating func fill(toBytes limit: Int, queue name: String, from index: MailboxIndex) {
+        guard window.isEmpty, let position = boundary else { return }
+        let averageSize = max(1, counters.byteCount / max(1, counters.count))
+        let entries = index.entries(in: id, after: position, limit: max(1, limit / averageSize))
+        if entries.isEmpty {
+            index.storage?.didFail(with: WireError.invalid("the index of queue \"\(name)\" lacks messages"))
+        }
+        for entry in entries {
+            let fits = window.isEmpty || windowByteCount + entry.byteCount <= limit
+            guard fits, var message = index.message(entry.number) else { break }
+            message.queue = name
+            window.append(message)
+            windowByteCount += entry.byteCount
+            boundary = entry.position
+        }
+        if window.count == counters.count { boundary = nil }
+    }
+
+    /// Visits the messages that became available before `time`, until `visit` returns false.
+    /// - Returns: The earliest arrival among the other messages, or nil if the scan was stopped.
+    func scan(before time: UInt64, in index: MailboxIndex, _ visit: (QueueEntry) -> Bool) -> UInt64? {
+        var earliest = UInt64.max
+        for entry in entries(in: index) {
+            if entry.availableAt < time {
+                guard visit(entry) else { return nil }
+                continue
+            }
+            earliest = min(earliest, entry.availableAt)
+            if isChronological(from: entry) { break }
+        }
+        return earliest
+    }
+}

@@ -1,0 +1,113 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusStorage
+
+/// A read-only view of an actor's queues, in memory or in the state store.
+///
+/// An expired message is deleted only at the next use of its queue, so that expiry wakes no actor. Until
+/// then, this view omits it.
+struct QueueContents {
+    let mailbox: MailboxCore
+    private let storage: StoredMailbox?
+    private let kind: (any ActorKindDefinition)?
+    private let now: Timestamp
+
+    init(_ queues: QueuePart, of kind: any ActorKindDefinition, at now: Timestamp) {
+        mailbox = queues.mailbox
+        storage = queues.storage
+        self.kind = kind
+        self.now = now
+    }
+
+    /// - Parameter kind: The actor's kind, or nil if the program lacks it.
+    init(loading storage: StoredMailbox, of kind: (any ActorKindDefinition)?, at now: Timestamp) throws {
+        mailbox = try MailboxCore(loading: storage) { kind?.storedNames.queue($0) ?? $0 }
+        self.storage = storage
+        self.kind = kind
+        self.now = now
+    }
+
+    /// Returns the totals of each non-empty queue, sorted by name.
+    func summaries() throws -> [QueueSummary] { try reading { bestKnownSummaries } }
+
+    /// Like `summaries`, but after a failed read the totals can include expired messages.
+    var bestKnownSummaries: [QueueSummary] {
+        mailbox.counts.compactMap { mailbox.summary(of: $0.queue, since: cutoff(of: $0.queue)) }
+    }
+
+    /// Returns the first messages of a queue after `number`: up to `limit`, and about `bytesMax` bytes.
+    func messages(
+        in queue: String, after number: UInt64 = 0, limit: Int, bytesMax: Int
+    ) throws -> [QueuedMessage] {
+        try reading {
+            var page: [QueuedMessage] = []
+            var bytes = 0
+            for message in mailbox.messages(in: queue, after: number, since: cutoff(of: queue)) {
+                page.append(message)
+                bytes += message.body.count
+                if page.count >= limit || bytes >= bytesMax { break }
+            }
+            return page
+        }
+    }
+
+    /// Returns the unexpired message of a queue with this number.
+    func message(_ number: UInt64, in queue: String) throws -> QueuedMessage? {
+        guard let message = try reading({ mailbox.message(number) }) else { return nil }
+        return message.queue == queue && message.availableAt >= cutoff(of: queue) ? message : nil
+    }
+
+    /// Returns the result of `body`, or throws if it is incomplete because a read has failed.
+    func reading<Value>(_ body: () -> Value) throws -> Value {
+        let value = body()
+        if let failure = storage?.failure { throw failure }
+        return value
+    }
+
+    private func cutoff(of queue: String) -> UInt64 { kind?.expiryCutoff(ofQueue: queue, at: now) ?? 0 }
+}
+
+extension PartitionIndex {
+    /// Visits the totals of the non-empty queues of each actor of a kind. It skips an actor with an
+    /// undecodable message, whose own requests report the error.
+    func forEachMailbox(
+        of name: String, _ kind: (any ActorKindDefinition)?, at now: Timestamp,
+        _ visit: (ActorID, [QueueSummary]) -> Void
+    ) throws(StoreError) {
+        for actor in try actorsWithMessages(of: name) {
+            do {
+                let contents = try QueueContents(
+                    loading: StoredMailbox(of: actor, in: self), of: kind, at: now)
+                visit(actor, try contents.summaries())
+            } catch let error as StoreError {
+                throw error
+            } catch {
+                continue
+            }
+        }
+    }
+}
+
+extension ActorKindDefinition {
+    /// Messages that became available before the returned time have expired.
+    func expiryCutoff(ofQueue name: String, at now: Timestamp) -> UInt64 {
+        guard let period = retention(ofQueue: name) else { return 0 }
+        return now.rawValue - min(now.rawValue, UInt64(clamping: period.wholeMicroseconds))
+    }
+
+    func retention(ofQueue name: String) -> Duration? {
+        if let queue = queues[storedNames.queue(name)] { return queue.rules.retention }
+        return deadLetters.source(ofDefault: name) == nil ? nil : DeadLetterQueues.defaultRetention
+    }
+
+    /// Whether an actor with these queues needs attention for a reason that `isDerivedFromQueues`.
+    func needsAttention(for reason: AttentionReason, _ summaries: [QueueSummary]) -> Bool {
+        summaries.contains { queue in
+            if deadLetters.contains(queue.name) { return reason == .deadLetters }
+            guard let capacity = queues[queue.name]?.rules.capacity else { return false }
+            return reason == .backlog && queue.count > capacity
+        }
+    }
+}

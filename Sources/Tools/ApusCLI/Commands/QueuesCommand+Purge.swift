@@ -1,0 +1,70 @@
+import ApusBase
+import ApusProtocol
+import ArgumentParser
+
+extension QueuesCommand {
+    struct Purge: NodeCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Delete all messages in a queue.",
+            discussion: """
+                Without --yes, the command only shows what would be deleted. Messages that arrive during \
+                the purge can be deleted too. A sender that waits for a reply receives \
+                queue.message_cancelled.
+                """)
+
+        @OptionGroup var common: CommonOptions
+        @OptionGroup var target: AddressArguments
+
+        @Option(help: "The queue to purge.")
+        var queue: String
+
+        @Flag(help: "Delete the messages.")
+        var yes: Bool = false
+
+        @Option(
+            help: ArgumentHelp(
+                "The name to record if the node requires no token (default: $USER).", valueName: "name"))
+        var by: String?
+
+        func run(on node: NodeConnection) async throws {
+            let address = try target.address
+            // This fails for an unknown queue.
+            _ = try await node.read(ListMessages(queue: queue, limit: 1), of: address)
+            let (list, _) = try await node.read(ListQueues(), of: address)
+            let totals = list.queues.first { $0.name == queue } ?? ListQueues.Queue()
+            guard yes else {
+                printPreview(of: totals, in: address)
+                return
+            }
+            let command = Steering(.purge(queue: queue), by: ManagementArguments.operatorName(by))
+            // Limit the batches, so that a steady sender cannot keep the command running.
+            let fullBatchCount =
+                totals.count / Steering.purgeCountMax + (totals.bytes ?? 0) / Steering.purgeBytesMax
+            for _ in 0...fullBatchCount {
+                let document = try await node.sendCommand(address, command)
+                let outcome: SteeringOutcome = try node.decode(from: document)
+                if common.json {
+                    Console.print(json: document)
+                } else {
+                    Console.print("\(address)  \(Phrases.oneLine(outcome.detail))")
+                }
+                if !outcome.changed { break }
+            }
+        }
+
+        private func printPreview(of totals: ListQueues.Queue, in address: ActorAddress) {
+            if common.json {
+                Console.print(json: Payload(encoding: totals).bytes)
+                return
+            }
+            guard totals.count > 0 else {
+                Console.print("\(address)  queue \"\(queue)\" is empty")
+                return
+            }
+            var line = "\(address)  messages to delete from queue \"\(queue)\": \(totals.count)"
+            if let bytes = totals.bytes { line += ", about \(Phrases.bytes(UInt64(clamping: bytes)))" }
+            if let oldest = totals.oldestAvailableAt { line += ", the oldest from \(Phrases.time(oldest))" }
+            Console.print([line, "nothing was changed; pass --yes to delete"])
+        }
+    }
+}

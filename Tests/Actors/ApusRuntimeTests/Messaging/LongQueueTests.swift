@@ -1,0 +1,213 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusStorage
+import Foundation
+import TestSupport
+import Testing
+import WorkflowTrials
+
+@testable import ApusRuntime
+
+@Suite("Queues that are longer than their window", .timeLimit(.minutes(10)))
+struct LongQueueTests {
+    /// Waits for a number, and then notes the given count of jobs.
+    private static func consumer(of count: Int) -> LabActor.Script {
+        { workflow, _ in
+            _ = try await workflow.next("go", from: \.numbers)
+            for index in 0..<count {
+                let job = try await workflow.next("job \(index)", from: \.chores).body
+                try await workflow.turn("note \(index)") { $0.state.notes.append(job) }
+            }
+        }
+    }
+
+    private func usePaging(_ node: HarnessNode<Lab>) {
+        node.configure { $0.queueWindowBytesMax = 0 }
+        node.crash()
+    }
+
+    private func send(_ chores: [String], _ node: HarnessNode<Lab>) async throws {
+        for chore in chores { try await node.send("lab", "a", "chores", "\"\(chore)\"") }
+    }
+
+    private func storedCount(of space: ItemSpace, _ store: MemoryStore, key: String = "a") throws -> Int {
+        let address = try HeldHost.address(key)
+        let partition = store.identity.ring.partition(of: address)
+        let actor = try #require(store.actor(at: address, in: partition))
+        return store.items(of: actor.id, in: partition, space: space).count
+    }
+
+    private func queues(_ node: HarnessNode<Lab>) async throws -> [ListQueues.Queue] {
+        let document = try await node.document(.read(ListQueues()))
+        return try JSONDecoder().decode(ListQueues.Output.self, from: Data(document.bytes)).queues
+    }
+
+    @Test(
+        "W170: priorities, delays, keys and conditions apply to stored messages, whatever record is the last")
+    func featuresApplyToStoredMessages() async throws {
+        let script: LabActor.Script = { workflow, _ in
+            try await workflow.turn("fill") { turn in
+                turn.send(1, to: \.many, delay: .seconds(5))
+                turn.send(2, to: \.many, deduplicationKey: "k")
+                turn.send(3, to: \.many)
+                turn.send(4, to: \.many, priority: 9)
+                turn.send(5, to: \.many)
+            }
+            try await workflow.turn("repeat") { $0.send(6, to: \.many, deduplicationKey: "k") }
+            var numbers = [try await workflow.next("five", from: \.many) { $0 == 5 }.body]
+            numbers += try await workflow.batch("ready", from: \.many, upTo: 9).map(\.body)
+            numbers.append(try await workflow.next("delayed", from: \.many).body)
+            try await workflow.turn("note") { [numbers] in $0.state.notes = numbers.map(String.init) }
+        }
+        try await inAllModes(expecting: #"["5","4","2","3","1"]"#, script) { node in
+            usePaging(node)
+            try await node.create()
+            #expect(try await node.settledStatus() == "completed")
+            #expect(node.store.usedSpaces.contains(.queueIndex))
+            #expect(try storedCount(of: .queueIndex, node.store) == 0)
+            return try await node.notes()
+        }
+    }
+
+    @Test("W171: a backlog that blocks its consumer's calls in format version 6 drains after the upgrade")
+    func backlogOfAnOlderFormatDrains() async throws {
+        let notes = try await runLive { workflow, _ in
+            guard workflow.key.parts == ["e"] else {
+                try await workflow.turn("burst") { turn in
+                    for number in 0..<12 { turn.send("\(number)", to: \.jobs, of: \Lab.lab, "e") }
+                }
+                return
+            }
+            _ = try await workflow.next("go", from: \.numbers)
+            for index in 0..<12 {
+                let job = try await workflow.next("job \(index)", from: \.jobs).body
+                // Actors "c" and "e" share a partition, so this call follows the burst in its stream.
+                _ = try await workflow.call("ask \(index)", \Lab.lab, "c") { $0.add(1) }
+                try await workflow.turn("note \(index)") { $0.state.notes.append(job) }
+            }
+        } _: { node in
+            node.configure { $0.unpagedQueueBytesMax = 0 }
+            usePaging(node)
+            node.store.formatVersion = .v6
+            try await node.create("c")
+            try await node.waitFor("the queue is full") {
+                try await MessageTests.description(node, "e").contains(#""jobs":5"#)
+            }
+            try await node.send("lab", "e", "numbers", "1")
+            try await node.waitFor("the consumer waits for its call") {
+                try await node.history("lab", "e").contains("ask 0")
+            }
+            #expect(!node.store.usedSpaces.contains(.queueIndex))
+            node.store.formatVersion = .v7
+            node.crash()
+            try await node.waitFor("the backlog has drained") {
+                node.clock.advance(by: .seconds(1))
+                return try await node.describe("lab", "e").status == "completed"
+            }
+            #expect(node.store.usedSpaces.contains(.queueIndex))
+            #expect(!node.store.usedSpaces.contains(.undelivered))
+            return try await node.notes("e")
+        }
+        #expect(notes == "[" + (0..<12).map { "\"\($0)\"" }.joined(separator: ",") + "]")
+    }
+
+    @Test("A restore brings back the stored messages, and keeps those that arrived later")
+    func restoreRebuildsTheIndex() async throws {
+        let notes = try await runLive(Self.consumer(of: 4)) { node in
+            usePaging(node)
+            try await send(["a", "b", "c"], node)
+            _ = try await node.manage("lab", "a", .park(reason: ""))
+            var pieces: [String] = []
+            for number in UInt64(0)..<2 {
+                let reply = try await node.perform("lab", "a", .steer(Steering(.readImage(piece: number))))
+                pieces.append(try #require(SteeringOutcome(reply.blobOutput)).detail)
+            }
+            _ = try await node.manage("lab", "a", .release)
+            _ = try await node.manage("lab", "a", .purge(queue: "chores"))
+            try await send(["d"], node)
+            _ = try await node.manage("lab", "a", .park(reason: ""))
+            for piece in pieces {
+                _ = try await node.manage("lab", "a", .restore(piece: piece, source: "test"))
+            }
+            _ = try await node.manage("lab", "a", .release)
+            try await node.send("lab", "a", "numbers", "1")
+            #expect(try await node.settledStatus() == "completed")
+            #expect(try storedCount(of: .queueIndex, node.store) == 0)
+            return try await node.notes()
+        }
+        #expect(notes == #"["a","b","c","d"]"#)
+    }
+
+    @Test(
+        "A purge deletes only its queue's messages, and fails their waiting senders",
+        arguments: [false, true])
+    func purgeDeletesOneQueue(isPaged: Bool) async throws {
+        _ = try await runLive(Self.consumer(of: 1)) { node in
+            if isPaged { usePaging(node) }
+            try await send(["a", "b"], node)
+            let ask = ActorRequest.Operation.request(
+                queue: "asks", body: Payload("\"a\""), timeoutMillis: nil)
+            async let code = node.errorCode("lab", "a", ask, as: .key("ask"))
+            try await node.waitFor("the request is queued") {
+                try await queues(node).contains { $0.name == "asks" && $0.count == 1 }
+            }
+            #expect(try await node.manage("lab", "a", .purge(queue: "asks")) == "done")
+            #expect(try await code == "queue.message_cancelled")
+            node.crash()
+            #expect(try await node.manage("lab", "a", .purge(queue: "asks")) == "nothing to do")
+            let remaining = try await queues(node).filter { $0.count > 0 }
+            #expect(remaining.map(\.name) == ["chores"])
+            #expect(remaining.first?.bytes == 2 * (256 + 3) && remaining.first?.oldestAvailableAt != nil)
+            let unknown = ActorRequest.Operation.steer(Steering(.purge(queue: "nothing")))
+            #expect(try await node.errorCode("lab", "a", unknown) == "queue.unknown")
+            return true
+        }
+    }
+
+    @Test("A queue over its capacity needs attention, also while its actor is hibernated")
+    func backlogNeedsAttention() async throws {
+        _ = try await runLive { workflow, _ in
+            try await workflow.turn("fill") { turn in
+                for _ in 0..<(turn.key.parts == ["a"] ? 6 : 5) { turn.send("job", to: \.jobs) }
+            }
+            _ = try await workflow.next("never", from: \.numbers)
+        } _: { node in
+            usePaging(node)
+            for key in ["a", "e"] {
+                try await node.create(key)
+                _ = try await node.settledStatus(key)
+            }
+            try await node.restart()
+            let metrics = await node.host.metrics()
+            let attention = metrics.filter { $0.name == "apus_actors_needing_attention" }
+            #expect(attention.flatMap(\.labels).map(\.value) == ["lab", "backlog"])
+            #expect(attention.map(\.value) == [1])
+            #expect(metrics.filter { $0.name == "apus_queued_messages" }.map(\.value) == [11])
+            return true
+        }
+    }
+
+    @Test("A failed read of a stored message delays the run, and loses nothing")
+    func failedReadLosesNothing() async throws {
+        let node = try HeldHost(Self.consumer(of: 4), queueWindowBytes: 0)
+        for chore in ["a", "b", "c", "d"] {
+            try node.submit("send", .send(queue: "chores", body: Payload("\"\(chore)\"")))
+        }
+        _ = await node.arrivals(4)
+        node.store.failReads(of: .items(.queueIndex))
+        try node.submit("go", .send(queue: "numbers", body: Payload("1")))
+        #expect(await eventually { node.store.failedReadCount > 0 })
+        await node.settle()
+        #expect(try storedCount(of: .message, node.store.base) == 4)
+        node.store.failReads(of: nil)
+        try node.submit("run", .awaitRun)
+        for _ in 0..<1_000 where !node.arrivals.all.contains("run: null") {
+            node.clock.advance(by: .seconds(1))
+            await node.settle()
+        }
+        try node.submit("notes", .action("notes", input: .null))
+        #expect(await node.arrivals(7).last == #"notes: ["a","b","c","d"]"#)
+    }
+}
