@@ -129,6 +129,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "messages at {{ $labels.instance }} were moved to a dead-letter queue"
+      - alert: ApusQueueBacklog
+        expr: sum by (job, kind) (apus_actors_needing_attention{reason="backlog"}) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "a queue of kind {{ $labels.kind }} has been over its capacity for 15 minutes"
       - alert: ApusMessagesUndelivered
         expr: increase(apus_messages_undelivered_total[1h]) > 0
         labels: { severity: ticket }

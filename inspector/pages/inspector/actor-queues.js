@@ -3,7 +3,7 @@ import { json } from "./json-view.js"
 import { requestPath } from "./route.js"
 import { may } from "./session.js"
 import { View } from "./view.js"
-import { clock, count, instant, isInternal, several } from "./words.js"
+import { clock, count, instant, isInternal, several, since, size } from "./words.js"
 
 const pageSize = 20
 
@@ -30,10 +30,14 @@ export class ActorQueues extends View {
 
   /** @param {any} queue @param {any[]} all */
   #queue(queue, all) {
-    const { name, capacity, deadLetter } = queue
+    const { name, capacity, deadLetter, bytes, oldestAvailableAt } = queue
+    const now = Date.now()
+    const hasWaited = (instant(oldestAvailableAt) ?? now) < now
     const sources = all.filter(other => other.deadLetter === name).map(other => other.name)
     const facts = [
       `${several(queue.count, "message")}${capacity ? ` (capacity ${count(capacity)})` : ""}`,
+      bytes > 0 && `about ${size(bytes)}`,
+      hasWaited && `the oldest has waited ${since(oldestAvailableAt, now)}`,
       !capacity && "not declared by the deployed code",
       deadLetter && `dead letters go to “${deadLetter}”`,
       sources.length > 0 && `dead letters of ${sources.map(source => `“${source}”`).join(", ")}`,
@@ -43,6 +47,10 @@ export class ActorQueues extends View {
         queue.count > 1 && sources.length > 0 && may("operate") && h("button", {
           onclick: () => this.command("redeliver", { from: name, sources }),
         }, "Redeliver all…"),
+        queue.count > 1 && may("operate") && h("button", {
+          "aria-label": `Purge ${name}`,
+          onclick: () => this.command("purge", { from: name, contents: several(queue.count, "message") }),
+        }, "Purge…"),
         capacity && may("call") && h("button", {
           "aria-label": `Send a message to ${name}`, onclick: () => this.command("send", { queue: name }),
         }, "Send a message…")),

@@ -99,6 +99,7 @@ export async function openCommand(actor, name, values, known) {
     return [
       h("h2", command.title), 
       h("p.address", String(actor), typed.from && `, queue “${typed.from}”`,
+        typed.contents && ` with ${typed.contents}`,
         typed.message !== undefined && `, message ${typed.message}`),
       h("p", command.says),
       fieldsOf(command, typed, set, names, draft && { ...draft, hidden: decision }, edit),

@@ -110,6 +110,13 @@ export const commands = {
     perform: (actor, { from, message, ...values }) =>
       actor.call("apus:cancel-message", { ...who(values), queue: from, message }),
   },
+  purge: {
+    title: "Purge queue",
+    says: "Deletes the oldest messages of the queue, up to 10,000 or about 16 MiB at a time. This cannot be "
+      + "undone. Senders that wait for a reply receive an error.",
+    fields: ["by"], isGrave: true,
+    perform: (actor, { from, ...values }) => actor.call("apus:purge-queue", { ...who(values), queue: from }),
+  },
   redeliver: {
     title: "Redeliver",
     says: "Moves dead letters to the end of their original queue, where they have all their attempts again.",
@@ -161,7 +168,8 @@ export function statusesFor(name, filter) {
  */
 export function fits(name, status) {
   const { fits } = commands[name]
-  if (["create", "unschedule", "cancelMessage", "redeliver", "resend", "discard"].includes(name)) return false
+  const hasOwnButton = ["create", "unschedule", "cancelMessage", "purge", "redeliver", "resend", "discard"]
+  if (hasOwnButton.includes(name)) return false
   if (name === "park") return status !== "parked" && status !== "quarantined"
   if (["rewind", "restart"].includes(name)) return ![undefined, "parked", "quarantined"].includes(status)
   return !fits || fits.includes(status ?? "")

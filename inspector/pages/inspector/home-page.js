@@ -92,10 +92,10 @@ export class HomePage extends View {
     const isLoading = attention.some(({ poll }) => !poll.value && !poll.error)
     if (!value || actors === undefined || isLoading) return ["", "Checking for problems…"]
     if (actors === 0) return ["", "There are no actors yet."]
-    // Until an upgrade has finished, no actor is marked for undelivered messages.
+    // Until an upgrade has finished, the nodes cannot search for the newer reasons.
     const failure = attention.find(({ check, poll }) => {
       const awaitsUpgrade = poll.error?.is?.("cluster", "upgrade_pending")
-      return poll.error && !(awaitsUpgrade && check.query.attention === "undelivered")
+      return poll.error && !(awaitsUpgrade && ["undelivered", "backlog"].includes(check.query.attention))
     })?.poll.error
     if (failure) {
       return ["", `No run has an error${age}. Cannot check agents and dead letters: ${failure.message}`]

@@ -30,8 +30,12 @@ export const attentionReasons = {
   },
   deadLetters: {
     title: "Dead letters", color: "retrying", noun: "actor", condition: "with dead letters",
-    // The node scans queued messages for this count.
+    // The node reads each non-empty mailbox for this count and the next one.
     advice: "Redeliver or cancel the messages.", view: "queues", intervalMs: 10_000,
+  },
+  backlog: {
+    title: "Queue backlog", color: "retrying", noun: "actor", condition: "with a queue over its capacity",
+    advice: "Resume or repair the consumer, or purge the queue.", view: "queues", intervalMs: 10_000,
   },
   undelivered: {
     title: "Undelivered messages", color: "failed", noun: "actor", condition: "with undelivered messages",
