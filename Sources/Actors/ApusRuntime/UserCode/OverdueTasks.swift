@@ -1,3 +1,4 @@
+import ApusStorage
 import Synchronization
 
 /// Detects tasks that wait for something that trapped code still owns, such as a Swift actor.
