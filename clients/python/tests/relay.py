@@ -20,7 +20,9 @@ class Relay(ThreadingTCPServer):
         # A request that contains one of these keys receives its status and body.
         self.rules: dict[bytes, tuple[int, bytes]] = {}
         self.rejections: int = 0
-        self.forwarded_bytes: int = 0
+        # The forwarded bytes of each connection.
+        self.uploads: list[bytearray] = []
+        self.downloads: list[bytearray] = []
         self.bytes_per_second: float | None = None
         self.connections: list[socket.socket] = []
         # These connections stay open, and lose all data.
@@ -47,6 +49,10 @@ class _Connection(BaseRequestHandler):
                 self._forward(node)
 
     def _forward(self, node: socket.socket) -> None:
+        uploaded = bytearray()
+        downloaded = bytearray()
+        self.server.uploads.append(uploaded)
+        self.server.downloads.append(downloaded)
         while not self.server.outage:
             for source in select.select([node, self.request], [], [], 0.05)[0]:
                 rate = self.server.bytes_per_second
@@ -62,7 +68,7 @@ class _Connection(BaseRequestHandler):
                     if text in data:
                         self._reject(*response)
                         return
-                self.server.forwarded_bytes += len(data)
+                (downloaded if source is node else uploaded).extend(data)
                 (self.request if source is node else node).sendall(data)
 
     def _reject(self, status: int, body: bytes) -> None:

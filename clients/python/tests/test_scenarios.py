@@ -340,8 +340,7 @@ def test_a_job_that_waits_for_a_shared_slot_moves_to_a_free_worker(fleet: Fleet)
 
 @scenario(*ALL)
 def test_blobs_need_base64_only_if_the_routes_fail(fleet: Fleet) -> None:
-    def copy(size: int) -> None:
-        content = random.Random(size).randbytes(size)
+    def copy(content: bytes) -> None:
         parameters = {"name": "a+b &ü.csv"}
         headers = {"Content-Type": "text/csv"}
         files = fleet.client.actor("remoteFiles", uuid.uuid4().hex)
@@ -354,19 +353,22 @@ def test_blobs_need_base64_only_if_the_routes_fail(fleet: Fleet) -> None:
         is_equal = run.blobs.read(stored["id"]) == content
         assert is_equal
 
-    def traffic_ratio(sizes: list[int]) -> float:
-        before = relay.forwarded_bytes
-        for size in sizes:
-            copy(size)
-        return (relay.forwarded_bytes - before) / sum(sizes)
+    def raw_chunks(content: bytes, streams: list[bytearray]) -> int:
+        """Counts the chunks that have passed without base64. A repeated chunk counts once."""
+        starts = [content[offset : offset + 16] for offset in range(0, len(content), 256 << 10)]
+        return sum(any(start in stream for stream in streams) for start in starts)
 
     relay = fleet.enter_context(Relay(fleet.node.address))
     fleet.spawn(relay.url)
-    # A busy machine can make the worker repeat a part. Base64 exceeds the limit every time.
-    assert any(traffic_ratio([0, 1, 1 << 20, (5 << 20) + 1]) < 2.2 for _ in range(3))
+    for size, chunks in [(0, 0), (16, 1), (1 << 20, 4), ((5 << 20) + 16, 21)]:
+        content = random.Random(size).randbytes(size)
+        copy(content)
+        assert (raw_chunks(content, relay.downloads), raw_chunks(content, relay.uploads)) == (chunks, chunks)
     relay.rules = {b"lease=": (200, b'{"status":"ok"}')}
-    for size in (0, (1 << 20) + 1):
-        copy(size)
+    for size in (0, (1 << 20) + 16):
+        content = random.Random(size).randbytes(size)
+        copy(content)
+        assert raw_chunks(content, relay.downloads + relay.uploads) == 0
     assert relay.rejections > 0
 
 
