@@ -18,6 +18,8 @@ def attempts(request: Request, failures: list[type[httpx.RequestError]]) -> list
     sent: list[Outgoing] = []
 
     async def fail(outgoing: Outgoing) -> httpx.Response:
+        if outgoing.path == "/healthz":
+            return httpx.Response(200, json={})
         sent.append(outgoing)
         raise [*failures, EOFError][len(sent) - 1]("scripted")
 

@@ -9,12 +9,15 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from typing import Any
 
+import httpx
 import pytest
 from relay import Relay
 from servers import TOKEN, Node
 
 import apus
+from apus._outgoing import Outgoing
 from apus._progress import Progress
+from apus._transport import BlockingTransport
 
 
 class Setup:
@@ -85,6 +88,36 @@ def test_a_call_takes_effect_once_after_silent_or_cut_links(setups: list[Setup])
 
     with ThreadPoolExecutor(len(setups)) as threads:
         list(threads.map(check, setups))
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_only_a_link_that_has_just_responded_gets_more_than_ten_seconds(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    generator = random.Random(seed)
+    silent_requests = generator.randrange(8)
+    action_seconds = generator.choice([0, 7, 30, 59])
+    limits: list[float] = []
+    has_responded = False
+
+    async def respond(request: Outgoing) -> httpx.Response:
+        nonlocal has_responded
+        limits.append(request.seconds)
+        assert request.seconds < 10 or has_responded
+        is_slow = request.method == "POST" and request.seconds < action_seconds
+        has_responded = len(limits) > silent_requests and not is_slow
+        if not has_responded:
+            raise httpx.ReadTimeout("silent")
+        return httpx.Response(200, json={"output": 1})
+
+    async def skip(seconds: float) -> None:
+        assert len(limits) < 30
+
+    with apus.Client("127.0.0.1:1", routing=False, timeout=3600) as client:
+        monkeypatch.setattr(BlockingTransport, "open", staticmethod(respond))
+        monkeypatch.setattr(BlockingTransport, "sleep", staticmethod(skip))
+        assert client.actor("counter", "a").call("count") == 1
+    assert all(limit < 10 for limit in limits[:silent_requests])
 
 
 def test_a_shrinking_send_queue_is_progress(monkeypatch: pytest.MonkeyPatch) -> None:

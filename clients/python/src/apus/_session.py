@@ -40,7 +40,8 @@ MAP_TIMEOUT_SECONDS: float = 2
 # The limit doubles each time, so that a slow query can finish.
 FIRST_ATTEMPT_SECONDS: float = 5
 LONGEST_ATTEMPT_SECONDS: float = 60
-# The highest limit where a working node is never silent: in a connection attempt, a transfer or a poll.
+# The highest limit where a working node is never silent: in a connection attempt, a transfer, a poll or a
+# health check. A longer attempt begins only after such a check.
 LINK_SILENCE_SECONDS: float = 8
 # A node ends a wait after this time, within the first attempt's limit. The response shows that it is alive.
 POLL_MILLISECONDS: int = 3_000
@@ -199,6 +200,8 @@ class Session:
             url = await self._route(request.address, deadline)
             delay = random.uniform(pause, 2 * pause)
             try:
+                if attempt_seconds > LINK_SILENCE_SECONDS:
+                    await self._check_link(url, deadline)
                 reply = await self._attempt(
                     url, request, started + timeout, min(deadline - time.monotonic(), attempt_seconds)
                 )
@@ -239,6 +242,14 @@ class Session:
                 server = self.transport.proxies.describe(url)
                 raise _final_error(request, server, problem, was_sent, timeout) from problem
             pause = min(2 * pause, 0.5)
+
+    async def _check_link(self, url: str, deadline: float) -> None:
+        """Times out unless the server responds. Only a working link justifies a long wait for an action."""
+        try:
+            await self._exchange(url, Request("GET", "/healthz"), deadline, LINK_SILENCE_SECONDS)
+        except (ApusError, httpx.RequestError, _ProxyError) as error:
+            if isinstance(error, httpx.TimeoutException):
+                raise
 
     async def _route(self, address: Address | None, deadline: float) -> str:
         """Returns a trusted node, after reading its map if the node is new or the map is due."""
