@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusBase
 import ApusStorage
 import ApusWorkflowCore
