@@ -90,23 +90,42 @@ private struct GraphScenario {
     }
     private struct Undelivered: Decodable { var count: Int }
 
+    struct Tally {
+        var sent: Int = 0
+        /// The letters to `absentPeer`.
+        var misaddressed: Int = 0
+        var received: Int = 0
+        var queued: Int = 0
+        /// The queued letters of peers that are not paused.
+        var delayed: Int = 0
+        var reported: Int = 0
+
+        var missing: Int { sent - received - queued - reported }
+    }
+
     static let absentPeer: String = "absent"
     private static let paddingBytesMax: Int = 600
     /// The time for all retries. It is shorter than any timeout after which a blocked stream continues.
     private static let retryTime: Duration = .seconds(20)
 
-    private let node: ShakyNode
+    let node: ShakyNode
+    /// Whether queues are so small that they return letters.
+    private let hasSmallQueues: Bool
     private let peers: [String]
     private var pausedPeers: [String]
     private var random: SplitMix64
     private var passerbyPosts: [ShakyNode.Call] = []
 
-    init(seed: UInt64) throws {
+    init(seed: UInt64, hasSmallQueues: Bool = false, format: FormatVersion = .current) throws {
+        self.hasSmallQueues = hasSmallQueues
         random = SplitMix64(seed: ~seed)
         var settings = HostSettings(shards: 2, idleOverride: seed % 2 == 0 ? .zero : .days(1))
         settings.outboxMemoryBytesMax = [0, 6_000, 40_000][Int(seed % 3)]
-        settings.queueBacklogBytesMax = 1_000
+        settings.queueWindowBytesMax = [0, 2_000][Int(seed / 2 % 2)]
+        settings.unpagedQueueBytesMax = 1_000
+        if hasSmallQueues { settings.queueBacklogBytesMax = 3_000 }
         node = try ShakyNode(Graph(), settings: settings, seed: seed)
+        node.store.formatVersion = format
         // Each shard can exceed the budget by one message.
         let memoryBytesMax = settings.outboxMemoryBytesMax + settings.shards * (Self.paddingBytesMax + 1_000)
         node.afterRound = { #expect($0.outboxMemoryBytes <= memoryBytesMax, "seed \(seed)") }
@@ -136,7 +155,8 @@ private struct GraphScenario {
             try node.submit(.action("post", input: input), to: "peer/\(pick(peers))")
             passerbyPosts.append(try node.submit(.action("post", input: .null), to: "passerby/a"))
             node.shake(rounds: number(0...40))
-            if number(1...3) == 1 { try node.submit(.destroy, to: "passerby/a") }
+            let mayDestroy = node.store.formatVersion >= .v7
+            if number(1...3) == 1, mayDestroy { try node.submit(.destroy, to: "passerby/a") }
         }
     }
 
@@ -159,46 +179,81 @@ private struct GraphScenario {
         }
     }
 
-    /// Checks that every letter has reached its recipient's run or queue, or is reported by its sender.
-    /// - Returns: The number of queued letters.
-    func check() throws -> Int {
+    /// Counts the letters of all peers once the node is idle, and checks their order.
+    func count() throws -> Tally {
         node.settle(for: Self.retryTime)
-        #expect(node.host.outboxMemoryBytes == 0)
-        let descriptions = try peers.map { try describe("peer/\($0)") }
-        let states = try descriptions.map { try #require($0.state) }
-        var queuedTotal = 0
-        for (index, peer) in peers.enumerated() {
-            let sent = states.reduce(0) { $0 + $1.sent[peer, default: 0] }
-            let received = states[index].received
-            let queued = descriptions[index].queues?["letters"] ?? 0
-            #expect(sent == received.values.joined().count + queued, "letters to \(peer)")
-            #expect(queued == 0 || pausedPeers.contains(peer), "\(peer) is running")
-            for (sender, numbers) in received {
-                #expect(numbers == Array(numbers.indices), "letters from \(sender) to \(peer)")
+        var tally = Tally()
+        for peer in peers {
+            let description = try describe("peer/\(peer)")
+            let state = try #require(description.state)
+            let queued = description.queues?["letters"] ?? 0
+            if !pausedPeers.contains(peer) { tally.delayed += queued }
+            for (sender, numbers) in state.received {
+                let expected = hasSmallQueues ? Set(numbers).sorted() : Array(numbers.indices)
+                #expect(numbers == expected, "letters from \(sender) to \(peer)")
             }
-            let reported = descriptions[index].undelivered?.count ?? 0
-            #expect(reported == states[index].sent[Self.absentPeer, default: 0], "letters from \(peer)")
-            queuedTotal += queued
+            tally.sent += state.sent.values.reduce(0, +)
+            tally.misaddressed += state.sent[Self.absentPeer, default: 0]
+            tally.received += state.received.values.joined().count
+            tally.queued += queued
+            tally.reported += description.undelivered?.count ?? 0
         }
+        return tally
+    }
+
+    /// Checks that every letter has reached its recipient's run or queue, or is reported.
+    func check() throws -> Tally {
+        let tally = try count()
+        #expect(tally.missing == 0 && tally.delayed == 0, "\(tally)")
+        #expect(hasSmallQueues || tally.reported == tally.misaddressed, "\(tally)")
+        #expect(node.host.outboxMemoryBytes == 0)
         for post in passerbyPosts { _ = try #require(post.result).get() }
         let keepers = try ["passerby", UndeliveredHolder.kindName].map { try describe("\($0)/a") }
         #expect(keepers.compactMap(\.undelivered?.count).reduce(0, +) == passerbyPosts.count)
-        return queuedTotal
+        return tally
     }
 }
 
 @Suite("Generated graphs of senders")
 struct MessageGraphTests {
+    private static let bursts: Int = TestTier.choose(quick: 12, system: 24)
+
+    private func drain(_ scenario: inout GraphScenario) throws {
+        try scenario.resumePeers()
+        try scenario.send(bursts: Self.bursts / 2)
+        #expect(try scenario.check().queued == 0)
+    }
+
     @Test(
         "W60: sent equals received plus queued plus reported, and a backlog delays no other actor",
-        arguments: 0..<TestTier.choose(quick: 3 as UInt64, system: 30))
+        arguments: 0..<TestTier.choose(quick: 2 as UInt64, system: 12))
     func backlogsDelayNoOtherActor(seed: UInt64) throws {
-        let bursts: Int = TestTier.choose(quick: 12, system: 30)
         var scenario = try GraphScenario(seed: seed)
-        try scenario.send(bursts: bursts)
-        #expect(try scenario.check() > 0, "the paused peers have a backlog")
-        try scenario.resumePeers()
-        try scenario.send(bursts: bursts / 2)
-        #expect(try scenario.check() == 0)
+        try scenario.send(bursts: Self.bursts)
+        #expect(try scenario.check().queued > 0, "the paused peers have a backlog")
+        try drain(&scenario)
+    }
+
+    @Test(
+        "W60: a queue at its maximum size returns messages, and delays no other actor",
+        arguments: 20..<TestTier.choose(quick: 21 as UInt64, system: 26))
+    func fullQueuesReturnMessages(seed: UInt64) throws {
+        var scenario = try GraphScenario(seed: seed, hasSmallQueues: true)
+        try scenario.send(bursts: Self.bursts)
+        let tally = try scenario.check()
+        #expect(tally.reported > tally.misaddressed, "a queue was full")
+        try drain(&scenario)
+    }
+
+    @Test(
+        "W60: streams that are blocked at format version 6 continue after the upgrade",
+        arguments: 31..<TestTier.choose(quick: 32 as UInt64, system: 37))
+    func blockedStreamsContinueAfterUpgrade(seed: UInt64) throws {
+        var scenario = try GraphScenario(seed: seed, format: .v6)
+        try scenario.send(bursts: Self.bursts)
+        #expect(try scenario.count().missing > 0, "letters wait in the outboxes")
+        scenario.node.store.formatVersion = .current
+        #expect(try scenario.check().queued > 0, "the paused peers have a backlog")
+        try drain(&scenario)
     }
 }

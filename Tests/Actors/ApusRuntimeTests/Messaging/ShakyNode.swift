@@ -23,7 +23,7 @@ final class ShakyNode {
     /// Called after each round.
     var afterRound: (ActorHost) -> Void = { _ in }
     private let clock: ManualClock = ManualClock()
-    private let store: MovingStore = MovingStore()
+    let store: MovingStore = MovingStore()
     private let partitions: [PartitionID]
     private var unownedPartitions: Set<PartitionID>
     private var random: SplitMix64

@@ -166,6 +166,10 @@ final class MovingStore: HostStore {
     // MARK: HostStore
 
     var identity: StoreIdentity { base.identity }
+    var formatVersion: FormatVersion {
+        get { base.formatVersion }
+        set { base.formatVersion = newValue }
+    }
     var backlogBytes: Int { 0 }
     var startsEmptyLogs: Bool { true }
 

@@ -28,6 +28,7 @@ struct Backlog {
         /// Pauses the consumer, and sends it more crates than it keeps in memory.
         case fill
         case drain
+        case purge
     }
 
     private static let sink: String = "/actors/depot/sink"
@@ -39,6 +40,7 @@ struct Backlog {
 
     mutating func perform(_ operation: Operation, in world: World) async throws {
         try await send(.PUT, Self.sink, "", in: world)
+        try await world.deployment.settle()
         switch operation {
         case .fill:
             try await send(.POST, Self.sink + "/pause", "{}", in: world)
@@ -49,6 +51,9 @@ struct Backlog {
         case .drain:
             try await send(.POST, Self.sink + "/resume", "{}", in: world)
             received += exchange(&queued, with: [])
+        case .purge:
+            try await send(.POST, Self.sink + "/purge-queue", #"{"queue":"crates"}"#, in: world)
+            queued = []
         }
     }
 

@@ -88,7 +88,7 @@ struct Cooperation: Feature {
     /// Sends one event to a full queue, and one to an ended run. Then drains a backlog.
     static var closingOperations: [Operation] {
         [.mail(-1), .mail(-2), .noteEarly(-4), .resend, .close, .mail(-3), .noteEarly(-5), .destroy]
-            + [.backlog(.fill), .backlog(.drain)]
+            + [.backlog(.fill), .backlog(.purge), .backlog(.fill), .backlog(.drain)]
     }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
@@ -96,7 +96,7 @@ struct Cooperation: Feature {
         let id = dice.nextID()
         return dice.pick([
             .create, .create, .note(id), .note(id), .mail(id), .mail(id), .close, .destroy, .search,
-            .noteEarly(id), .noteEarly(id), .resend, .backlog(.fill), .backlog(.fill), .backlog(.drain),
+            .noteEarly(id), .noteEarly(id), .resend, .backlog(.fill), .backlog(.drain), .backlog(.purge),
         ])
     }
 
