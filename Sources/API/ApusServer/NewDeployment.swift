@@ -7,8 +7,8 @@ import Logging
 enum NewDeployment {
     /// Whether a single node would create a deployment in the directory, instead of opening or restoring one.
     static func isCreated(in directory: String) throws(StoreError) -> Bool {
-        try PartitionStore.storedIdentity(in: directory) == nil
-            && StagedBackup(directory: directory).origin() == nil
+        guard try PartitionStore.storedIdentity(in: directory) == nil else { return false }
+        return try StagedBackup(directory: directory).origin() == nil
     }
 
     /// Logs the creation, and then warns if the backup location has other deployments. That check runs in the
