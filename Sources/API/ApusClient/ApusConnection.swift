@@ -18,8 +18,7 @@ public final class ApusConnection: Sendable {
         var isFlushScheduled = false
         var timer: Scheduled<Void>?
         var timerDeadline: Duration?
-        var observers: [UInt64: AsyncStream<ConnectionStatus>.Continuation] = [:]
-        var nextObserverID: UInt64 = 0
+        let statuses: StatusBroadcast = StatusBroadcast()
         var masks = MaskingKeys()
         var scratch: [UInt8] = []
     }
@@ -102,17 +101,11 @@ public final class ApusConnection: Sendable {
     /// A stream that yields the current status and then every change. It ends after `closed`.
     public var statuses: AsyncStream<ConnectionStatus> {
         AsyncStream(bufferingPolicy: .bufferingNewest(16)) { continuation in
-            let id = state.withLock { state in
-                continuation.yield(state.core.status)
-                guard state.core.status != .closed else { return UInt64.max }
-                state.nextObserverID += 1
-                state.observers[state.nextObserverID] = continuation
-                return state.nextObserverID
+            let statuses = state.withLock { state in
+                state.statuses.add(continuation, startingWith: state.core.status)
+                return state.statuses
             }
-            if id == .max { return continuation.finish() }
-            continuation.onTermination = { [weak self] _ in
-                self?.state.withLock { $0.observers[id] = nil }
-            }
+            statuses.deliver()
         }
     }
 
@@ -143,11 +136,6 @@ public final class ApusConnection: Sendable {
     public func close() async {
         let channels = state.withLock { $0.sockets.values.map(\.channel) }
         updateCore { core, _, effects in core.close(&effects) }
-        let observers = state.withLock { state in
-            defer { state.observers = [:] }
-            return Array(state.observers.values)
-        }
-        for observer in observers { observer.finish() }
         for channel in channels { try? await channel.closeFuture.get() }
     }
 
@@ -348,7 +336,9 @@ extension ApusConnection.State {
                 if let socket = sockets.removeValue(forKey: link) { rest.append(.close(socket.channel)) }
             case .answer(let reply, let result): rest.append(.call { reply(result) })
             case .value(let receive, let value, let position): rest.append(.call { receive(value, position) })
-            case .status(let status): for observer in observers.values { observer.yield(status) }
+            case .status(let status):
+                statuses.enqueue(status)
+                rest.append(.call(statuses.deliver))
             case .note(let text): rest.append(.note(text))
             }
         }
