@@ -121,15 +121,15 @@ struct MessageIntake {
         var error = ActorError.queueFull(queue, capacity: rules.capacity)
         let byteCount = queues.mailbox.byteCount(in: queue)
         if host.hasRunEnded, !host.hasRunFailed { return error }
-        if byteCount >= host.backlogBytesMax {
-            if byteCount < host.settings.queueBacklogBytesMax, !host.hasRunEnded {
-                return .upgradePending("a queue of more than \(host.backlogBytesMax) bytes", needs: .v7)
-            }
-            error.message = "queue \"\(queue)\" has reached its maximum size of \(host.backlogBytesMax) bytes"
+        if host.isLowOnDisk {
+            error.message = "queue \"\(queue)\" cannot exceed its capacity while a node is low on disk space"
             return error
         }
-        guard host.isLowOnDisk else { return nil }
-        error.message = "queue \"\(queue)\" cannot exceed its capacity while a node is low on disk space"
+        guard byteCount >= host.backlogBytesMax else { return nil }
+        if byteCount < host.settings.queueBacklogBytesMax, !host.hasRunEnded {
+            return .upgradePending("a queue of more than \(host.backlogBytesMax) bytes", needs: .v7)
+        }
+        error.message = "queue \"\(queue)\" has reached its maximum size of \(host.backlogBytesMax) bytes"
         return error
     }
 
@@ -159,7 +159,8 @@ struct MessageIntake {
             return
         }
         guard try !host.rejectsMessages || host.hasRunFailed else { throw ActorError.runEnded }
-        queues.expire(in: [queue], host)
+        // Delete only one batch, so that a large expired backlog does not delay the stream.
+        queues.expireBatch(in: queue, host)
         if queues.mailbox.count(in: queue) >= rules.capacity {
             if let rejection = backlogRejection(in: queue, rules, host) { throw rejection }
             rules.capacity = .max
@@ -188,7 +189,7 @@ struct MessageIntake {
             host.record([.put(message)] + extra, then)
             return host.messagesArrived()
         }
-        _ = queues.take(from: [message.queue], upTo: 1, at: host.now.rawValue)
+        queues.withdraw(message)
         host.addToCommit(extra)
         host.deliverDirectly(message, then)
     }

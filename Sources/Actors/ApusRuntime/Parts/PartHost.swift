@@ -48,6 +48,8 @@ protocol PartHost: AnyObject {
     /// stopping.
     var isActive: Bool { get }
     var storage: any ActorStorage { get }
+    /// Whether a node that stores the actor has less free disk space than its reserve.
+    var isLowOnDisk: Bool { get }
     /// The actor's remote steps, whose streams and blobs outlast an activation.
     var jobs: [JobRecord] { get }
 
@@ -78,6 +80,8 @@ protocol PartHost: AnyObject {
 }
 
 extension PartHost {
+    var isLowOnDisk: Bool { false }
+
     func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { increment(counter, by: 1) }
 
     /// Writes operations that need not be atomic, starting a new record whenever the pending size limit is

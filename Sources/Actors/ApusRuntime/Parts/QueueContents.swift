@@ -69,6 +69,17 @@ struct QueueContents {
     private func cutoff(of queue: String) -> UInt64 { kind?.expiryCutoff(ofQueue: queue, at: now) ?? 0 }
 }
 
+extension StoredMailbox {
+    /// Returns the totals of each non-empty queue without loading the mailbox.
+    func summaries(of kind: (any ActorKindDefinition)?, at now: Timestamp) throws -> [QueueSummary] {
+        let summaries = try summaries(
+            currentName: { kind?.storedNames.queue($0) ?? $0 },
+            cutoff: { kind?.expiryCutoff(ofQueue: $0, at: now) ?? 0 })
+        if let failure { throw failure }
+        return summaries
+    }
+}
+
 extension PartitionIndex {
     /// Visits the totals of the non-empty queues of each actor of a kind. It skips an actor with an
     /// undecodable message, whose own requests report the error.
@@ -78,9 +89,7 @@ extension PartitionIndex {
     ) throws(StoreError) {
         for actor in try actorsWithMessages(of: name) {
             do {
-                let contents = try QueueContents(
-                    loading: StoredMailbox(of: actor, in: self), of: kind, at: now)
-                visit(actor, try contents.summaries())
+                visit(actor, try StoredMailbox(of: actor, in: self).summaries(of: kind, at: now))
             } catch let error as StoreError {
                 throw error
             } catch {

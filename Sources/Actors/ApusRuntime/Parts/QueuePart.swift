@@ -13,8 +13,6 @@ protocol QueueHost: TurnHost {
     var hasRunFailed: Bool { get }
     var isParked: Bool { get }
     var isQuarantined: Bool { get }
-    /// Whether a node that stores the actor has less free disk space than its reserve.
-    var isLowOnDisk: Bool { get }
     func isRunWaiting(on queue: String) -> Bool
     /// Delivers a message directly to the waiting run without storing it in the queue. Calls `then` after the
     /// commit.
@@ -31,7 +29,6 @@ protocol QueueHost: TurnHost {
 }
 
 extension QueueHost {
-    var isLowOnDisk: Bool { false }
     func offerLateEvent(_ message: QueuedMessage) {}
 }
 
@@ -217,6 +214,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     func promoteDue(in queue: String, at time: UInt64) { mailbox.promoteDue(in: queue, at: time) }
 
     func remove(_ message: QueuedMessage) { mailbox.remove(message) }
+    func withdraw(_ message: QueuedMessage) { mailbox.withdraw(message) }
+    func forget(_ queue: String) { mailbox.forget(queue) }
     func remove(numbers: Set<UInt64>) { mailbox.remove(numbers: numbers) }
 
     func removeRedelivered() -> [QueuedMessage] { mailbox.removeRedelivered() }
@@ -240,17 +239,23 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     /// Drops messages that have waited longer than their queue's retention, and fails their senders.
     func expire(in queues: [String], _ host: any QueueHost) {
         for queue in queues {
-            while let (expired, error) = removeExpired(from: queue, host) {
-                for message in expired {
-                    host.addToCommit(delete(message, with: error, host))
-                    host.flushIfOverLimit()
-                }
-                let numbers = expired.map(\.number)
-                host.record([]) {
-                    for number in numbers { host.notifyWaiters(of: number, .failure(error)) }
-                }
-            }
+            while expireBatch(in: queue, host) {}
         }
+    }
+
+    /// Drops a few MiB of expired messages, and returns whether there were any.
+    @discardableResult
+    func expireBatch(in queue: String, _ host: any QueueHost) -> Bool {
+        guard let (expired, error) = removeExpired(from: queue, host) else { return false }
+        for message in expired {
+            host.addToCommit(delete(message, with: error, host))
+            host.flushIfOverLimit()
+        }
+        let numbers = expired.map(\.number)
+        host.record([]) {
+            for number in numbers { host.notifyWaiters(of: number, .failure(error)) }
+        }
+        return true
     }
 
     /// Removes and returns the next batch of a queue's expired messages with the error for their senders, or
@@ -297,7 +302,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         _ message: TakenMessage, after visibility: Duration, delivery: UInt64, _ host: any PartHost
     ) -> TurnOperation {
         let queued = QueuedMessage(
-            number: message.number, queue: message.queue, body: message.body, enqueuedAt: host.now.rawValue,
+            number: message.number, queue: host.kind.storedNames.queue(message.queue), body: message.body,
+            enqueuedAt: host.now.rawValue,
             requester: message.requester,
             visibleAt: visibility > .zero ? (host.now + visibility).rawValue : 0,
             priority: message.priority, delivery: delivery, keyHash: message.keyHash, sender: message.sender,
@@ -348,8 +354,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     /// space that the program has not asked for.
     func canKeepDeadLetters(in queue: String, _ host: any PartHost) -> Bool {
         if host.kind.queues[queue] != nil { return true }
-        return host.admission.version >= .v7
-            && mailbox.byteCount(in: queue) < host.settings.queueBacklogBytesMax
+        return host.admission.version >= .v7 && mailbox.byteCount(in: queue) < host.backlogBytesMax
     }
 
     private func deadLetter(
@@ -394,9 +399,9 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 }
 
 extension PartHost {
-    /// The size of a full queue in the current format version.
+    /// The size of a full queue. Without paging, and within the disk reserve, it is much lower.
     var backlogBytesMax: Int {
-        if admission.version >= .v7 { return settings.queueBacklogBytesMax }
+        if admission.version >= .v7, !isLowOnDisk { return settings.queueBacklogBytesMax }
         return min(settings.queueBacklogBytesMax, settings.unpagedQueueBytesMax)
     }
 }

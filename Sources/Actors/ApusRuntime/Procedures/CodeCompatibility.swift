@@ -219,7 +219,7 @@ struct CodeCompatibility: ActorProcedure {
         }
         // Remove the messages from memory. If the replay took one, it would wait for a commit that never
         // happens.
-        for message in messages { parts.queues.remove(message) }
+        for (queue, _) in queues where !actor.hasRunEnded { parts.queues.forget(queue) }
     }
 }
 

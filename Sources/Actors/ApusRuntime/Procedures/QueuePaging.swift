@@ -10,7 +10,7 @@ struct QueuePaging: ActorProcedure {
 
     private var queues: QueuePart { parts.queues }
 
-    /// Returns the changes to the index for a record that consists of the pending operations and `operations`.
+    /// Returns the changes to the index for a record of the pending operations and `operations`.
     /// - Throws: If a read of the mailbox has failed, because the record may depend on an incomplete result.
     func indexChanges(for operations: [TurnOperation]) throws(ActorError) -> [TurnOperation] {
         // A replay check stores nothing, and a new actor has no identifier under which it could read.

@@ -19,7 +19,9 @@ struct DeploySample: Codable {
     }
 
     /// The large data that no finding depends on.
-    private static let omittedSpaces: Set<ItemSpace> = [.page, .stream, .blob, .blobChunk, .deduplication]
+    private static let omittedSpaces: Set<ItemSpace> = [
+        .page, .stream, .blob, .blobChunk, .deduplication, .queueIndex,
+    ]
 
     let content: Content
 

@@ -63,7 +63,10 @@ package final class ReplayChecker {
     func findings(ofCopy actor: StoredActor, items: [ItemSpace: [StoredItem]]) async throws -> [DeployFinding]
     {
         let found = try await findings(of: actor) { space, first, end in
-            let later = (items[space] ?? []).lazy.filter { !$0.id.lexicographicallyPrecedes(first) }
+            let all = items[space] ?? []
+            // Only the messages are read in many pages, and they are sorted.
+            let start = space == .message ? all.prefixCount { $0.id.lexicographicallyPrecedes(first) } : 0
+            let later = all[start...].lazy.filter { !$0.id.lexicographicallyPrecedes(first) }
             switch end {
             case .through(let last): return Array(later.filter { !last.lexicographicallyPrecedes($0.id) })
             case .count(let count): return Array(later.prefix(count))

@@ -107,8 +107,8 @@ package struct SavedRun: Codable, Sendable {
                 return StoredItem(
                     id: TurnOperation.itemID(try HistoryEntry.decode(body).sequence), body: body)
             }
-            // Use placeholder IDs, because an encoded message or schedule contains its own identifier. Messages
-            // are read in pages, so theirs must increase.
+            // Use placeholder IDs, because an encoded message or schedule contains its own identifier.
+            // Messages are read in pages, so theirs must increase.
             let queued = (messages ?? []).enumerated().map { offset, body in
                 StoredItem(id: TurnOperation.itemID(UInt64(offset)), body: Array(body))
             }

@@ -35,9 +35,11 @@ struct ExpiryRule {
         guard expiry <= horizon else { return expiry }
         guard try !hasPendingWork(actor, run) else { return nil }
         let storage = StoredMailbox(StoredItems(store: store, actor: actor.id, partition: partition))
-        let messages = try MailboxCore(loading: storage) { $0 }.allMessages
-        let release = kind.expiryOfUnreadMessages(messages, of: run)
-        if let failure = storage.failure { throw failure }
+        var release: UInt64? = 0
+        try storage.forEachMessage { message in
+            release = kind.expiryOfUnreadMessages([message], of: run).map { max($0, release ?? 0) }
+            return release != nil
+        }
         guard let release else {
             keptForEvents()
             return nil

@@ -26,7 +26,7 @@ struct AttentionFilter: Sendable {
     func matches(_ actor: DescribedActor) throws -> Bool {
         if reason.isDerivedFromQueues {
             guard let kind = kinds[actor.address.kind.name] else { return false }
-            return kind.needsAttention(for: reason, try actor.queues().summaries())
+            return kind.needsAttention(for: reason, try actor.queueSummaries())
         }
         if case .live(let live) = actor, reason == .setAsideValues {
             return SetAsideValues.exist(in: live.instance.encodedState)

@@ -52,7 +52,7 @@ extension ListQueues: ActorReader {
     /// Lists the declared queues, plus any undeclared queues that still contain messages.
     func read(_ actor: DescribedActor) throws -> Output {
         let declared = try actor.kind.queues
-        let summaries = try actor.queues().summaries()
+        let summaries = try actor.queueSummaries()
         let deadLetters = try actor.kind.deadLetters
         let names = Set(declared.keys).union(summaries.map(\.name))
         let queues = names.sorted().map { name in

@@ -47,8 +47,17 @@ enum DescribedActor {
     func queues() throws -> QueueContents {
         let now = partition.shard.reading.wall
         if let actor = liveActor { return QueueContents(actor.parts.queues, of: actor.kind, at: now) }
-        let storage = StoredMailbox(StoredItems(store: store, actor: id, partition: partition.id))
-        return try QueueContents(loading: storage, of: try? kind, at: now)
+        return try QueueContents(loading: storedMailbox, of: try? kind, at: now)
+    }
+
+    /// The totals of each non-empty queue, sorted by name.
+    func queueSummaries() throws -> [QueueSummary] {
+        guard liveActor == nil else { return try queues().summaries() }
+        return try storedMailbox.summaries(of: try? kind, at: partition.shard.reading.wall)
+    }
+
+    private var storedMailbox: StoredMailbox {
+        StoredMailbox(StoredItems(store: store, actor: id, partition: partition.id))
     }
 
     func description() throws -> ActorDocument {
@@ -62,7 +71,7 @@ enum DescribedActor {
             document = try ActorDocument(
                 actor, in: partition.id, store, parking: partition.actors.statusOverride(of: id))
             let storage = StoredItems(store: store, actor: id, partition: partition.id)
-            document.add(try queues().summaries())
+            document.add(try queueSummaries())
             try document.add(UndeliveredMessages(storage), read: storage.undeliveredMessage)
             document.expiresAt = try partition.sweeper.expirySweep.expiry(of: actor)?.instant
         }

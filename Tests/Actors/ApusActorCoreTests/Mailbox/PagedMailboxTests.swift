@@ -197,6 +197,13 @@ private struct Scenario {
             body, to: queue, capacity: .max, at: now, requester: nil, visibleAt: visibleAt,
             priority: priority, origin: origin)
         let message = try #require(queued)
+        guard pick(0...9) > 0 else {
+            // A waiting run takes the message before it is stored.
+            driver.mailbox.withdraw(message)
+            driver.delete([message])
+            taken.append(message)
+            return
+        }
         driver.store(message)
         model.add(message)
     }
@@ -277,6 +284,8 @@ private struct Scenario {
         try driver.reload()
         let stored = driver.store.page(from: [], limit: .max, in: .message)
         model = Model(messages: try stored.map { try QueuedMessage.decode($0.body) })
+        let summaries = try driver.store.summaries(currentName: { $0 }, cutoff: { _ in now - 30 })
+        #expect(summaries == Self.queues.compactMap { driver.mailbox.summary(of: $0, since: now - 30) })
         taken = []
         cursor = QueueCursor()
         passed = []
@@ -378,6 +387,31 @@ struct PagedMailboxTests {
         #expect(driver.store.count(in: .queueIndex) == 13)
     }
 
+    @Test("A rename can be rolled back")
+    func renameCanBeRolledBack() throws {
+        var driver = Driver(windowBytes: 0)
+        try driver.fill("old", count: 4)
+        try driver.reload { _ in "new" }
+        driver.delete(driver.mailbox.take(from: ["new"], upTo: 1, at: 0))
+        try driver.record()
+        driver.apply()
+        try driver.reload()
+        #expect(driver.mailbox.take(from: ["old"], upTo: 9, at: 0).map(\.number) == [4, 1, 3])
+    }
+
+    @Test("The index of merged queues ignores the old entries until they are deleted")
+    func oldEntriesAreIgnored() throws {
+        var driver = Driver(windowBytes: 0)
+        try driver.fill("old", count: 6)
+        try driver.fill("new", count: 1)
+        try driver.reload { _ in "new" }
+        let message = try #require(driver.mailbox.message(3))
+        driver.mailbox.remove(message)
+        driver.delete([message])
+        try driver.record()
+        #expect(driver.mailbox.take(from: ["new"], upTo: 9, at: 0).map(\.number) == [2, 4, 6, 1, 5, 7])
+    }
+
     @Test("A message that the index lists but the store lacks is reported")
     func missingMessageIsReported() throws {
         var driver = Driver(windowBytes: 0)
@@ -399,7 +433,7 @@ struct PagedMailboxTests {
         #expect(entry.itemIDs == [inLane, [1, 0, 0, 0, 1, 0xFF] + number])
         var header = MailboxHeader()
         header.add(entry)
-        header.queueNames = [1: "q"]
+        header.nameQueues(by: [1: "q"])
         #expect(header.encoded() == [1, 1, 1, 0, 0, 0, 0, 3, 1, 0x71, 1, 0x81, 2, 0, 1, 9, 5, 0])
         #expect(try MailboxHeader.decode(header.encoded()) == header)
     }

@@ -64,7 +64,13 @@ struct LongQueueTests {
         try await inAllModes(expecting: #"["5","4","2","3","1"]"#, script) { node in
             usePaging(node)
             try await node.create()
-            #expect(try await node.settledStatus() == "completed")
+            try await node.waitFor("the run has taken the delayed message") {
+                let status = try await node.settledStatus()
+                if try await node.history("lab", "a").contains("ready") {
+                    node.clock.advance(by: .seconds(5))
+                }
+                return status == "completed"
+            }
             #expect(node.store.usedSpaces.contains(.queueIndex))
             #expect(try storedCount(of: .queueIndex, node.store) == 0)
             return try await node.notes()
@@ -117,6 +123,7 @@ struct LongQueueTests {
     func restoreRebuildsTheIndex() async throws {
         let notes = try await runLive(Self.consumer(of: 4)) { node in
             usePaging(node)
+            try await node.create("lab", "a", input: #"{"start":0}"#)
             try await send(["a", "b", "c"], node)
             _ = try await node.manage("lab", "a", .park(reason: ""))
             var pieces: [String] = []

@@ -34,10 +34,10 @@ package struct MailboxCore: Sendable {
     /// - Parameter currentName: Returns the current name of a stored queue.
     package init(loading storage: any MailboxStorage, currentName: (String) -> String) throws {
         index.storage = storage
-        var page = try storage.page(from: [], limit: 1, in: .message)
-        guard !page.isEmpty else { return }
-        if let stored = try storage.body(of: MailboxHeader.itemID, in: .queueIndex) {
-            let header = try MailboxHeader.decode(stored)
+        guard try storage.hasMessages() else { return }
+        if let header = try storage.header() {
+            // Never reuse a queue's number, because the old entries remain until a new index is applied.
+            lastQueueID = header.queueNames.keys.max() ?? 0
             let names = header.queueNames.mapValues(currentName)
             // If a deployment has merged two queues, their lanes must be indexed again.
             hasOutdatedIndex = Set(names.values).count < names.count
@@ -46,13 +46,11 @@ package struct MailboxCore: Sendable {
                 return
             }
         }
-        while let last = page.last {
-            for item in page {
-                var message = try QueuedMessage.decode(item.body)
-                message.queue = currentName(message.queue)
-                insert(message, as: entry(for: message))
-            }
-            page = try storage.page(from: last.id + [0], limit: 256, in: .message)
+        try storage.forEachMessage { stored in
+            var message = stored
+            message.queue = currentName(message.queue)
+            insert(message, as: entry(for: message))
+            return true
         }
     }
 
@@ -61,7 +59,6 @@ package struct MailboxCore: Sendable {
         for (lane, counters) in header.sortedLanes {
             guard let name = names[lane.queue] else { continue }
             queues[name, default: MessageQueue(name: name, id: lane.queue)].restore(lane, counters)
-            lastQueueID = max(lastQueueID, lane.queue)
             byteCount += counters.byteCount
             reserve(through: counters.lastNumber)
         }
@@ -298,6 +295,17 @@ package struct MailboxCore: Sendable {
         index.remove(entry)
         queues[message.queue]?.remove(entry, windowBytes: limit, in: index)
         byteCount -= entry.byteCount
+    }
+
+    /// Removes a message that was just added and will not be stored. Its deletion must still be recorded.
+    package mutating func withdraw(_ message: QueuedMessage) {
+        remove(message)
+        index.settleChange(of: message.number)
+    }
+
+    /// Drops a queue from memory without reading it. Only a mailbox whose records are discarded may do this.
+    package mutating func forget(_ name: String) {
+        byteCount -= queues.removeValue(forKey: name)?.byteCount ?? 0
     }
 
     /// Removes the queued messages among `numbers`.

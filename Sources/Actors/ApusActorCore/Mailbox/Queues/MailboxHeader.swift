@@ -45,7 +45,7 @@ package struct MailboxHeader: Hashable, Sendable {
     private static let lanesMax: Int = 1 << 18
 
     private(set) var lanes: [LaneID: LaneCounters] = [:]
-    var queueNames: [UInt32: String] = [:]
+    private(set) var queueNames: [UInt32: String] = [:]
 
     /// The lanes in the order of their identifiers.
     var sortedLanes: [(key: LaneID, value: LaneCounters)] {
@@ -57,6 +57,14 @@ package struct MailboxHeader: Hashable, Sendable {
     mutating func remove(_ entry: QueueEntry) {
         lanes[entry.lane]?.remove(entry)
         if lanes[entry.lane]?.count == 0 { lanes[entry.lane] = nil }
+    }
+
+    /// Names the new queues. The others keep their names until they are empty, as their stored messages do,
+    /// so that a rename can be rolled back.
+    mutating func nameQueues(by currentNames: [UInt32: String]) {
+        var names: [UInt32: String] = [:]
+        for lane in lanes.keys { names[lane.queue] = queueNames[lane.queue] ?? currentNames[lane.queue] }
+        queueNames = names
     }
 
     package func encoded() -> [UInt8] {

@@ -21,8 +21,8 @@ struct MailboxIndex: Sendable {
     /// The counters according to the actor's last record.
     private var header: MailboxHeader = MailboxHeader()
     private var changes: [UInt64: Change] = [:]
-    /// The changes that no record contains yet.
-    private var unrecorded: Set<UInt64> = []
+    /// For each message, the number of its changes that no record contains yet.
+    private var unrecorded: [UInt64: Int] = [:]
     /// The number of the last record that contains each other change.
     private var recordNumbers: [UInt64: Int] = [:]
     /// The sorted positions of the changed messages that exist, while the mailbox is paged.
@@ -45,13 +45,19 @@ struct MailboxIndex: Sendable {
     mutating func add(_ message: QueuedMessage, as entry: QueueEntry, replacing old: QueueEntry? = nil) {
         let recorded = changes[entry.number].map(\.recorded) ?? old
         set(entry.number, to: Change(message: message, current: entry, recorded: recorded))
-        unrecorded.insert(entry.number)
+        unrecorded[entry.number, default: 0] += 1
     }
 
     mutating func remove(_ entry: QueueEntry) {
         let recorded = changes[entry.number].map(\.recorded) ?? entry
         set(entry.number, to: Change(message: nil, current: nil, recorded: recorded))
-        unrecorded.insert(entry.number)
+        unrecorded[entry.number, default: 0] += 1
+    }
+
+    /// Notes that one change of a message is recorded, or needs no record.
+    mutating func settleChange(of number: UInt64) {
+        let remaining = unrecorded[number, default: 0] - 1
+        unrecorded[number] = remaining > 0 ? remaining : nil
     }
 
     private mutating func set(_ number: UInt64, to change: Change?) {
@@ -96,10 +102,9 @@ struct MailboxIndex: Sendable {
     mutating func record(_ number: UInt64, as entry: QueueEntry?) -> [TurnOperation] {
         guard let change = changes[number] else { return [] }
         changes[number]?.recorded = entry
-        let isCurrent = change.current == entry
-        if isCurrent { unrecorded.remove(number) }
+        settleChange(of: number)
         guard isPaged else {
-            if isCurrent { set(number, to: nil) }
+            if unrecorded[number] == nil { set(number, to: nil) }
             return []
         }
         recordCount += 1
@@ -121,8 +126,8 @@ struct MailboxIndex: Sendable {
     }
 
     mutating func storeHeader(queueNames: [UInt32: String]) -> TurnOperation {
+        header.nameQueues(by: queueNames)
         guard !header.lanes.isEmpty else { return .delete(.queueIndex, id: MailboxHeader.itemID) }
-        header.queueNames = queueNames
         return .put(.queueIndex, id: MailboxHeader.itemID, header.encoded())
     }
 
@@ -132,7 +137,7 @@ struct MailboxIndex: Sendable {
         let numbers = recordNumbers.filter { $0.value <= applied }.keys
         for number in numbers.sorted() {
             recordNumbers[number] = nil
-            if !unrecorded.contains(number) { set(number, to: nil) }
+            if unrecorded[number] == nil { set(number, to: nil) }
         }
         guard changes.isEmpty else { return }
         // Release the capacity, which can be large after an old backlog was indexed.

@@ -9,3 +9,50 @@ package protocol MailboxStorage: Sendable {
     /// store nor publish them.
     func didFail(with error: any Error)
 }
+
+extension MailboxStorage {
+    func hasMessages() throws -> Bool { try !page(from: [], limit: 1, in: .message).isEmpty }
+
+    func header() throws -> MailboxHeader? {
+        try body(of: MailboxHeader.itemID, in: .queueIndex).map(MailboxHeader.decode)
+    }
+
+    /// Visits the stored messages in the order of their numbers, until `visit` returns false.
+    package func forEachMessage(_ visit: (QueuedMessage) -> Bool) throws {
+        let pageSize = 64
+        var first: [UInt8] = []
+        while true {
+            let items = try page(from: first, limit: pageSize, in: .message)
+            for item in items {
+                guard visit(try QueuedMessage.decode(item.body)) else { return }
+            }
+            guard items.count == pageSize, let last = items.last else { return }
+            first = last.id + [0]
+        }
+    }
+
+    /// Returns the totals of the non-empty queues, sorted by name. It keeps no message in memory.
+    /// - Parameter cutoff: Returns the time before which a queue's messages are omitted.
+    package func summaries(
+        currentName: (String) -> String, cutoff: (String) -> UInt64
+    ) throws -> [QueueSummary] {
+        guard try hasMessages() else { return [] }
+        if let names = try header()?.queueNames.values.map(currentName), Set(names).count == names.count {
+            let mailbox = try MailboxCore(loading: self, currentName: currentName)
+            return mailbox.counts.compactMap { mailbox.summary(of: $0.queue, since: cutoff($0.queue)) }
+        }
+        var totals: [String: QueueSummary] = [:]
+        try forEachMessage { message in
+            let name = currentName(message.queue)
+            guard message.availableAt >= cutoff(name) else { return true }
+            var summary =
+                totals[name] ?? QueueSummary(name: name, count: 0, byteCount: 0, earliestArrival: .max)
+            summary.count += 1
+            summary.byteCount += message.byteCount
+            summary.earliestArrival = min(summary.earliestArrival, message.availableAt)
+            totals[name] = summary
+            return true
+        }
+        return totals.values.sorted { $0.name < $1.name }
+    }
+}
