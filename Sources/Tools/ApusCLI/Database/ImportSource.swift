@@ -102,14 +102,13 @@ final class ImportSource {
     /// log.
     private func makeNormalizedCopy() throws {
         let connection: Connection
-        if !hasLog {
-            connection = try Connection(unchanging: path)
-        } else if hasSidecarFile("-shm"), !hasSidecarFile("-journal") {
+        if hasSidecarFile("-wal"), hasSidecarFile("-shm"), !hasSidecarFile("-journal") {
             // A `-shm` file means that another process may be writing, so open the original with SQLite's
             // locking.
             connection = try Connection(readOnly: path)
         } else {
-            // Open a copy, because SQLite modifies the files when it recovers a journal.
+            // Open a copy, because SQLite modifies the files when it recovers a journal. `VACUUM INTO` also
+            // keeps the page size of a file that is opened as immutable.
             let copy = try temporaryPath("original.db")
             for suffix in ["", "-wal", "-journal"] where hasSidecarFile(suffix) {
                 try FileManager.default.copyItem(atPath: path + suffix, toPath: copy + suffix)
