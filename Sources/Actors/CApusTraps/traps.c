@@ -31,10 +31,14 @@ __thread struct apus_actor_thread *apus_thread_here;
 /// The message that glibc sets before it aborts on memory corruption. Swift's runtime does not set it.
 static char **abort_message;
 
-/// The Swift runtime's `swift_task_getCurrentExecutor`, which only reads thread-local storage. The identity
-/// is NULL for code that is not isolated to an actor.
+/// A function of the Swift runtime that only reads thread-local storage. The identity is NULL for code that
+/// is not isolated to an actor. `dlsym` would not find it in a static runtime, and C programs lack it.
 struct serial_executor { void *identity; uintptr_t implementation; };
-static __attribute__((swiftcall)) struct serial_executor (*current_executor)(void);
+extern __attribute__((swiftcall, weak)) struct serial_executor swift_task_getCurrentExecutor(void);
+
+static bool is_in_swift_actor(void) {
+    return swift_task_getCurrentExecutor != NULL && swift_task_getCurrentExecutor().identity != NULL;
+}
 
 #if defined(__linux__)
 /// The code of the C library, its loader and the allocator, which can be a separate, preloaded library. A
@@ -236,7 +240,7 @@ static void on_trap(int signal, siginfo_t *info, void *context) {
             // Ensure that the process exits, even if other threads block.
             apus_process_set_deadline(fatal_seconds);
         }
-        thread->holds_swift_actor = is_sound && current_executor && current_executor().identity != NULL;
+        thread->holds_swift_actor = is_sound && is_in_swift_actor();
         apus_thread_note_trap(thread);
         // The watchdog attributes this trap, and the thread never runs again.
         apus_marker_free(thread->marker);
@@ -311,7 +315,6 @@ bool apus_traps_install(void) {
     if (bell[0] >= 0 && is_allowed && !is_installed) {
         is_installed = true;
         abort_message = dlsym(RTLD_DEFAULT, "__abort_msg");
-        current_executor = dlsym(RTLD_DEFAULT, "swift_task_getCurrentExecutor");
         find_libraries();
         for (int index = 0; index < trap_count; index++) {
             struct sigaction action;

@@ -106,7 +106,7 @@ struct CodeFaults: ActorProcedure {
     func quarantineAfterDeadlock() {
         // The trap may have reloaded the actor.
         guard let current = shard.partition(of: address)?.actors[actor.id] else { return }
-        let reason = "the code of \(address) trapped inside a Swift actor, and blocked its other callers"
+        let reason = "the code of \(address) trapped inside a Swift actor, which may block its callers"
         current.whenOutsideTurn {
             if current.lifecycle.isActive { current.faults.quarantine(reason) }
         }

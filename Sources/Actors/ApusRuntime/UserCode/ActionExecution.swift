@@ -5,6 +5,7 @@ import ApusProtocol
 import ApusTracing
 import ApusWorkflowCore
 import Logging
+import Synchronization
 
 /// Executes the code of an asynchronous action, and moves its calls to the actor's shard.
 ///
@@ -15,6 +16,8 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     private let action: RunningAction
     private var task: Task<Void, Never>?
     private var hasTrapped: Bool = false
+    /// The number of waits for the runtime, which do not end when the task is cancelled.
+    private let runtimeWaitCount: Atomic<Int> = Atomic(0)
     /// The number of blobs that this execution has stored, by content hash. The count is part of a blob's
     /// fingerprint, so that storing the same content twice creates two blobs.
     private var blobCounts: [UInt64: Int] = [:]
@@ -68,7 +71,8 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
 
     func abandon() {
         let executor = actor.shard.executor
-        if let task, !hasTrapped { executor.overdueTasks.watch(task, of: self, on: executor) }
+        let hasKnownWait = hasTrapped || runtimeWaitCount.load(ordering: .relaxed) > 0
+        if let task, !hasKnownWait { executor.overdueTasks.watch(task, of: self, on: executor) }
         actor.faults.abandon(self)
     }
 
@@ -82,7 +86,9 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     @concurrent private func onShard<Value: Sendable>(
         _ start: @escaping @Sendable (OpenOperation<Value>) -> Void
     ) async throws -> Value {
-        try await withUnsafeThrowingContinuation { continuation in
+        runtimeWaitCount.add(1, ordering: .relaxed)
+        defer { runtimeWaitCount.subtract(1, ordering: .relaxed) }
+        return try await withUnsafeThrowingContinuation { continuation in
             actor.shard.executor.perform { [actor] in
                 start(OpenOperation(continuation, of: actor, lost: CancellationError()))
             }

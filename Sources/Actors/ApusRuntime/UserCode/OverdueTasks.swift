@@ -1,12 +1,12 @@
 import ApusStorage
 import Synchronization
 
-/// Detects tasks that wait for something that trapped code still owns, such as a Swift actor.
+/// Detects tasks that wait for a Swift actor that trapped code still owns.
 ///
-/// This is the rule of `SuspectedDeadlock`, for suspended tasks instead of blocked threads. After a trap, a
-/// step attempt or an action that has timed out must end within `confirmationMicros` of its cancellation.
-/// Otherwise the process exits. If the code merely ignores cancellation, the next process tolerates that,
-/// because it has had no trap. All shards of a host share one instance.
+/// This is the rule of `SuspectedDeadlock`, for suspended tasks instead of blocked threads. After a trap
+/// inside a Swift actor, a step attempt or an action that has timed out must end within `confirmationMicros`
+/// of its cancellation. Otherwise the process exits. If the code merely ignores cancellation, the next
+/// process tolerates that, because it has had no trap. All shards of a host share one instance.
 final class OverdueTasks: Sendable {
     static let confirmationMicros: UInt64 = 10_000_000
     /// The most tasks and the most causes to remember. One task is enough to confirm a deadlock.
@@ -27,7 +27,6 @@ final class OverdueTasks: Sendable {
     }
 
     private struct State: Sendable {
-        var hasTrapped: Bool = false
         var causes: [Cause] = []
         var watches: [Task<Void, Never>: Watch] = [:]
     }
@@ -41,20 +40,19 @@ final class OverdueTasks: Sendable {
         let cause = Cause(actor: userCode.blamedActor, executor: executor)
         let trapped = ObjectIdentifier(userCode)
         state.withLock { state in
-            state.hasTrapped = true
             state.watches = state.watches.filter { $0.value.userCode != trapped }
             guard holdsSwiftActor else { return }
             state.causes = state.causes.suffix(Self.entriesMax - 1) + [cause]
         }
     }
 
-    /// Starts to watch a task that has timed out, if any code has trapped before.
+    /// Starts to watch a task that has timed out, if code has trapped inside a Swift actor before.
     func watch(_ task: Task<Void, Never>, of userCode: any UserCode, on executor: ShardExecutor) {
         let watch = Watch(
             userCode: ObjectIdentifier(userCode), executor: ObjectIdentifier(executor),
             cancelledAt: executor.runningClock.micros)
         let isWatched = state.withLock { state in
-            guard state.hasTrapped, state.watches.count < Self.entriesMax else { return false }
+            guard !state.causes.isEmpty, state.watches.count < Self.entriesMax else { return false }
             state.watches[task] = watch
             return true
         }

@@ -21,14 +21,15 @@ struct OverdueTaskTests {
 
     private func suspendedTask() -> Task<Void, Never> { Task { try? await Task.sleep(for: .seconds(3_600)) } }
 
-    @Test("A task counts only after another code's trap, and after the confirmation time")
+    @Test("A task counts only after a trap inside a Swift actor, and after the confirmation time")
     func taskCountsOnlyAfterTrap() {
         let task = suspendedTask()
         defer { task.cancel() }
+        tasks.noteTrap(in: culprit, holdsSwiftActor: false, on: executor)
         tasks.watch(task, of: victim, on: executor)
         #expect(tasks.takeUnfinished(on: executor, now: .max) == [])
 
-        tasks.noteTrap(in: culprit, holdsSwiftActor: false, on: executor)
+        tasks.noteTrap(in: culprit, holdsSwiftActor: true, on: executor)
         let before = executor.runningClock.micros
         tasks.watch(task, of: victim, on: executor)
         #expect(tasks.takeUnfinished(on: executor, now: before) == [])
@@ -40,7 +41,7 @@ struct OverdueTaskTests {
     func trappedTaskDoesNotCount() {
         let task = suspendedTask()
         defer { task.cancel() }
-        tasks.noteTrap(in: culprit, holdsSwiftActor: false, on: executor)
+        tasks.noteTrap(in: culprit, holdsSwiftActor: true, on: executor)
         tasks.watch(task, of: victim, on: executor)
         tasks.noteTrap(in: victim, holdsSwiftActor: false, on: executor)
         #expect(tasks.takeUnfinished(on: executor, now: .max) == [])
@@ -49,7 +50,7 @@ struct OverdueTaskTests {
     @Test("A task that ends is forgotten")
     func finishedTaskIsForgotten() async {
         let task = suspendedTask()
-        tasks.noteTrap(in: culprit, holdsSwiftActor: false, on: executor)
+        tasks.noteTrap(in: culprit, holdsSwiftActor: true, on: executor)
         tasks.watch(task, of: victim, on: executor)
         #expect(tasks.watchedCount == 1)
         task.cancel()
