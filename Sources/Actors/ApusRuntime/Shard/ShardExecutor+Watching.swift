@@ -105,7 +105,7 @@ extension ShardExecutor {
         }
         guard let spare = spareThreads.take() else {
             // No spare thread is available. Start one, and detach at the next poll.
-            return spareThreads.budget.startThread(name: name, replacesTrappedThread: hasTrapped) { [self] in
+            return spareThreads.start(name: name, replacesTrappedThread: hasTrapped) { [self] in
                 runThread(SpareThread(hasOwnership: false))
             }
         }
@@ -168,7 +168,7 @@ extension ShardExecutor {
                     // The signal handler has suspended the thread permanently.
                     detachedThreads[number] = nil
                     watchdogState.trapCount += 1
-                    spareThreads.budget.release()
+                    spareThreads.releaseShare()
                     let trap = Trap(of: detached.thread)
                     if !trap.isFatal { apus_thread_release_stack(detached.thread) }
                     lost.append((detached, .trapped(trap)))

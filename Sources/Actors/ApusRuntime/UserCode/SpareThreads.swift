@@ -13,7 +13,9 @@ final class SpareThreads: Sendable {
         var isStopped: Bool = false
     }
 
-    let budget: ThreadBudget
+    private let budget: ThreadBudget
+    /// The shard's share of the budget.
+    private let startedCount: Atomic<Int> = Atomic(0)
     private let idleMicrosMax: UInt64
     private let state: Mutex<State> = Mutex(State())
 
@@ -23,6 +25,23 @@ final class SpareThreads: Sendable {
     }
 
     var count: Int { state.withLock { $0.idle.count } }
+
+    /// Starts a thread for the shard, and returns whether that was possible.
+    ///
+    /// A shard's first spare may exceed the budget, so that other shards cannot disable its turn timeouts. So
+    /// may the replacement of a trapped thread, whose share is about to be released.
+    func start(name: String, replacesTrappedThread: Bool, _ body: @escaping @Sendable () -> Void) -> Bool {
+        let isFirst = startedCount.add(1, ordering: .relaxed).oldValue == 0
+        let isStarted = budget.startThread(name: name, mayExceedLimit: isFirst || replacesTrappedThread, body)
+        if !isStarted { startedCount.subtract(1, ordering: .relaxed) }
+        return isStarted
+    }
+
+    /// Returns the share of a thread that has ended or trapped.
+    func releaseShare() {
+        startedCount.subtract(1, ordering: .relaxed)
+        budget.release()
+    }
 
     /// Removes a spare, which the caller must either give ownership to or pass to `add`.
     func take() -> SpareThread? { state.withLock { $0.idle.popLast() } }
@@ -65,7 +84,7 @@ final class SpareThreads: Sendable {
     func didEnd(_ thread: UnsafeMutablePointer<apus_actor_thread>) {
         let address = UInt(bitPattern: thread)
         state.withLock { $0.ended.append(address) }
-        budget.release()
+        releaseShare()
     }
 
     /// Frees the state of the threads that have ended. Call this on the watchdog, which may otherwise still

@@ -26,14 +26,11 @@ final class ThreadBudget: Sendable {
     }
 
     /// Starts a thread, unless the budget is used up or the system refuses.
-    /// - Parameter replacesTrappedThread: whether to exceed the budget, because the trapped thread's share is
-    ///   about to be released.
+    /// - Parameter mayExceedLimit: whether to start the thread even if the budget is used up.
     /// - Returns: whether the thread was started.
-    func startThread(
-        name: String, replacesTrappedThread: Bool, _ body: @escaping @Sendable () -> Void
-    ) -> Bool {
+    func startThread(name: String, mayExceedLimit: Bool, _ body: @escaping @Sendable () -> Void) -> Bool {
         let isWithinLimit = usedCount.add(1, ordering: .relaxed).newValue <= limit
-        let isStarted = (isWithinLimit || replacesTrappedThread) && Thread.startIfPossible(name: name, body)
+        let isStarted = (isWithinLimit || mayExceedLimit) && Thread.startIfPossible(name: name, body)
         if !isStarted { release() }
         return isStarted
     }

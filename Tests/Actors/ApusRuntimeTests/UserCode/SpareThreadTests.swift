@@ -48,13 +48,12 @@ struct SpareThreadTests {
     func shardsShareOneBudget() async throws {
         let budget = ThreadBudget(systemLimit: 8)
         let shards = (0..<2).map { _ in BlockingCode(budget, idleMicrosMax: 10_000_000) }
-        let started: @Sendable () -> Int = {
-            shards.reduce(0) { $0 + $1.startedCount.load(ordering: .relaxed) }
+        // Each shard has a thread of its own and at least one spare. The first shard takes the whole budget.
+        for (shard, threadCount) in zip(shards, [5, 2]) {
+            shard.block(times: 10)
+            #expect(await eventually { shard.startedCount.load(ordering: .relaxed) == threadCount })
         }
-        for shard in shards { shard.block(times: 10) }
-        // Each shard has one thread of its own, and the budget has four.
-        #expect(await eventually { started() == 6 })
-        #expect(!budget.startThread(name: "test", replacesTrappedThread: false) {})
+        #expect(!budget.startThread(name: "test", mayExceedLimit: false) {})
         for shard in shards { shard.unblock(times: 10) }
         #expect(await eventually { shards.allSatisfy { $0.endedCount.load(ordering: .relaxed) == 10 } })
         for shard in shards { shard.executor.stop() }
