@@ -49,10 +49,8 @@ package final class ActorHost: ActorService {
         if settings.tunesAllocator { apus_allocator_configure(settings.retainedBytesMax) }
         apus_traps_allow_handlers(settings.handlesTraps)
         var settings = settings
-        let runsFreely = clock.isRealTime && settings.steppedSeed == nil
-        if runsFreely { settings.runningClock = .shared }
-        let adoptingClock = runsFreely ? AdoptingClock(clock, delay: settings.clockStepDelay) : nil
-        let clock = adoptingClock ?? clock
+        if clock.isRealTime, settings.steppedSeed == nil { settings.followRealTime(of: clock) }
+        let clock = settings.adoptingClock ?? clock
         let definitions = Dictionary(kinds.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
         self.store = store
         self.logger = logger
@@ -77,7 +75,7 @@ package final class ActorHost: ActorService {
         scheduleReviews = shards.map(ScheduleReview.init)
         timeZonePollTask = clock.isRealTime ? ScheduleReview.poll(scheduleReviews) : nil
         memoryMonitorTask = MemoryMonitor.start(shards, settings: settings, logger: logger)
-        clockMonitorTask = adoptingClock?.monitor(shards, logger: logger)
+        clockMonitorTask = settings.adoptingClock?.monitor(shards, logger: logger)
         for (shard, review) in zip(shards, scheduleReviews) {
             shard.courier.sendBatch = { [weak self] batch, done in
                 guard let self else { return done(.unavailable) }
@@ -125,6 +123,7 @@ package final class ActorHost: ActorService {
         let overdueTasks = OverdueTasks()
         for (index, shard) in shards.enumerated() {
             shard.executor.overdueTasks = overdueTasks
+            shard.executor.adoptingClock = shard.settings.adoptingClock
             shard.start(index: index)
         }
     }

@@ -10,7 +10,7 @@ final class AdoptingClock: HostClock {
     private static let checkInterval: Duration = .seconds(1)
 
     private let base: any HostClock
-    private let adoptedMicros: Atomic<UInt64> = Atomic(0)
+    private let adoptedTotal: Atomic<UInt64> = Atomic(0)
     private let detector: Mutex<ClockStepDetector>
 
     /// Creates a clock that adopts a forward step after `delay`, or never if that is nil.
@@ -20,10 +20,12 @@ final class AdoptingClock: HostClock {
     }
 
     var isRealTime: Bool { base.isRealTime }
+    /// The sum of the adopted steps. Time limits treat it as a pause of the process (D56).
+    var adoptedMicros: UInt64 { adoptedTotal.load(ordering: .relaxed) }
 
     func reading() -> ClockReading {
         var reading = base.reading()
-        reading.monotonic += adoptedMicros.load(ordering: .relaxed)
+        reading.monotonic += adoptedMicros
         return reading
     }
 
@@ -47,9 +49,27 @@ final class AdoptingClock: HostClock {
             logger.warning("the system clock has jumped, and is \(difference) the time of actors")
             return false
         case .adopt(let micros):
-            adoptedMicros.add(micros, ordering: .relaxed)
+            adoptedTotal.add(micros, ordering: .relaxed)
             logger.notice("the time of actors advanced by \(micros / 1_000_000) s to follow the system clock")
             return true
         }
+    }
+}
+
+extension HostSettings {
+    /// Sets the clocks with which a host notices pauses of its process and steps of the system clock.
+    mutating func followRealTime(of clock: any HostClock) {
+        runningClock = .shared
+        adoptingClock = AdoptingClock(clock, delay: clockStepDelay)
+    }
+
+    /// The time by which the actors' clock has advanced while the process did not run, as far as it is known
+    /// without a lock.
+    var pauseBaseline: UInt64 { (runningClock?.pauseBaseline ?? 0) + (adoptingClock?.adoptedMicros ?? 0) }
+
+    /// Returns how much of that time has accrued since `pauseBaseline` had the given value.
+    func pausedMicros(since baseline: UInt64) -> UInt64 {
+        guard let runningClock else { return 0 }
+        return runningClock.pausedMicros(since: 0) + (adoptingClock?.adoptedMicros ?? 0) - baseline
     }
 }

@@ -70,6 +70,8 @@ package struct HostSettings: Sendable {
     package var handlesTraps = true
     /// How long a forward step of the system clock must last before the host adopts it; nil for never.
     package var clockStepDelay: Duration? = .seconds(600)
+    /// The clock that adopts such steps. The host sets it, unless its time is simulated.
+    var adoptingClock: AdoptingClock?
     /// Whether the host changes the process-wide settings of the memory allocator.
     package var tunesAllocator = true
     /// The minimum interval between change notifications for an observed actor.

@@ -52,7 +52,7 @@ final class Leases {
     /// The time without the pauses of this process, during which no worker could renew a lease.
     private var now: UInt64 {
         let shard: Shard = partition.shard
-        return shard.reading.wall.rawValue - (shard.settings.runningClock?.pausedMicros(since: 0) ?? 0)
+        return shard.reading.wall.rawValue - shard.settings.pausedMicros(since: 0)
     }
 
     // MARK: Requests

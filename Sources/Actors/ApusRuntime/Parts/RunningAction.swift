@@ -31,7 +31,7 @@ final class RunningAction: @unchecked Sendable {
     let identity: RequestIdentityID?
     let scheduledAt: Timestamp?
     private(set) var deadline: Timestamp
-    /// The pauses of the process that `deadline` already includes (`RunningClock.pauseBaseline`).
+    /// The pauses of the process that `deadline` already includes (`HostSettings.pauseBaseline`).
     private var pauseBaseline: UInt64
     /// Shows in the `ExitLedger` that the action is in progress.
     var marker: ExitLedger.Marker?
@@ -58,7 +58,7 @@ final class RunningAction: @unchecked Sendable {
         self.number = number
         self.stream = stream
         deadline = host.now + host.kind.options.actionTimeout
-        pauseBaseline = host.settings.runningClock?.pauseBaseline ?? 0
+        pauseBaseline = host.settings.pauseBaseline
         caller = request.request.context
         httpRequest =
             switch request.request.operation {
@@ -81,7 +81,7 @@ final class RunningAction: @unchecked Sendable {
     /// Returns whether the action has timed out, after extending its deadline by any pause of the process.
     func isOverdue(at time: Timestamp, _ host: any PartHost) -> Bool {
         guard deadline <= time else { return false }
-        let paused = host.settings.runningClock?.pausedMicros(since: pauseBaseline) ?? 0
+        let paused = host.settings.pausedMicros(since: pauseBaseline)
         deadline = deadline + .microseconds(paused)
         pauseBaseline += paused
         return deadline <= time

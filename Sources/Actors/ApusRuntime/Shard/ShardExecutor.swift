@@ -68,10 +68,13 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     private var steppedTraps: SteppedTraps?
     /// Whether an executor without a thread is outside `step()`, so that its caller may inspect the shard.
     private var isBetweenSteps: Bool = false
-    /// Set these three before the executor starts.
+    /// Set these four before the executor starts.
     var overdueTasks: OverdueTasks = OverdueTasks()
     var exits: ExitLedger?
     var runningClock: RunningClock = .shared
+    var adoptingClock: AdoptingClock?
+    /// The value of `HostSettings.pauseBaseline`, which steps read here to avoid copying the settings.
+    var pauseBaseline: UInt64 { runningClock.pauseBaseline + (adoptingClock?.adoptedMicros ?? 0) }
     /// The watchdog's last observation of this executor. Only the `ShardWatchdog` thread accesses it.
     var watchdogState = WatchedShard()
     /// The process-wide trap count when the executor was created.

@@ -1,4 +1,6 @@
+import Apus
 import ApusBase
+import ApusStorage
 import Logging
 import Synchronization
 import Testing
@@ -66,6 +68,40 @@ struct ClockStepTests {
         }
         let errors = errors(delay: .seconds(60), offsets: offsets)
         #expect(zip(errors, errors.dropFirst()).allSatisfy { ($1 - $0).magnitude <= Self.second / 100 })
+    }
+
+    @Test("D56: an adopted step does not count toward the timeouts of a running step and action")
+    func adoptionExtendsTimeouts() throws {
+        let machine = Machine()
+        let clock = AdoptingClock(machine, delay: .zero)
+        let running = RunningClock { 1 }
+        let run = try FakeRunHost { workflow, _ in
+            try await workflow.step("wait", timeout: .seconds(30)) { try await Task.sleep(for: .hours(1)) }
+        }
+        run.base.settings.runningClock = running
+        run.base.settings.adoptingClock = clock
+        run.executor.runningClock = running
+        run.executor.adoptingClock = clock
+        run.settle()
+        let actor = try FakeHost(Workshops())
+        actor.settings = run.base.settings
+        let start = actor.now
+        let call = actor.call("slow", "1")
+        actor.commit()
+
+        machine.offset.store(Self.hour, ordering: .relaxed)
+        #expect(clock.check(logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }))
+        run.advance(by: .seconds(3_629))
+        actor.parts.timerFired(at: start + .seconds(3_629), actor)
+        actor.commit()
+        #expect(run.events.contains("attemptStarted") && !run.events.contains("attemptFailed"))
+        #expect(call.outcome == nil)
+
+        run.advance(by: .seconds(1))
+        actor.parts.timerFired(at: start + .seconds(3_630), actor)
+        actor.commit()
+        #expect(run.events.contains("attemptFailed"))
+        #expect(call.outcome == "actor.action_timed_out")
     }
 
     @Test("Each step is reported once", arguments: [hour, -hour])

@@ -33,7 +33,7 @@ final class StepExecution: @unchecked Sendable {
     var span: TraceSpan?
     /// When the running attempt last sent a heartbeat.
     var lastHeartbeat: Timestamp?
-    /// The value of `RunningClock.pauseBaseline` at the attempt's start or last heartbeat.
+    /// The value of `HostSettings.pauseBaseline` at the attempt's start or last heartbeat.
     var pauseBaseline: UInt64 = 0
     /// Shows in the `ExitLedger` that the attempt is suspended.
     var marker: ExitLedger.Marker?
@@ -79,8 +79,8 @@ final class StepExecution: @unchecked Sendable {
 
     /// Extends the running attempt's timeout by the time for which the process was paused (D56).
     func discountPauses() {
-        guard let timeout = request.timeout, let clock = host.settings.runningClock else { return }
-        let paused = Duration.microseconds(clock.pausedMicros(since: pauseBaseline))
+        guard let timeout = request.timeout, host.settings.runningClock != nil else { return }
+        let paused = Duration.microseconds(host.settings.pausedMicros(since: pauseBaseline))
         shared.core.setAttemptTimeout(ticket, to: timeout + paused, since: lastHeartbeat)
     }
 

@@ -291,7 +291,7 @@ struct StepRunner {
         step.isRunning = true
         step.lastHeartbeat = nil
         step.handoverDelay = .zero
-        step.pauseBaseline = host.executor.runningClock.pauseBaseline
+        step.pauseBaseline = host.executor.pauseBaseline
         host.report(.attemptStarted)
         // Post the body instead of calling it, because it may block the thread.
         post { step.runner.runBody(step, attempt: number) }
@@ -377,7 +377,7 @@ struct StepRunner {
     func heartbeat(of step: StepExecution, attempt number: UInt64) {
         guard let timeout = step.request.timeout, isRunning(step, attempt: number) else { return }
         step.lastHeartbeat = host.now
-        step.pauseBaseline = host.executor.runningClock.pauseBaseline
+        step.pauseBaseline = host.executor.pauseBaseline
         shared.core.setAttemptTimeout(step.ticket, to: timeout, since: host.now)
     }
 
