@@ -20,6 +20,8 @@ export class HomePage extends View {
   #outage
   /** The cluster's status, if the token may read it. @type {any} */
   #cluster
+  /** The last count of undelivered messages by target. @type {{ value?: any, error?: Error } | undefined} */
+  #targets
 
   begin() {
     document.title = "Apus"
@@ -32,6 +34,14 @@ export class HomePage extends View {
       () => ({ least: 3_000, share: 0.1 })))
   }
 
+  /** Counts only on request, because the node reads every undelivered message. */
+  async #countTargets() {
+    this.#targets = {}
+    this.update()
+    this.#targets = await ask(undeliveredPath).then(value => ({ value }), error => ({ error }))
+    this.update()
+  }
+
   render() {
     const census = this.polls.get("actors/count?group=kind,status&limit=1000", { bytesPerSecond: 1_500 })
     const failing = this.polls.get(problemTotalsPath)
@@ -42,10 +52,7 @@ export class HomePage extends View {
       check,
       poll: this.polls.get(`actors/count?${filterOf(check.query)}&group=kind&limit=1000`, { intervalMs }),
     }))
-    // The node reads every undelivered message for this count, so ask rarely.
     const senders = attention.find(({ check }) => check.query.attention === "undelivered")?.poll.value?.count
-    const targets = senders > 0 && !isSearching
-      ? this.polls.get(undeliveredPath, { intervalMs: 30_000 }).value : undefined
     const tasks = this.polls.get(tasksPath, { intervalMs: 5_000 }).value
     const [color, headline] = this.#headline(failing, attention, census.value?.count, tasks?.tasks ?? [])
     return [
@@ -53,7 +60,7 @@ export class HomePage extends View {
       h("div.cards",
         problemList(problems?.value, this.polls),
         !isSearching && attentionList(attention),
-        undeliveredList(targets),
+        !isSearching && senders > 0 && undeliveredList(this.#targets, () => this.#countTargets()),
         !isSearching && taskList(tasks),
         !isSearching && h("kind-list", { key: "kinds" }),
         !isSearching && h("node-activity", { key: "activity", ".census": census.value?.groups }),

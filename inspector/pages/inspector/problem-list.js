@@ -88,21 +88,23 @@ export function attentionList(counts) {
 
 /**
  * The table of undelivered messages on the home page, by target.
- * @param {{ groups: { values: { target: string }, count: number, messages: number, oldest: string,
- *   example: string, message?: string }[], more: boolean } | undefined} response
+ * @param {{ value?: any, error?: Error } | undefined} targets the last count, which is empty while it runs
+ * @param {() => void} countTargets
  */
-export function undeliveredList(response) {
-  if (!response?.groups.length) return undefined
-  const rows = response.groups.map(({ values: { target }, messages, oldest, example, message, ...group }) =>
+export function undeliveredList(targets, countTargets) {
+  const rows = (targets?.value?.groups ?? []).map(({ values: { target }, message, ...group }) =>
     h("tr", { key: target },
       h("td.cause", h("b", actorLink(target)),
-        message && h("div.message", "From ", actorLink(example), ": ", brief(message, 240))),
-      h("td.runs", several(messages, "message")), h("td.runs", several(group.count, "sender")),
-      h("td.time", since(oldest, Date.now()))))
+        message && h("div.message", "From ", actorLink(group.example), ": ", brief(message, 240))),
+      h("td.runs", several(group.messages, "message")), h("td.runs", several(group.count, "sender")),
+      h("td.time", since(group.oldest, Date.now()))))
   const headings = ["Target", "Messages", "Senders", "Oldest"]
+  const isCounting = targets && !targets.value && !targets.error
   return h("section.card", { key: "undelivered", "aria-labelledby": "undelivered" },
     h("h2", { id: "undelivered" }, "Undelivered messages by target"),
-    h("table.list.undelivered",
+    rows.length > 0 && h("table.list.undelivered",
       h("thead", h("tr", headings.map(heading => h("th", { scope: "col" }, heading)))), h("tbody", rows)),
-    response.more && h("p.notice", `These are the ${problemsMax} targets with the most senders.`))
+    targets?.value?.more && h("p.notice", `These are the ${problemsMax} targets with the most senders.`),
+    targets?.error && h("p.error", targets.error.message),
+    h("p", isCounting ? "Counting…" : h("button", { onclick: countTargets }, "Count by target")))
 }

@@ -119,9 +119,7 @@ final class Inbox {
                 ? try receiveResponse(message, place)
                 : try receiveRequest(message, place)
         } catch let error as ActorError {
-            if [.storeUnavailable, .heldAfterExit, .transferringUndelivered].contains(error) {
-                return .failed
-            }
+            if error == .storeUnavailable || error == .heldAfterExit { return .failed }
             // If `onCreate` failed because the outbox is full, leave the message with its sender for
             // redelivery. No caller is waiting that could retry it.
             if message.isOneWay || message.isSend, error.is(.outboxFull), mayBlock(place) { return .held }
@@ -133,7 +131,9 @@ final class Inbox {
                 partition.calls.begin(message, place)
                 return .performed
             }
-            if !partition.calls.storeIfIncompatible(message, place, after: error) {
+            if error == .transferringUndelivered, message.isAwaited {
+                partition.calls.begin(message, place)
+            } else if !partition.calls.storeIfIncompatible(message, place, after: error) {
                 reject(message, place, error)
             }
             return .performed
@@ -393,6 +393,7 @@ final class Inbox {
     /// `UndeliveredHolder` instead.
     private func drop(_ message: ActorMessage, _ place: InboxPosition) -> DeliveryOutcome {
         if message.isReturnedToHolder { return .failed }
+        if partition.undeliveredTransfer.append(message, at: place) { return .performed }
         if case .returned = message.content, shard.store.formatVersion >= .v6 {
             let redirected: ActorMessage = UndeliveredHolder.redirect(message)
             shard.logger.warning(

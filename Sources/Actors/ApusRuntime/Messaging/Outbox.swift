@@ -24,7 +24,8 @@ final class Outbox {
     /// The streams that wait for memory or for the state store before their next page is read.
     private var streamsAwaitingPages: Set<OutboxCore.Stream> = []
     /// The callbacks of `whenAcknowledged`.
-    private var acknowledgementWaiters: [(numbers: [PartitionID: UInt64], then: () -> Void)] = []
+    private var acknowledgementWaiters:
+        [(numbers: [PartitionID: UInt64], flow: MessageFlow, then: () -> Void)] = []
     /// When to force the deletion of acknowledged messages, in microseconds of the monotonic clock.
     private var trimAt: UInt64?
     /// The actors that have sent messages despite a full outbox, grouped by destination partition. Each actor
@@ -249,15 +250,16 @@ final class Outbox {
         shard.courier.duePartitions.insert(partition.id)
     }
 
-    /// Calls `then` when each destination has acknowledged the request with its number. It is not called if
+    /// Calls `then` when each destination has acknowledged the message with its number. It is not called if
     /// the epoch ends first.
-    func whenAcknowledged(_ numbers: [PartitionID: UInt64], _ then: @escaping () -> Void) {
-        acknowledgementWaiters.append((numbers, then))
+    func whenAcknowledged(_ numbers: [PartitionID: UInt64], flow: MessageFlow, _ then: @escaping () -> Void) {
+        acknowledgementWaiters.append((numbers, flow, then))
+        notifyWaiters()
     }
 
     private func notifyWaiters() {
         for waiter in exchange(&acknowledgementWaiters, with: []) {
-            if waiter.numbers.allSatisfy({ core.isAcknowledged($0.value, by: $0.key) }) {
+            if waiter.numbers.allSatisfy({ core.isAcknowledged($0.value, by: $0.key, flow: waiter.flow) }) {
                 waiter.then()
             } else {
                 acknowledgementWaiters.append(waiter)

@@ -283,7 +283,8 @@ final class StoredCalls {
             return
         }
         if case .failure(let error) = result,
-            [.moved, .overloaded, .storeUnavailable, .transferringUndelivered].contains(error)
+            [.moved, .overloaded, .storeUnavailable].contains(error)
+                || error == .transferringUndelivered && message.isAwaited
                 || message.isSend && error.is(.queueFull)
         {
             if retries.isEmpty {

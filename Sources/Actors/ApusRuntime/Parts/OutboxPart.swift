@@ -13,7 +13,7 @@ final class OutboxPart: ActorPart {
     /// `HostSettings.backlogBytesMax` bounds their size for the whole node.
     private var unappliedMessages: [UInt64: UndeliveredMessage] = [:]
     private var isAwaitingApply: Bool = false
-    /// Whether the actor is destroyed, and its tombstone keeps undelivered messages for `UndeliveredTransfer`.
+    /// Whether the actor is destroyed, and its tombstone keeps messages for `UndeliveredTransfer`.
     private(set) var leavesUndelivered: Bool = false
 
     /// Whether `onWake` has sent messages in this activation.
@@ -123,12 +123,11 @@ final class OutboxPart: ActorPart {
 
     /// Decides whether the undelivered messages outlive the actor, which is being destroyed.
     func actorWillBeDestroyed(_ host: any PartHost) {
-        guard !host.address.kind.isUndeliveredHolder else { return }
         // If the messages cannot be read now, assume that there are some.
         let isLoaded = (try? loadUndelivered(host)) != nil
         guard !isLoaded || cachedUndelivered?.numbers.isEmpty == false else { return }
         // An older node would delete the tombstone at its early wake time.
-        leavesUndelivered = host.admission.version >= .v7
+        leavesUndelivered = host.admission.version >= .v7 && !host.address.kind.isUndeliveredHolder
         if isLoaded, !leavesUndelivered {
             host.logger.warning("\(host.address) was destroyed with its undelivered messages")
         }

@@ -86,7 +86,7 @@ struct ManagementCommand {
         case .retryNow: return try commands.retryNow().detailIfUnchanged
         case .resendUndelivered:
             return try UndeliveredCommands(actor: actor, recordCommand: recordCommand)
-                .resend(request, deferUntilApplied: deferUntilApplied)
+                .resend(request, noteCommand: noteCommand, deferUntilApplied: deferUntilApplied)
         case .discardUndelivered:
             return try UndeliveredCommands(actor: actor, recordCommand: recordCommand).discard()
         case .cancelMessage(Steering.Command.allMessages, let queue):
@@ -144,11 +144,15 @@ struct ManagementCommand {
         return true
     }
 
-    /// Adds the command to the run's record, and prepares the response.
-    private func recordCommand(_ detail: String) -> RunChange {
+    private func noteCommand(_ detail: String) {
         actor.run.addCommand(
             CommandRecord(time: actor.now.rawValue, by: steering.by, command: steering.name, outcome: detail)
         )
+    }
+
+    /// Adds the command to the run's record, and prepares the response.
+    private func recordCommand(_ detail: String) -> RunChange {
+        noteCommand(detail)
         return confirmation(with: .output(SteeringOutcome(changed: true, detail: detail).document))
     }
 

@@ -8,6 +8,7 @@ import ApusProtocol
 struct UndeliveredCommands {
     /// The state of a resend between two batches.
     struct ResendProgress {
+        var sender: ActorID
         var sentCount: Int = 0
         /// The number of messages that were undelivered when the command began, and are not sent yet.
         var remainingCount: Int
@@ -21,16 +22,21 @@ struct UndeliveredCommands {
 
     private var outbox: OutboxPart { actor.parts.outbox }
 
-    /// Moves all messages to the outbox, oldest first. Those that fail again return under new numbers, so they
-    /// keep their order only because no older message stays behind.
+    /// Moves all messages to the outbox, oldest first. Those that fail again return under new numbers, so
+    /// they keep their order only because no older message stays behind.
     ///
     /// Each batch is one record. The request is repeated when the batch has arrived, and replies after the
     /// last one.
     /// - Parameter deferUntilApplied: Repeats the command later, unless the state store is up to date.
-    func resend(_ request: ShardRequest, deferUntilApplied: () -> Bool) throws -> String? {
+    /// - Parameter noteCommand: Adds the command to the run record, without a response.
+    func resend(
+        _ request: ShardRequest, noteCommand: (_ detail: String) -> Void, deferUntilApplied: () -> Bool
+    ) throws -> String? {
         try outbox.loadUndelivered(actor)
         let numbers = outbox.undeliveredMessages(actor).numbers
-        var progress = request.resendProgress ?? ResendProgress(remainingCount: numbers.count)
+        var progress =
+            request.resendProgress ?? ResendProgress(sender: actor.id, remainingCount: numbers.count)
+        guard progress.sender == actor.id else { throw ActorError.destroyed(actor.address) }
         // Another command may have taken messages since the last batch.
         progress.remainingCount = min(progress.remainingCount, numbers.count)
         guard progress.sentCount + progress.remainingCount > 0 else { return Self.nothingToDo }
@@ -51,10 +57,12 @@ struct UndeliveredCommands {
             actor.record(RunChange(operations: operations) + recordCommand(detail))
             return nil
         }
+        // The request may end before the last batch, so record its author now.
+        if request.resendProgress == nil { noteCommand("began to resend \(numbers.count) messages") }
         request.resendProgress = progress
         actor.record(operations) {}
         let lastNumbers = Dictionary(posts.map { ($0.destination, $0.number) }, uniquingKeysWith: max)
-        partition.outbox.whenAcknowledged(lastNumbers) { partition.dispatcher.retry(request) }
+        partition.outbox.whenAcknowledged(lastNumbers, flow: .request) { partition.dispatcher.retry(request) }
         return nil
     }
 

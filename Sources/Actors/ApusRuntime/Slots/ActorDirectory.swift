@@ -92,7 +92,7 @@ final class ActorDirectory {
     }
 
     /// Loads a tombstone. Throws a temporary error while it has undelivered messages, because a new actor
-    /// would delete them, and a message that returns later would overtake them.
+    /// would delete them.
     func tombstone(_ stored: StoredActor) throws -> Tombstone {
         let progress = try partition.undeliveredTransfer.advance(stored)
         guard progress == .finished else { throw ActorError.transferringUndelivered }

@@ -22,6 +22,15 @@ final class ShakyNode {
     let host: ActorHost
     /// Called after each round.
     var afterRound: (ActorHost) -> Void = { _ in }
+    /// The partitions that get no owner.
+    var unavailablePartitions: Set<PartitionID> = [] {
+        didSet {
+            for partition in unavailablePartitions.subtracting(unownedPartitions) {
+                store.standDown(partition)
+            }
+            unownedPartitions.formUnion(unavailablePartitions)
+        }
+    }
     private let clock: ManualClock = ManualClock()
     let store: MovingStore = MovingStore()
     private let partitions: [PartitionID]
@@ -95,6 +104,7 @@ final class ShakyNode {
     }
 
     private func takeOver(_ partition: PartitionID) {
+        guard !unavailablePartitions.contains(partition) else { return }
         if unownedPartitions.remove(partition) != nil { store.becomeOwner(partition) }
     }
 

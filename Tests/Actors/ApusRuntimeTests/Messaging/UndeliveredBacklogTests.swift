@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusProtocol
+import ApusStorage
 import TestTiers
 import Testing
 import WorkflowTrials
@@ -19,6 +20,10 @@ private struct Applicant: DurableActor {
         var bytes: Int
     }
     struct Actions: Declarations {
+        let ping: Action<NoInput, NoOutput> = .init { _ in }
+        let pingAll: Action<[String], NoOutput> = .init { turn, keys in
+            for key in keys { turn.call(\Town.applicant, key) { $0.ping() } }
+        }
         let submit: Action<Order, NoOutput> = .init { turn, order in
             let form = Form(number: order.number, padding: String(repeating: "x", count: order.bytes))
             turn.call(\Town.office, order.office) { $0.file(form) }
@@ -86,6 +91,47 @@ struct UndeliveredBacklogTests {
         try node.submit(.destroy, to: Self.sender)
         try node.run(for: .seconds(20))
         #expect(try openOffice(resendingFrom: Self.holder, on: node) == "[1,2,3,4,5,6,7,8]")
+    }
+
+    @Test("A transfer whose holder is unavailable delays no other actor, and keeps the order")
+    func stalledTransferDelaysNobody() throws {
+        let node = try ShakyNode(Town(), settings: HostSettings(shards: 2), seed: 1)
+        func partition(_ path: String) throws -> PartitionID {
+            node.store.identity.ring.partition(of: try #require(ActorAddress(path: path)))
+        }
+        let keys = (0..<64).map { "k\($0)" }
+        // The sender, its office and its neighbors are available while the holder is not.
+        let home = try partition("office/e")
+        let neighbors = try keys.filter { try partition("applicant/\($0)") == home }
+        let key = try #require(
+            neighbors.first { try partition("\(UndeliveredHolder.kindName)/\($0)") != home })
+        let others = neighbors.filter { $0 != key }
+        let sender = "applicant/\(key)"
+        let holder = "\(UndeliveredHolder.kindName)/\(key)"
+        for number in 1...7 {
+            let input = Payload(Self.order(number, bytes: Self.largeBytes))
+            _ = try node.perform(.action("submit", input: input), on: sender)
+        }
+        node.unavailablePartitions = [try partition(holder)]
+        try node.submit(.action("submit", input: Payload(Self.order(8))), to: sender)
+        _ = try node.perform(.destroy, on: sender)
+
+        let caller = "applicant/\(others[0])"
+        _ = try node.perform(.action("pingAll", input: Payload("\([key, others[1]])")), on: caller)
+        _ = try node.perform(.describe, on: "applicant/\(others[1])")
+        guard case .document(let description) = try node.perform(.describe, on: caller) else {
+            throw ActorError.internalError
+        }
+        #expect(description["undelivered"]?["count"]?.text == "1", "the call to the destroyed sender returns")
+
+        node.unavailablePartitions = []
+        node.settle(for: .seconds(20))
+        _ = try node.perform(.getOrCreate(input: nil), on: "office/e")
+        _ = try node.perform(.steer(Steering(.resendUndelivered)), on: holder)
+        guard case .document(let office) = try node.perform(.describe, on: "office/e") else {
+            throw ActorError.internalError
+        }
+        #expect(office["state"]?["numbers"]?.text == "[1,2,3,4,5,6,7,8]")
     }
 
     @Test("A13: a new actor at the sender's address does not delete or inherit its messages")

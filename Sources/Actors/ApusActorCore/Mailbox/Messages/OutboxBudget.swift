@@ -28,10 +28,11 @@ package struct OutboxBudget: Sendable {
     package var isScarce: Bool { usage.recentBytes > halfBytes / 2 }
 
     /// The size at which a page ends, or nil if no page may be read until another one is released. A page
-    /// has at least one message, so the pages can exceed their half by one message.
+    /// has at least one message, so the pages can exceed their half by one message. It takes only a quarter
+    /// of the free memory, so that destinations that do not respond leave some for the others.
     package var pageBytesMax: Int? {
         guard usage.pageBytes == 0 || usage.pageBytes < halfBytes else { return nil }
-        return min(halfBytes - usage.pageBytes, MessageBatch.targetByteCount)
+        return min((halfBytes - usage.pageBytes) / 4, MessageBatch.targetByteCount)
     }
 
     /// Records a change in the usage of one outbox.

@@ -8,7 +8,7 @@ import ApusBase
 /// most one batch in flight, which is resent until it is acknowledged. A later record deletes the
 /// acknowledged messages.
 ///
-/// A message that does not fit in the `OutboxBudget` is dropped from memory, and later read as part of a page.
+/// A message that does not fit in the `OutboxBudget` is dropped from memory, and later read in a page.
 package struct OutboxCore: Sendable {
     package struct Stream: Hashable, Comparable, Sendable {
         package var destination: PartitionID
@@ -125,9 +125,9 @@ package struct OutboxCore: Sendable {
         return state.count + count <= Self.countMax && state.bytes + bytes <= Self.bytesMax
     }
 
-    /// Returns whether a destination has acknowledged the request with a number.
-    package func isAcknowledged(_ number: UInt64, by destination: PartitionID) -> Bool {
-        guard let state = streams[Stream(destination: destination, flow: .request)] else { return false }
+    /// Returns whether a destination has acknowledged the message with a number.
+    package func isAcknowledged(_ number: UInt64, by destination: PartitionID, flow: MessageFlow) -> Bool {
+        guard let state = streams[Stream(destination: destination, flow: flow)] else { return false }
         return state.lastAcknowledged >= number
     }
 
