@@ -164,7 +164,7 @@ extension Shard {
 
     /// Throws `.overloaded` if the store's backlog exceeds its limit. Stored calls from other actors are
     /// exempt, because rejecting one would let later calls overtake it.
-    private func checkBacklog(for request: ShardRequest) throws(ActorError) {
+    func checkBacklog(for request: ShardRequest) throws(ActorError) {
         guard request.isStoredCall || store.backlogBytes <= settings.backlogBytesMax else {
             throw .overloaded
         }

@@ -211,6 +211,8 @@ final class ActorDirectory {
         }
         let address: ActorAddress = request.request.target
         guard request.request.clientKey != nil, let kind = try? shard.kind(address) else { return false }
+        try shard.checkBacklog(for: request)
+        try DiskAdmission(shard: shard).checkCreation(by: request)
         let actor = LiveActor(creating: address, kind: kind, input: nil, shard: shard, in: partition)
         try actor.deactivation.createTombstone(for: request, replacing: tombstone)
         if let tombstone { partition.timers.cancel(tombstone.id) }
