@@ -29,8 +29,8 @@ enum NewDeployment {
             logger.warning(
                 """
                 this deployment is new, but \(destination.location) has backups of another one (cluster \
-                \(others.joined(separator: ", "))); if this node should have that data, stop it, and mount its \
-                volume at \(directory) or run `apus backup restore` with --cluster
+                \(others.joined(separator: ", "))); if this node should have that data, stop it, and mount \
+                its volume at \(directory) or run `apus backup restore` with --cluster
                 """)
         }
     }

@@ -100,6 +100,23 @@ struct RecoveryRepairTests {
         await node.simulateCrash()
     }
 
+    /// Repairs copies of the files from which a salvage has dropped every outbox and inbox, so that no stream
+    /// reveals the loss.
+    private func repairWithoutPartitionItems(_ paths: [PartitionID: String], scratch: String) throws -> String
+    {
+        var copies: [PartitionID: String] = paths.mapValues { $0 + ".salvaged" }
+        for path in paths.values {
+            try FileManager.default.copyItem(atPath: path, toPath: path + ".salvaged")
+            let connection = try Connection(verifying: path + ".salvaged")
+            try connection.execute("DELETE FROM item WHERE actor = 0")
+            try connection.checkpoint(emptying: true)
+        }
+        var loss = PartitionLosses()
+        loss.lacksPartitionItems = true
+        return try MessageRepair.run(on: &copies, scratch: scratch, after: paths.mapValues { _ in loss })
+            .joined(separator: "\n")
+    }
+
     @Test("D70: exactly the lost calls fail, and all other runs continue")
     func lostCallsFail() async throws {
         let directory = NSTemporaryDirectory() + "apus-repair-\(UUID())"
@@ -132,6 +149,8 @@ struct RecoveryRepairTests {
         }
         var paths = files.mapValues(\.path)
         #expect(try MessageRepair.run(on: &paths, scratch: directory).isEmpty)
+        let salvaged: String = try repairWithoutPartitionItems(paths, scratch: directory)
+        for key in keys { #expect(salvaged.contains("parent/\(key) "), "\(salvaged)") }
         // Lose the partitions of three children and one parent.
         for key in keys.prefix(3) { paths[try partition("child", key)] = nil }
         paths[try partition("parent", keys[3])] = nil

@@ -22,6 +22,9 @@ struct SalvageCommandTests {
         let keys: [String] = (0..<6).map { "k\($0)" }
         try await Notebook.serve(old) { client in
             for key in keys { try await client.note(key).write("text of \(key)") }
+            await #expect(throws: ExitCode.self) {
+                try await run("salvage", old, "--data", directory + "/new")
+            }
         }
         let part: String = try #require(try StoreFile.fileNames(in: old + "/parts").min())
         try StoreFile.replace(old + "/parts/\(part)/state.db", with: Array("damaged".utf8))

@@ -23,13 +23,13 @@ package struct ClusterRecovery: Sendable {
     package struct Choice: Sendable {
         package var condition: Condition
         package var replica: OfflineReplica?
-        /// The directory with a damaged copy to salvage, if no intact replica survives.
-        var damagedSource: String?
+        /// The damaged copies that may be better than `replica`.
+        var damagedCopies: [(directory: String, isInSync: Bool)] = []
     }
 
     /// The chosen replicas, indexed by partition.
     package private(set) var choices: [Choice] = []
-    /// Messages about damaged or missing files, for the operator. Damaged files are not used.
+    /// Messages about damaged or missing files, for the operator.
     package private(set) var warnings: [String] = []
     /// The encoded access tokens of each restored backup, and of the surviving nodes, whose `directory`
     /// is nil. `time` is the time of the source's newest record.
@@ -62,21 +62,55 @@ package struct ClusterRecovery: Sendable {
             warnings.append("no partition map survives; check the new cluster's settings and access tokens")
         }
         choices = (0..<(origin?.ring.partitionCount ?? 0)).map { choose(PartitionID($0), from: sources) }
-        for (directory, source) in zip(directories, sources) where source.identity != nil {
-            for number in source.damagedPartitions.map({ Int($0.rawValue) })
-            where choices[number].condition == .missing && choices[number].damagedSource == nil {
-                choices[number].damagedSource = directory
-            }
+        for (directory, source) in zip(directories, sources) { addDamagedCopies(in: directory, source) }
+    }
+
+    private mutating func addDamagedCopies(in directory: String, _ source: StoreExamination) {
+        guard let identity = source.identity else { return }
+        for partition in source.damagedPartitions {
+            let number = Int(partition.rawValue)
+            let replica = ReplicaID(node: identity.node, store: identity.store)
+            let isInSync: Bool = map?[partition]?.inSync.contains(replica) == true
+            let condition: Condition = choices[number].condition
+            guard condition == .missing || condition == .stale && isInSync else { continue }
+            choices[number].damagedCopies.append((directory, isInSync))
         }
     }
 
-    /// Stages the chosen replicas in an empty data directory. `repair` receives the exported state stores and
-    /// a directory for new files, before they are staged.
-    /// - Returns: The losses of the partitions that were salvaged from a damaged copy.
+    /// Replaces each exported file by the best damaged copy that is at least as new. The file fills its gaps.
+    private func salvage(
+        _ files: inout [PartitionID: String], ring: HashRing, scratch: String
+    ) throws -> [PartitionID: PartitionLosses] {
+        var sources: [String: DirectorySalvage] = [:]
+        var losses: [PartitionID: PartitionLosses] = [:]
+        for (number, choice) in choices.enumerated() {
+            let partition = PartitionID(number)
+            var copies: [(source: DirectorySalvage, isInSync: Bool, end: LogPosition)] = []
+            for (directory, isInSync) in choice.damagedCopies {
+                let source: DirectorySalvage =
+                    try sources[directory]
+                    ?? DirectorySalvage(directory: directory, ring: ring, version: map?.formatVersion)
+                sources[directory] = source
+                copies.append((source, isInSync, try source.lastPosition(of: partition)))
+            }
+            let preferred = copies.contains(where: \.isInSync) ? copies.filter(\.isInSync) : copies
+            guard var best = preferred.max(by: { $0.end < $1.end }) else { continue }
+            if let replica = choice.replica, replica.end.position > best.end { continue }
+            let path: String = "\(scratch)/\(number)-salvaged.db"
+            losses[partition] = try best.source.salvage(
+                partition, into: path, backup: files[partition], isInSync: best.isInSync)
+            if StoreFile.exists(path) { files[partition] = path }
+        }
+        return losses
+    }
+
+    /// Stages the chosen replicas in an empty data directory. `repair` receives the exported state stores
+    /// before they are staged, a directory for new files, and the losses of the salvaged partitions.
     package func write(
         to directory: String, accessTokens: [UInt8]?,
-        repair: (inout [PartitionID: String], _ scratch: String) throws -> Void
-    ) throws -> [PartitionID: PartitionLosses] {
+        repair: (inout [PartitionID: String], _ scratch: String, [PartitionID: PartitionLosses]) throws ->
+            Void
+    ) throws {
         guard let origin else { throw StoreError.configuration("specify at least one data directory") }
         let staged = StagedBackup(directory: directory)
         let scratch = try staged.makeDownloadDirectory()
@@ -88,21 +122,11 @@ package struct ClusterRecovery: Sendable {
             try replica.export(to: path)
             files[PartitionID(number)] = path
         }
-        var losses: [PartitionID: PartitionLosses] = [:]
-        for source in Set(choices.compactMap(\.damagedSource)) {
-            var salvage = try DirectorySalvage(
-                directory: source, ring: origin.ring, version: map?.formatVersion)
-            for number in choices.indices where choices[number].damagedSource == source {
-                let path: String = "\(scratch)/\(number).db"
-                losses[PartitionID(number)] = try salvage.salvage(PartitionID(number), into: path)
-                if StoreFile.exists(path) { files[PartitionID(number)] = path }
-            }
-        }
-        try repair(&files, scratch)
+        let losses: [PartitionID: PartitionLosses] = try salvage(&files, ring: origin.ring, scratch: scratch)
+        try repair(&files, scratch, losses)
         try staged.stage(
             origin, files, accessTokens: accessTokens, moving: true,
             restartsRetention: !losses.isEmpty || choices.contains { $0.condition == .stale })
-        return losses
     }
 
     private mutating func examine(_ directory: String) throws(StoreError) -> StoreExamination {

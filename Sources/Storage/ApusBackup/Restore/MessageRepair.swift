@@ -22,11 +22,20 @@ package struct MessageRepair {
     /// - Parameters:
     ///   - files: The path of each partition that is not empty. The repair can add files.
     ///   - scratch: The directory for those new files.
+    ///   - losses: The results of a salvage, after which runs may wait for calls that no outbox has.
     /// - Returns: The lost messages and failed calls, for the operator.
-    package static func run(on files: inout [PartitionID: String], scratch: String) throws -> [String] {
+    package static func run(
+        on files: inout [PartitionID: String], scratch: String,
+        after losses: [PartitionID: PartitionLosses] = [:]
+    ) throws -> [String] {
         var repair = MessageRepair()
         try repair.readCounts(from: files)
-        let disagreements = repair.alignStreams()
+        var callees: [Int: Set<Int>] = [:]
+        for (partition, path) in files where losses[partition]?.isEmpty == false {
+            let caller = Int(partition.rawValue)
+            callees[caller] = try repair.skipMissingRequests(from: caller, at: path)
+        }
+        let disagreements = repair.alignStreams().merging(callees) { $0.union($1) }
         for (caller, peers) in disagreements.sorted(by: { $0.key < $1.key }) {
             try repair.failLostCalls(from: caller, to: peers, files: files)
         }
@@ -43,6 +52,34 @@ package struct MessageRepair {
                 counts[count.key] = max(counts[count.key, default: 0], count.value)
             }
         }
+    }
+
+    /// Treats each request that a run awaits, but that its outbox has no trace of, as sent and deleted, so
+    /// that its number is not reused. Returns the partitions that runs are waiting for.
+    private mutating func skipMissingRequests(from caller: Int, at path: String) throws -> Set<Int> {
+        let store = try StateStoreCopy(path: path)
+        var highest: [Int: UInt64] = [:]
+        try Self.forEachActor(in: store) { actor in
+            for call in try Self.readableCalls(of: actor, in: store) {
+                highest[Int(call.partition)] = max(highest[Int(call.partition), default: 0], call.number)
+            }
+        }
+        for (callee, number) in highest where number > count(.sent, flow: .request, at: caller, peer: callee)
+        {
+            var key = MessageCount.Key(
+                stage: .sent, flow: MessageFlow.request.rawValue, partition: caller, peer: callee)
+            advanceSender(key, to: number)
+            counts[key] = number
+            key.stage = .deleted
+            counts[key] = number
+        }
+        return Set(highest.keys)
+    }
+
+    /// A doubtful actor's history may be undecodable, which must not prevent the repair. The node reports it.
+    private static func readableCalls(of actor: StoredActor, in store: StateStoreCopy) throws -> [SentMessage]
+    {
+        do { return try waitingCalls(of: actor, in: store) } catch is WireError { return [] }
     }
 
     /// Ends the running jobs, so that their steps resume from the restored checkpoints (W120).
@@ -151,7 +188,7 @@ package struct MessageRepair {
         let store = try StateStoreCopy(path: path)
         var pendingByCallee: [Int: Set<UInt64>] = [:]
         try Self.forEachActor(in: store) { actor in
-            for call in try Self.waitingCalls(of: actor, in: store) {
+            for call in try Self.readableCalls(of: actor, in: store) {
                 let callee = Int(call.partition)
                 guard peers.contains(callee) else { continue }
                 let pending =

@@ -19,7 +19,9 @@ package struct NodeSalvage {
     /// Salvages all partitions. If there are losses that were not accepted, no node can start on `target`.
     package func write(to target: String) throws -> SalvageReport {
         guard StoreFile.exists(directory) else { throw OperatorFailure.ended("\(directory) does not exist") }
-        let locks: [DirectoryLock?] = try [directory, backup].map { try $0.flatMap(Self.lockIfWritable) }
+        let locks: [DirectoryLock?] = try [directory, backup].map {
+            try $0.flatMap(DirectoryLock.init(reading:))
+        }
         defer { for lock in locks { lock?.release() } }
         let identity: StoreIdentity? = try IdentityCopy.recover(in: directory)
         let origin: StagedBackup.Origin = try origin(of: identity)
@@ -34,7 +36,8 @@ package struct NodeSalvage {
         for partition in (0..<origin.ring.partitionCount).map({ PartitionID($0) }) {
             let path: String = "\(scratch)/\(partition.rawValue).db"
             report.losses[partition] = try source.salvage(
-                partition, into: path, backup: backup.map(StagedBackup.init), keepsDoubtful: keepsDoubtful)
+                partition, into: path, backup: backup.map { StagedBackup(directory: $0).path(of: partition) },
+                keepsDoubtful: keepsDoubtful)
             if StoreFile.exists(path) { files[partition] = path }
         }
         report.warnings = source.warnings
@@ -43,33 +46,24 @@ package struct NodeSalvage {
         }
         let tokens: [UInt8]? = try readTokens(&report)
         guard report.isComplete || acceptsDataLoss else { return report }
-        report.warnings += try MessageRepair.run(on: &files, scratch: scratch)
+        report.warnings += try MessageRepair.run(on: &files, scratch: scratch, after: report.losses)
         try staged.stage(
             origin, files, accessTokens: tokens, moving: true, restartsRetention: !report.isComplete)
         return report
     }
 
-    /// A failing disk is often mounted read-only, and no node can run on it then.
-    private static func lockIfWritable(_ directory: String) throws(StoreError) -> DirectoryLock? {
-        do { return try DirectoryLock(directory: directory) } catch {
-            guard case .readOnly = error else { throw error }
-            return nil
-        }
-    }
-
     private func origin(of identity: StoreIdentity?) throws -> StagedBackup.Origin {
         guard identity?.role != .member, !StoreFile.exists(directory + "/control") else {
             throw OperatorFailure.ended(
-                "\(directory) belongs to a cluster member; start it to repair it, or use `apus cluster recover`"
-            )
+                "\(directory) belongs to a cluster member; start it, or use `apus cluster recover`")
         }
         let own = identity.map { StagedBackup.Origin(cluster: $0.cluster, ring: $0.ring) }
         guard let backup else {
             if let own { return own }
             throw OperatorFailure.ended(
                 """
-                \(directory) has no readable identity file; check the path, or pass a restored backup of this \
-                node with --backup
+                \(directory) has no readable identity file; check the path, or pass a restored backup of \
+                this node with --backup
                 """)
         }
         guard let restored = try StagedBackup(directory: backup).origin() else {
@@ -85,7 +79,9 @@ package struct NodeSalvage {
 
     /// Never uses the backup's tokens, which may have been revoked since.
     private func readTokens(_ report: inout SalvageReport) throws(StoreError) -> [UInt8]? {
-        guard let bytes = try StoreFile.read(directory + "/access") else { return nil }
+        let path: String = directory + "/access"
+        guard StoreFile.exists(path) else { return nil }
+        let bytes: [UInt8] = try DirectorySalvage.readableBytes(of: path)
         report.lacksTokens = (try? AccessTable.decode(bytes)) == nil
         return report.lacksTokens ? nil : bytes
     }

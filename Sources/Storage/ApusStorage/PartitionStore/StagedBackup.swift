@@ -126,7 +126,7 @@ package struct StagedBackup {
     }
 
     /// Returns the path of a partition's staged state store.
-    func path(of partition: PartitionID) -> String {
+    package func path(of partition: PartitionID) -> String {
         stagingDirectory + "/" + StateStore.name(of: partition) + ".db"
     }
 

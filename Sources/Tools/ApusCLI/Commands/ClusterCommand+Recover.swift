@@ -69,12 +69,12 @@ extension ClusterCommand {
                     --accept-data-loss
                     """)
             }
-            var salvaged = SalvageReport(partitionCount: recovery.choices.count)
-            salvaged.losses = try recovery.write(to: data, accessTokens: access.table?.encoded()) {
-                files, scratch in
-                for line in try MessageRepair.run(on: &files, scratch: scratch) { Console.print(line) }
+            try recovery.write(to: data, accessTokens: access.table?.encoded()) { files, scratch, losses in
+                var salvaged = SalvageReport(partitionCount: recovery.choices.count)
+                salvaged.losses = losses
+                let repairs: [String] = try MessageRepair.run(on: &files, scratch: scratch, after: losses)
+                for line in salvaged.lines + repairs { Console.print(line) }
             }
-            for line in salvaged.lines { Console.print(line) }
             Console.print(
                 "recovered into \(data); start a node with --data \(data), and run `apus cluster init`")
         }

@@ -8,8 +8,8 @@ struct SalvageCommand: AsyncParsableCommand {
         commandName: "salvage",
         abstract: "Copy the readable data of a damaged single node to a new directory.",
         discussion: """
-            Stop the node first. Its directory is not changed. The command copies the readable rows, rebuilds \
-            the indexes and replays the journal. It lists each actor that it cannot salvage with certainty:
+            Stop the node first. Its directory is not changed. The command copies the readable rows, \
+            rebuilds the indexes and replays the journal. It lists each actor that may not be exact:
               lost      is damaged, and was omitted
               restored  is damaged, and was taken from --backup
               doubtful  is damaged, and was kept because of --keep-doubtful
@@ -37,8 +37,9 @@ struct SalvageCommand: AsyncParsableCommand {
     func validate() throws {
         let all: [String] = [directory, data, backup].compactMap { $0 }
         if let problem = all.compactMap(LocalStore.validationError).first { throw ValidationError(problem) }
-        guard Set(all.map { URL(filePath: $0).resolvingSymlinksInPath().path }).count == all.count else {
-            throw ValidationError("specify each directory only once, and a new directory for --data")
+        let paths: [String] = all.map { URL(filePath: $0).resolvingSymlinksInPath().path + "/" }
+        guard Set(paths).count == all.count, !paths[1].hasPrefix(paths[0]) else {
+            throw ValidationError("specify each directory only once, and for --data a new one outside them")
         }
     }
 

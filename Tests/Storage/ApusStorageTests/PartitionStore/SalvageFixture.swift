@@ -127,7 +127,7 @@ final class SalvageFixture {
         return (Int(root ?? 1) - 1) * 4_096
     }
 
-    /// Damages a file in a copy of the directory, and salvages that copy. `damage` can return nil to delete it.
+    /// Damages a file in a copy of the directory, and salvages that copy. Nil deletes the file.
     func salvage(
         damaging name: String, usesBackup: Bool = false, keepsDoubtful: Bool = false,
         _ damage: ([UInt8]) -> [UInt8]?
@@ -146,7 +146,8 @@ final class SalvageFixture {
         for suffix in ["", "-wal"] { try StoreFile.remove(target + suffix) }
         let losses: PartitionLosses = try salvage.salvage(
             Self.partition, into: target,
-            backup: usesBackup ? StagedBackup(directory: scratch.subpath("backup")) : nil,
+            backup: usesBackup
+                ? StagedBackup(directory: scratch.subpath("backup")).path(of: Self.partition) : nil,
             keepsDoubtful: keepsDoubtful)
         let isUnchanged: Bool = try StoreFile.read(path) == damaged
         #expect(isUnchanged)

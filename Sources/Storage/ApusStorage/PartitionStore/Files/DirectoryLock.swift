@@ -11,12 +11,27 @@ package final class DirectoryLock: Sendable {
 
     /// Acquires the lock. The directory must exist.
     /// - Throws: `.locked` if the lock is already held.
-    package init(directory: String) throws(StoreError) {
+    package convenience init(directory: String) throws(StoreError) {
         let path = directory + "/identity.lock"
         let opened = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o644)
         guard opened >= 0 else { throw StoreFile.errnoError("opening", path) }
+        try self.init(opened, type: Int16(F_WRLCK), directory: directory)
+    }
+
+    /// Keeps nodes out of a directory without writing to it. Returns nil if the lock file is missing or
+    /// unreadable on a failing disk.
+    package convenience init?(reading directory: String) throws(StoreError) {
+        let path: String = directory + "/identity.lock"
+        let opened: Int32 = open(path, O_RDONLY | O_CLOEXEC)
+        if opened < 0, errno == ENOENT || errno == EIO { return nil }
+        guard opened >= 0 else { throw StoreFile.errnoError("opening", path) }
+        try self.init(opened, type: Int16(F_RDLCK), directory: directory)
+    }
+
+    private init(_ opened: Int32, type: Int16, directory: String) throws(StoreError) {
+        let path: String = directory + "/identity.lock"
         var range = flock()
-        range.l_type = Int16(F_WRLCK)
+        range.l_type = type
         range.l_whence = Int16(SEEK_SET)
         guard withUnsafeMutablePointer(to: &range, { fcntl(opened, Self.setLockCommand, $0) }) == 0 else {
             let failure: StoreError =

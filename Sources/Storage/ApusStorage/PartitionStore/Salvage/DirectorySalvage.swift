@@ -19,20 +19,36 @@ package struct DirectorySalvage {
         warnings = journal.faults
     }
 
+    /// Reads a small file. Unreadable blocks are returned as zeros.
+    package static func readableBytes(of path: String) throws(StoreError) -> [UInt8] {
+        let file = try RawFile(path: path)
+        return try file.read(0..<file.byteCount)
+    }
+
+    private func home(of partition: PartitionID) -> String {
+        directory + "/parts/" + StateStore.name(of: partition)
+    }
+
+    /// Returns the last position that the partition's state store or the journal mentions.
+    package func lastPosition(of partition: PartitionID) throws -> LogPosition {
+        let applied: LogEnd? = try RawStateStore(path: home(of: partition) + "/state.db").end
+        return max(applied?.position ?? .zero, journal.logs[Int(partition.rawValue)].end)
+    }
+
     /// Writes a new state store at `target`, unless there is no trace of the partition.
     /// - Parameters:
-    ///   - backup: a restored backup of the same deployment, which fills the gaps.
+    ///   - backup: the path of an intact, older copy of the partition, which fills the gaps if it exists.
+    ///   - isInSync: whether the directory had all acknowledged records before the damage.
     ///   - keepsDoubtful: whether to keep what is readable of damaged actors, even on pages that fail their
     ///     checksum.
     package mutating func salvage(
-        _ partition: PartitionID, into target: String, backup: StagedBackup? = nil,
+        _ partition: PartitionID, into target: String, backup: String? = nil, isInSync: Bool = true,
         keepsDoubtful: Bool = false
     ) throws -> PartitionLosses {
-        let home: String = directory + "/parts/" + StateStore.name(of: partition)
-        let log: SalvagedLog = journal.logs[Int(partition.rawValue)]
-        let backupPath: String? = backup.map { $0.path(of: partition) }.flatMap {
-            StoreFile.exists($0) ? $0 : nil
-        }
+        let home: String = home(of: partition)
+        var log: SalvagedLog = journal.logs[Int(partition.rawValue)]
+        if !isInSync { log.recordLostRow() }
+        let backupPath: String? = backup.flatMap { StoreFile.exists($0) ? $0 : nil }
         guard StoreFile.exists(home) || log.end > .zero || backupPath != nil else {
             var losses = PartitionLosses()
             losses.mayLackUnnamedActors = !log.isEndCertain

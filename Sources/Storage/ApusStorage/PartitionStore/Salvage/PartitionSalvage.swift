@@ -10,6 +10,8 @@ struct PartitionSalvage {
         var end: LogEnd?
     }
 
+    private static let unknownEndMargin: UInt64 = 1 << 40
+
     private let path: String
     private let own: RawStateStore
     private let log: SalvagedLog
@@ -66,6 +68,9 @@ struct PartitionSalvage {
             try omit(id)
         }
         if let backup { try fill(from: backup, as: .restored) }
+        for id in target.addresses.keys where damage.affectsPartition || fates[id] != nil {
+            try target.wakeUnfinishedRun(of: id)
+        }
         try target.finish(at: newEnd(after: reached))
         let isCurrent: Bool = log.isEndCertain && reached.map { $0.position >= log.end } ?? true
         return losses(isCurrent: isCurrent)
@@ -130,8 +135,9 @@ struct PartitionSalvage {
             try coalescer.add(
                 position: record.end.position, body: record.bytes, from: JournalRecord.headerBytes)
         }
-        for change in coalescer.finish() where isWanted(change) {
+        for change in coalescer.finish() {
             if change.isDestroyed { destroyed.insert(change.id) }
+            guard isWanted(change) else { continue }
             let exists: Bool =
                 change.id == .partition ? !damage.affectsPartition : target.addresses[change.id] != nil
             guard exists || change.creation != nil, try !target.apply(change) else { continue }
@@ -147,6 +153,8 @@ struct PartitionSalvage {
         let lastID: ActorID =
             [target.addresses.keys.max(), damage.actors.keys.max()].compactMap { $0 }.max() ?? .partition
         end.position = max(end.position, log.end, LogPosition(rawValue: lastID.rawValue))
+        // The true end is unknown, and the idempotency keys of steps contain the IDs of deleted actors too.
+        if reached == nil, log.end == .zero { end.position.rawValue += Self.unknownEndMargin }
         return end
     }
 

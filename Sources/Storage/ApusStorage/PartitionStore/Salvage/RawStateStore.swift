@@ -74,8 +74,8 @@ struct RawStateStore {
         return intact.lastIndex { $0.committedPageCount > 0 }.map { intact[...$0] } ?? []
     }
 
-    /// Completes a checkpoint that stopped at a damaged frame. The earlier state no longer exists, because the
-    /// database file already has some later pages.
+    /// Completes a checkpoint that stopped at a damaged frame. The earlier state no longer exists, because
+    /// the database file already has some later pages.
     private mutating func overlayAllCommits(on file: inout RawPages) {
         guard file.hasChecksums,
             let last = file.frames.lastIndex(where: { $0.isCurrent && $0.committedPageCount > 0 })
@@ -117,6 +117,8 @@ struct RawStateStore {
             let number = try trees.pages.page(1)?.bigEndian(at: 60, count: 4)
         else { return try deduceRoots() }
         let newest = Int(FormatVersion.current.rawValue)
+        // Without checksums, damage is the likelier cause, and it must not stop the other partitions.
+        guard hasChecksums || number <= newest && unknownTables.isEmpty else { return }
         guard number <= newest else {
             throw StoreError.newerFormat(what: path, found: number, newest: newest)
         }

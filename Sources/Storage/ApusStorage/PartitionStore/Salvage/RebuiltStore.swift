@@ -1,4 +1,5 @@
 import ApusBase
+import ApusWorkflowCore
 
 /// A new state store that is assembled actor by actor, from other stores and from journal records.
 final class RebuiltStore {
@@ -36,6 +37,16 @@ final class RebuiltStore {
             guard case .damaged = error else { throw error }
             return false
         }
+    }
+
+    /// Schedules a run to wake at once, because the claim that would have woken it may no longer exist.
+    func wakeUnfinishedRun(of id: ActorID) throws {
+        guard let stored = try file.actor(id)?.run, let run = try? RunRecord.decode(stored),
+            !run.status.hasEnded
+        else { return }
+        let change = TurnCoalescer.Change(id: id)
+        change.wakeTime = 0
+        try file.write([change])
     }
 
     /// Deletes an actor, or the partition-level items.
