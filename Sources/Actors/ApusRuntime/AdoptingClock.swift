@@ -1,4 +1,5 @@
 import ApusBase
+import ApusStorage
 import Logging
 import Synchronization
 
