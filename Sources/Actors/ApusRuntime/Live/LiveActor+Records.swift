@@ -86,7 +86,10 @@ extension LiveActor {
             throw error
         }
         slot.load.countRecord(bytes: body.byteCount, at: shard.reading.monotonic)
-        if changesRun { partition.claims.removeIfStopped(self.id, run: run.record) }
+        if changesRun {
+            let isRunParked = runState.shared.core.record.parking != nil
+            partition.claims.removeIfStopped(self.id, status: run.status, isParked: isRunParked)
+        }
         lastPosition = shard.append(body, to: partition)
         if changes > 0 { parts.database.connection.markRecorded(changes, at: lastPosition) }
         if isIndexed { QueuePaging(actor: self).didAppend() }

@@ -71,9 +71,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     var hasFailedRead: Bool { mailbox.isPaged && storage?.failure != nil }
 
     /// Whether the actor's next record must be passed to `index`.
-    func needsIndexing(windowBytes: Int) -> Bool {
-        mailbox.hasUnrecordedChanges || mailbox.isPaged || mailbox.needsPaging(windowBytes: windowBytes)
-    }
+    func needsIndexing(windowBytes: Int) -> Bool { mailbox.needsIndexing(windowBytes: windowBytes) }
 
     /// Returns the changes to the mailbox's index that must share a record with `operations`.
     func index(

@@ -105,7 +105,9 @@ public struct ActorKey: Hashable, Comparable, Sendable, CustomStringConvertible 
     }
 
     public static func == (a: Self, b: Self) -> Bool {
-        a.parts.elementsEqual(b.parts) { first, second in
+        // Unequal strings also have unequal bytes, and this comparison copies no string.
+        guard a.parts == b.parts else { return false }
+        return a.parts.elementsEqual(b.parts) { first, second in
             var (first, second) = (first, second)
             return first.withUTF8 { bytes in second.withUTF8 { $0.elementsEqual(bytes) } }
         }

@@ -110,12 +110,12 @@ package enum DurableFile<Failure: FileFailure> {
     package static func writeAll(
         _ descriptor: Int32, _ bytes: [UInt8], at offset: Int, path: String
     ) throws(Failure) {
-        let calls = FileCalls.current
+        let write = FileCalls.currentWrite
         var done = 0
         while done < bytes.count {
             // The buffer is not empty, so it has a base address.
             let count = bytes.withUnsafeBytes { buffer in
-                calls.write(descriptor, buffer.baseAddress! + done, buffer.count - done, offset + done)
+                write(descriptor, buffer.baseAddress! + done, buffer.count - done, offset + done)
             }
             guard count > 0 else { throw errnoError("writing", path) }
             done += count
