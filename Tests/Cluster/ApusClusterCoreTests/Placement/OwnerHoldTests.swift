@@ -20,6 +20,7 @@ struct OwnerHoldTests {
         arguments: [false, true])
     func chosenOwnerIsKept(becomesSlow: Bool) throws {
         var fleet = Fleet(nodes: 3, partitions: 8, replicationFactor: 3)
+        fleet.run([.raiseFormatVersion(.current, members: fleet.map.nodes.map(\.replica))])
         var settings = Controller.Settings()
         settings.holdTicks = 300
         var controller = Controller(me: fleet.map.nodes[0].replica, settings: settings)

@@ -56,6 +56,7 @@ struct ReadinessTests {
     @Test("D110: a replica behind a broken link does not keep other nodes from becoming ready")
     func brokenLinkDoesNotBlockReadiness() throws {
         var fleet = Fleet(nodes: 3, partitions: 16, replicationFactor: 3)
+        fleet.run([.raiseFormatVersion(.current, members: fleet.map.nodes.map(\.replica))])
         let cutOff: NodeState = try #require(fleet.map[second])
         for (number, partition) in fleet.map.partitions.enumerated() where partition.owner?.node == first {
             fleet.run([
