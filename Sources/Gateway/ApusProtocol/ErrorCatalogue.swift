@@ -92,7 +92,7 @@ extension ActorError.Code {
     /// Too many messages are waiting for delivery to the target's partition.
     public static let outboxFull = Self(
         "outbox.full", 429, retry: .later,
-        "Retry later. Look for an unavailable partition or a full queue at the target.")
+        "Retry later. Look for an unavailable partition.")
     /// An input, message, result or state exceeds the size in `metadata.limit`.
     public static let tooLarge = Self(
         "message.too_large", 413, "Split the value, or store it in the actor's database.")
