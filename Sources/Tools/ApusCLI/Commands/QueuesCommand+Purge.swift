@@ -63,7 +63,9 @@ extension QueuesCommand {
             }
             var line = "\(address)  messages to delete from queue \"\(queue)\": \(totals.count)"
             if let bytes = totals.bytes { line += ", about \(Phrases.bytes(UInt64(clamping: bytes)))" }
-            if let oldest = totals.oldestAvailableAt { line += ", the oldest from \(Phrases.time(oldest))" }
+            if let oldest = totals.oldestAvailableAt {
+                line += ", the first available at \(Phrases.time(oldest))"
+            }
             Console.print([line, "nothing was changed; pass --yes to delete"])
         }
     }

@@ -26,7 +26,7 @@ struct QueuesCommand: AsyncParsableCommand {
             let (document, bytes) = try await node.read(ListQueues(), of: address)
             if common.json { return Console.print(json: bytes) }
             var table = TextTable(
-                "QUEUE", "MESSAGES", "CAPACITY", "DEAD LETTERS TO", "OLDEST",
+                "QUEUE", "MESSAGES", "CAPACITY", "DEAD LETTERS TO", "FIRST AVAILABLE",
                 right: ["MESSAGES", "CAPACITY"])
             for queue in document.queues { table.add(queue.cells) }
             Console.print(table.isEmpty ? ["\(address) has no queues"] : table.lines(.automatic))
