@@ -6,9 +6,14 @@ import Logging
 /// Announces that a node has started without data, because an unmounted volume looks like a new directory.
 enum NewDeployment {
     /// Whether a single node would create a deployment in the directory, instead of opening or restoring one.
-    static func isCreated(in directory: String) throws(StoreError) -> Bool {
-        guard try PartitionStore.storedIdentity(in: directory) == nil else { return false }
-        return try StagedBackup(directory: directory).origin() == nil
+    static func isCreated(in directory: String) -> Bool {
+        do {
+            guard try PartitionStore.storedIdentity(in: directory) == nil else { return false }
+            return try StagedBackup(directory: directory).origin() == nil
+        } catch {
+            // Opening the store reports an unusable directory with a better explanation.
+            return false
+        }
     }
 
     /// Logs the creation, and then warns if the backup location has other deployments. That check runs in the

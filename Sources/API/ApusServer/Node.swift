@@ -171,7 +171,7 @@ package final class Node: Sendable {
         storage.keepsBallast = configuration.ownsProcess
         storage.diskReserveBytes = configuration.diskReserveBytes
         storage.indexesJournal = configuration.backup != nil
-        let isNew: Bool = try NewDeployment.isCreated(in: configuration.dataDirectory)
+        let isNew: Bool = NewDeployment.isCreated(in: configuration.dataDirectory)
         let store = try PartitionStore.open(storage)
         if isNew { NewDeployment.announce(store.identity.cluster, configuration, logger: logger) }
         store.damage.observe { logger.critical("\(StoreError.partitionDamaged($0, detail: $1))") }
