@@ -177,6 +177,7 @@ def test_only_bytes_need_the_document_and_calls_share_one_download(
     monkeypatch.setattr("apus._declared_types.DOWNLOAD_SECONDS", 2 if document == "hanging" else 50)
     monkeypatch.setattr("apus._declared_types.LIFETIME_SECONDS", 600)
     monkeypatch.setattr("apus._session.FIRST_ATTEMPT_SECONDS", 60)
+    monkeypatch.setattr("apus._session.LINK_SILENCE_SECONDS", 60)
     downloads: list[str] = []
     finished = threading.Event()
 
