@@ -140,6 +140,11 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "messages between actors at {{ $labels.instance }} could not be delivered"
+      - alert: ApusReplicasDiffer
+        expr: apus_replicas_differing > 0
+        labels: { severity: page }
+        annotations:
+          summary: "data at {{ $labels.instance }} differs from another replica"
       - alert: ApusDataDamaged
         expr: apus_replicas_damaged > 0
         for: 5m

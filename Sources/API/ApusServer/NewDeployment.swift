@@ -1,21 +1,9 @@
 import ApusBackup
 import ApusBase
-import ApusStorage
 import Logging
 
 /// Announces that a node has started without data, because an unmounted volume looks like a new directory.
 enum NewDeployment {
-    /// Whether a single node would create a deployment in the directory, instead of opening or restoring one.
-    static func isCreated(in directory: String) -> Bool {
-        do {
-            guard try PartitionStore.storedIdentity(in: directory) == nil else { return false }
-            return try StagedBackup(directory: directory).origin() == nil
-        } catch {
-            // Opening the store reports an unusable directory with a better explanation.
-            return false
-        }
-    }
-
     /// Logs the creation, and then warns if the backup location has other deployments. That check runs in the
     /// background, so that an unreachable location cannot delay the start.
     static func announce(_ cluster: ClusterID, _ configuration: NodeConfiguration, logger: Logger) {

@@ -171,10 +171,12 @@ package final class Node: Sendable {
         storage.keepsBallast = configuration.ownsProcess
         storage.diskReserveBytes = configuration.diskReserveBytes
         storage.indexesJournal = configuration.backup != nil
-        let isNew: Bool = NewDeployment.isCreated(in: configuration.dataDirectory)
         let store = try PartitionStore.open(storage)
-        if isNew { NewDeployment.announce(store.identity.cluster, configuration, logger: logger) }
+        if store.isNew { NewDeployment.announce(store.identity.cluster, configuration, logger: logger) }
         store.damage.observe { logger.critical("\(StoreError.partitionDamaged($0, detail: $1))") }
+        store.damage.observeRecoveries { partition, _ in
+            logger.warning("partition \(partition.rawValue) has recovered without loss; check the disk")
+        }
         do { try IdentityCopy.save(store.identity, in: configuration.dataDirectory) } catch {
             logger.warning("cannot store a copy of the identity file: \(error)")
         }

@@ -48,8 +48,12 @@ struct NodeBackups: BackupSource {
                 Double(store.damage.reasons.count)),
             NodeMetric(
                 "apus_replicas_repaired_total", .counter,
-                "Damaged state stores that were replaced by an intact copy.",
+                "Damaged state stores that have recovered or were replaced by an intact copy.",
                 Double(store.damage.replacedCount)),
+            NodeMetric(
+                "apus_replicas_differing", .gauge,
+                "Partitions whose contents on this node differ from those of another replica.",
+                Double(store.damage.differingPartitions.count)),
         ]
         let tables = ((try? FileManager.default.contentsOfDirectory(atPath: directory + "/parts")) ?? [])
             .reduce(0) { $0 + Self.databaseSize("\(directory)/parts/\($1)/state.db") }

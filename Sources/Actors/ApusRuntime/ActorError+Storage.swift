@@ -12,8 +12,8 @@ extension ActorError {
         ActorError(
             .nodeUnavailable,
             """
-            the stored data of partition \(partition.rawValue) is damaged; stop the node and run \
-            `apus salvage`, or use `apus backup restore`
+            the stored data of partition \(partition.rawValue) is damaged; if it does not recover within a \
+            minute, stop the node and run `apus salvage`, or use `apus backup restore`
             """
         )
     }

@@ -9,7 +9,7 @@ package protocol HostStore: AnyObject, Sendable {
     var backlogBytes: Int { get }
     /// Whether the free disk space of a node that stores the partition is below its reserve.
     func isLowOnDisk(_ partition: PartitionID) -> Bool
-    /// The damaged partitions of a single node, which only a restore can bring back.
+    /// The damaged partitions of a single node.
     var lostPartitions: [PartitionID] { get }
     /// Whether to write an epoch's initial record even if the partition's log is empty. In a cluster, a
     /// partition starts serving only after that record commits. A single node omits the record, so that

@@ -1,9 +1,25 @@
 import ApusBase
 import ApusStorage
+import Synchronization
 
 /// The `HostStore` of a single node. The node owns every partition from startup, a record is committed as
 /// soon as it is durable, and reads need no ownership check.
 package final class SingleNodeStore: StoreOnDisk {
+    /// Each partition's current epoch. It advances when the partition recovers from damage.
+    private final class Epochs: Sendable {
+        private let epochs: Mutex<[Epoch]>
+
+        init(_ epochs: [Epoch]) { self.epochs = Mutex(epochs) }
+
+        subscript(partition: PartitionID) -> Epoch { epochs.withLock { $0[Int(partition.rawValue)] } }
+
+        /// Begins a partition's next epoch, and returns the events that announce it.
+        func begin(_ partition: PartitionID, after end: LogEnd) -> [PartitionEvent] {
+            epochs.withLock { $0[Int(partition.rawValue)].rawValue += 1 }
+            return [.lead(partition, self[partition], after: end), .serve(partition, self[partition])]
+        }
+    }
+
     package let base: PartitionStore
     package let formatVersion: FormatVersion
 
@@ -21,35 +37,29 @@ package final class SingleNodeStore: StoreOnDisk {
         onEvents: @escaping @Sendable ([PartitionEvent]) -> Void,
         onFailure: @escaping @Sendable (StoreError) -> Void
     ) {
-        var (events, ends) = ([PartitionEvent](), [PartitionEvent]())
-        for number in 0..<identity.ring.partitionCount {
-            let partition = PartitionID(number)
-            let end = base.logEnd(of: partition)
-            let epoch = Epoch(rawValue: end.epoch.rawValue + 1)
-            ends.append(.standDown(partition, epoch))
-            guard !base.damage.contains(partition) else { continue }
-            events += [.lead(partition, epoch, after: end), .serve(partition, epoch)]
+        let partitions: [PartitionID] = (0..<identity.ring.partitionCount).map { PartitionID($0) }
+        let epochs = Epochs(partitions.map { base.logEnd(of: $0).epoch })
+        let intact: [PartitionID] = partitions.filter { !base.damage.contains($0) }
+        onEvents(intact.flatMap { epochs.begin($0, after: base.logEnd(of: $0)) })
+        base.damage.observe { [weak base] partition, _ in
+            base?.endEpoch(epochs[partition], ofDamaged: partition)
+            onEvents([.standDown(partition, epochs[partition])])
         }
-        onEvents(events)
-        base.damage.observe { [ends] partition, _ in onEvents([ends[Int(partition.rawValue)]]) }
+        base.damage.observeRecoveries { partition, end in onEvents(epochs.begin(partition, after: end)) }
         base.start(
             onDurable: { [base] marks in
                 // This node is the only replica, so a durable record is committed.
                 base.commit(marks)
                 onEvents(marks.map { .committed($0.partition, $0.position) })
             },
-            onFailure: { [ends] error in
+            onFailure: { error in
                 onFailure(error)
                 // End all epochs to fail the requests that wait for a commit.
-                onEvents(ends)
+                onEvents(partitions.map { .standDown($0, epochs[$0]) })
             })
     }
 
-    /// Drops the records of damaged partitions, because they may depend on a failed read (D100).
-    package func append(_ records: [SealedRecord]) {
-        let damage: DamageRegistry = base.damage
-        base.append(damage.isEmpty ? records : records.filter { !damage.contains($0.partition) })
-    }
+    package func append(_ records: [SealedRecord]) { base.append(records) }
 
     package var lostPartitions: [PartitionID] { base.damage.reasons.keys.sorted() }
 

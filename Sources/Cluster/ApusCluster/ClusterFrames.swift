@@ -11,6 +11,7 @@ enum ClusterFrames {
     static let replication = FrameKind(rawValue: 24)
     static let release = FrameKind(rawValue: 28)
     static let releaseResponse = FrameKind(rawValue: 29)
+    static let comparison = FrameKind(rawValue: 30)
     static let call = FrameKind(rawValue: 32)
     static let callResponse = FrameKind(rawValue: 33)
     static let messages = FrameKind(rawValue: 34)
@@ -32,6 +33,7 @@ enum ClusterFrames {
         FrameCatalog.Entry(replication, "replication", on: [.data], mayBeLarge: true),
         FrameCatalog.Entry(release, "release", on: [.data]),
         FrameCatalog.Entry(releaseResponse, "release.answer", on: [.data]),
+        FrameCatalog.Entry(comparison, "comparison", on: [.data]),
         FrameCatalog.Entry(call, "call", on: [.data]),
         FrameCatalog.Entry(callResponse, "call.answer", on: [.data]),
         FrameCatalog.Entry(messages, "messages", on: [.data]),

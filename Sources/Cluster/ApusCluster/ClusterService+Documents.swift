@@ -89,7 +89,8 @@ extension ClusterService {
     private func documents(for body: PeerCall.Body, at epochs: [Ownership]) async throws -> [Payload] {
         try await withThrowingTaskGroup { group in
             for node in Set(epochs.map(\.owner)) {
-                group.addTask { try await self.document(for: body, at: node) }
+                let relay: NodeID? = documentRelay(to: node)
+                group.addTask { try await self.document(for: body, at: node, through: relay) }
             }
             var documents: [Payload] = []
             for try await document in group { documents.append(document) }
@@ -114,7 +115,9 @@ extension ClusterService {
 
     /// Runs a list or search request on `node` and returns a page of results. The request has a timeout,
     /// because an owner that cannot reach its replicas never responds.
-    private func document(for body: PeerCall.Body, at node: NodeID) async throws(ActorError) -> Payload {
+    func document(
+        for body: PeerCall.Body, at node: NodeID, through relay: NodeID?
+    ) async throws(ActorError) -> Payload {
         let (outcomes, report) = AsyncStream<CallOutcome>.makeStream()
         let timer = Task { [limits] in
             try await Task.sleep(for: limits.timeout)
@@ -130,7 +133,7 @@ extension ClusterService {
                 } catch { report.yield(.answered(.failure(error))) }
             }
         } else {
-            id = await exchange.call(body, at: node) {
+            id = await exchange.call(body, at: relay ?? node, relayingTo: relay == nil ? nil : node) {
                 report.yield($0)
             }
         }

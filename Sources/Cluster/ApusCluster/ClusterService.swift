@@ -56,12 +56,12 @@ package final class ClusterService: ActorService {
         host.healthProblem ?? (maps.isIsolated.load(ordering: .relaxed) ? .cutOff : brokenLinkProblem)
     }
 
-    /// An error if the cluster avoids a broken link by moving work off this node. Searches on this node need
-    /// that link, so load balancers must avoid the node too.
+    /// An error if the cluster avoids a broken link by moving work off this node, and no node can relay
+    /// its searches. Load balancers must then avoid the node too.
     private var brokenLinkProblem: ActorError? {
         let lost = maps.lostPeers.withLock { $0 }
         guard !lost.isEmpty, let marked = maps.map?.slowNodes, marked.contains(localNode) else { return nil }
-        return lost.first { !marked.contains($0) }.map {
+        return lost.first { !marked.contains($0) && documentRelay(to: $0) == nil }.map {
             ActorError(.nodeCutOff, "this node cannot reach node \($0.rawValue); use another node")
         }
     }
@@ -168,6 +168,12 @@ package final class ClusterService: ActorService {
         }
         let relay = map.nodes.first { $0.isUp && !lost.contains($0.id) && !map.slowNodes.contains($0.id) }
         return relay?.id ?? owner
+    }
+
+    /// Returns the node that relays lists and searches to `owner`, if they need one and can use one.
+    func documentRelay(to owner: NodeID) -> NodeID? {
+        let hop: NodeID = nextHop(to: owner)
+        return hop != owner && maps.formatVersion >= .v7 ? hop : nil
     }
 
     /// Sends a request to another node. Must be called on the mesh event loop.

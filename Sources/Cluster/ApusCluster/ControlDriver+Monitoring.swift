@@ -13,7 +13,7 @@ extension ControlDriver {
     /// remove them all from the load balancer at once.
     func checkReadiness() {
         guard !maps.hasCaughtUp.load(ordering: .relaxed), !isBootstrapping(), let instance = client.instance,
-            client.map?.hasCaughtUp(instance) == true
+            client.map?.hasCaughtUp(instance, lostPeers: client.lostPeers) == true
         else { return }
         maps.hasCaughtUp.store(true, ordering: .relaxed)
         setup.logger.info("this node's replicas are in sync")

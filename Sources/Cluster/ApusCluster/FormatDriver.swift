@@ -111,6 +111,8 @@ package actor FormatDriver {
         report.damagedCount = damaged.count
         report.damagedPartitions = Array(damaged.prefix(NodeReport.listedPartitionsMax))
         report.repairedCount = store.damage.replacedCount
+        report.differingPartitions = Array(
+            store.damage.differingPartitions.sorted().prefix(NodeReport.listedPartitionsMax))
         upgrade.setReport(report)
         let space = upgrade.spaceLimits(in: map)
         control.maps.space.withLock { $0 = space }

@@ -164,6 +164,8 @@ final class MeshEventRouter: Sendable {
             drivers.carrier.assumeIsolated { $0.receive(frame, from: peer.node) }
         case ClusterFrames.release, ClusterFrames.releaseResponse:
             drivers.replicas.assumeIsolated { $0.receiveRelease(frame, from: peer.node) }
+        case ClusterFrames.comparison:
+            drivers.replicas.comparison.assumeIsolated { $0.receive(frame.payload, from: peer.node) }
         case ClusterFrames.authority, ClusterFrames.authorityResponse:
             Task { await drivers.renewal.withLock { $0 }?.receiveAuthority(frame, from: peer.node) }
         case ClusterFrames.renewal, ClusterFrames.renewalResponse:

@@ -1,9 +1,9 @@
 import ApusBase
 import ApusProtocol
 
-/// A call from one node to the owner of an actor. The receiver never forwards it.
+/// A call from one node to the owner of an actor.
 ///
-/// Layout: `version u8 | id varint | kind u8 | body`.
+/// Layout: `version u8 | id varint | [8 u8 | destination varint] | kind u8 | body`.
 ///
 /// Encoding version 2 adds the request's origin, `stream`, and the `credit` and `search` calls. It requires
 /// cluster format version 3, so calls that use none of these are encoded as version 1.
@@ -28,6 +28,7 @@ package struct PeerCall: Sendable {
     /// overflow when credits are added.
     static let creditMax = 1 << 30
     static let listMax = 1_000
+    private static let destinationTag: UInt8 = 8
     /// Encodes that `createsAbsentActor` is false. It is the unused bit of the caller's scopes, which earlier
     /// releases ignore and relay unchanged.
     private static let existingActorBit: AccessScopes = AccessScopes(rawValue: 0x80)
@@ -38,8 +39,11 @@ package struct PeerCall: Sendable {
     /// The initial flow-control credit and resume position for a streamed reply, or nil if the caller does
     /// not accept streamed replies.
     package var stream: StreamStart?
+    /// The node to which the receiver relays a list or a search (D110). Requires format version 7.
+    package var destination: NodeID?
 
-    package init(id: UInt64, body: Body, stream: StreamStart? = nil) {
+    package init(id: UInt64, body: Body, stream: StreamStart? = nil, destination: NodeID? = nil) {
+        self.destination = destination
         self.id = id
         self.body = body
         self.stream = stream
@@ -56,6 +60,10 @@ package struct PeerCall: Sendable {
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(version: requiredVersion, capacity: 128)
         writer.varint(id)
+        if let destination {
+            writer.byte(Self.destinationTag)
+            writer.varint(destination.rawValue)
+        }
         switch body {
         case .request(var request):
             writer.byte(1)
@@ -90,6 +98,11 @@ package struct PeerCall: Sendable {
         let (version, id) = try reader.readMessageHeader("call between nodes", newest: version)
         let body: Body
         var stream: StreamStart?
+        var destination: NodeID?
+        if reader.peek() == destinationTag {
+            _ = try reader.byte()
+            destination = NodeID(rawValue: try reader.varint())
+        }
         switch try reader.byte() {
         case 1:
             var request = try reader.request()
@@ -118,7 +131,7 @@ package struct PeerCall: Sendable {
         case let kind: throw .unknown(what: "call between nodes", value: UInt64(kind))
         }
         try reader.finish()
-        return PeerCall(id: id, body: body, stream: stream)
+        return PeerCall(id: id, body: body, stream: stream, destination: destination)
     }
 }
 

@@ -50,7 +50,8 @@ actor PeerExchange {
     ///
     /// - Returns: The ID to pass to `abandon`, or nil if the call was not sent.
     func call(
-        _ body: PeerCall.Body, at node: NodeID, then: @escaping @Sendable (CallOutcome) -> Void
+        _ body: PeerCall.Body, at node: NodeID, relayingTo destination: NodeID? = nil,
+        then: @escaping @Sendable (CallOutcome) -> Void
     ) -> UInt64? {
         let request: ActorRequest? = if case .request(let request) = body { request } else { nil }
         let isConnection: Bool =
@@ -70,7 +71,8 @@ actor PeerExchange {
         if let request, case .subscribe(let event) = request.operation {
             subscription = .subscribe(event: event, of: request.target, start: .init(after: start?.position))
         }
-        switch send(PeerCall(id: id, body: subscription ?? body, stream: start), to: node) {
+        let call = PeerCall(id: id, body: subscription ?? body, stream: start, destination: destination)
+        switch send(call, to: node) {
         case .queued: break
         case .invalid(let reason):
             logger.error("cannot forward a request to node \(node.rawValue): \(reason)")
@@ -227,7 +229,7 @@ actor PeerExchange {
         case .credit(let credit): streams.channel(id, for: node)?.grant(credit)
         case .list, .search:
             guard callTable.mayServe(node) else { return respond(id, .failure(.overloaded), to: node) }
-            serveDocument(id, call.body, for: node)
+            serveDocument(call, for: node)
         case .subscribe(let event, let actor, let start):
             subscribe(id, to: event, of: actor, start, for: node)
         }
@@ -273,14 +275,22 @@ actor PeerExchange {
         }
     }
 
-    private func serveDocument(_ id: UInt64, _ body: PeerCall.Body, for node: NodeID) {
+    private func serveDocument(_ call: PeerCall, for node: NodeID) {
+        let id: UInt64 = call.id
         // Register the call with a placeholder cancellation token, because a list or search cannot be
         // cancelled.
         callTable.serve(id, for: node, as: RequestToken(rawValue: .max))
-        Task { [weak self, host] in
+        Task { [weak self, host, relay] in
             let result: Result<ActorReply, ActorError>
             do throws(ActorError) {
-                result = .success(.document(try await host.document(for: body)))
+                let page: Payload
+                if let destination = call.destination {
+                    guard let relay else { throw .ownerUnavailable }
+                    page = try await relay.document(for: call.body, at: destination, through: nil)
+                } else {
+                    page = try await host.document(for: call.body)
+                }
+                result = .success(.document(page))
             } catch {
                 result = .failure(error)
             }

@@ -35,6 +35,7 @@ actor ReplicaLoop {
     let transport: MeshTransport
     let control: ControlDriver
     nonisolated let snapshots: SnapshotDriver
+    nonisolated let comparison: ComparisonDriver
     let logger: Logger
     private let onFailure: @Sendable (MemberFailure) -> Void
     private let environment: MemberEnvironment
@@ -82,6 +83,7 @@ actor ReplicaLoop {
         catchUp = CatchUpAdmission(store)
         inbox = ReplicaWorkQueue(on: loop)
         snapshots = SnapshotDriver(store, transport: control.transport, logger: logger)
+        comparison = ComparisonDriver(store, transport: control.transport, logger: logger)
         environment = MemberEnvironment(store, inbox, control, snapshots, logger)
         let partitions = (0..<store.identity.ring.partitionCount).map { PartitionID($0) }
         recoveredLogs = partitions.map { (store.recoveredLog(of: $0), store.logEnd(of: $0).time) }
@@ -179,6 +181,7 @@ actor ReplicaLoop {
             waiting: (probeStartedAt ?? unsyncedBatches.first?.since).map { time - $0 },
             backlogBytes: store.backlogBytes + inbox.recordBytes)
         lastTickTime = time
+        recordDamageRelapses()
         if health.needsProbe(isMarkedSlow: isMarkedSlow) { probeDisk(at: time) }
         checkBootstrap()
         let health = health
@@ -191,6 +194,11 @@ actor ReplicaLoop {
         snapshots.assumeIsolated { $0.handleTick() }
         if ticks.isMultiple(of: Self.releaseTicks) { requestReleases() }
         finishRound()
+        if ticks.isMultiple(of: ComparisonDriver.replicaTicks), let replicas = replication?.replicas,
+            let map = control.maps.map
+        {
+            comparison.assumeIsolated { $0.handleTick(replicas, map) }
+        }
     }
 
     private func reportDamagedStores() {
@@ -199,6 +207,17 @@ actor ReplicaLoop {
         where replication?.replicas.isDamaged(partition) == false {
             replication?.handle(.stateStoreDamaged(reason), of: partition, now: now)
         }
+    }
+
+    private func recordDamageRelapses() {
+        let wasFailing: Bool = health.isDiskFailing
+        health.recordDamage(relapseCount: store.damage.relapseCount)
+        guard health.isDiskFailing, !wasFailing else { return }
+        logger.error(
+            """
+            damage keeps returning after repairs, so this node asks the cluster to treat it as slow and move \
+            its replicas away; replace its disk
+            """)
     }
 
     private func probeDisk(at start: Duration) {

@@ -44,6 +44,8 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
     package var partitionsOffline: Int?
     /// The number of partitions that reject new data because a replica is low on disk space, if any.
     package var partitionsLowOnDisk: Int?
+    /// The partitions whose replicas have different contents, if any.
+    package var differingPartitions: [UInt32]?
     /// The number of damaged replicas on the running nodes, if any.
     package var replicasDamaged: Int?
     /// The number of damaged replicas that the running nodes have replaced since they started, if any.

@@ -17,7 +17,9 @@ enum {
     page_count_offset = 28,
     application_id_offset = 68,
     log_header_bytes = 32,
+    log_salt_offset = 16,
     frame_header_bytes = 24,
+    frame_commit_offset = 4,
     frame_salt_offset = 8,
     frame_salt_bytes = 8,
     /// SQLite never writes the page at 1 GiB, whose bytes it uses for locks.
@@ -88,6 +90,9 @@ typedef struct verified_file {
     /// The offset and the number of the page whose frame header was written last.
     sqlite3_int64 next_page_offset;
     uint32_t next_page_number;
+    /// The salt in the log's header when it was last read.
+    unsigned char salt[frame_salt_bytes];
+    apus_read_status status;
 } verified_file;
 
 static verified_file *of(sqlite3_file *file) { return (verified_file *)file; }
@@ -140,21 +145,31 @@ static int verify_range(sqlite3_file *file, const unsigned char *bytes, int coun
     return SQLITE_OK;
 }
 
-/// Ends SQLite's recovery of a log at a frame with a wrong checksum, by clearing its salt in memory. A crash
-/// may leave a new page with an old trailer, which SQLite's own checksum does not notice.
-static void reject_torn_frame(unsigned char *frame) {
-    const unsigned char *page = frame + frame_header_bytes;
-    page_trailer trailer = trailer_of(page);
-    if (trailer.number == big_endian(frame) && trailer.checksum == checksum_of(page)) return;
-    memset(frame + frame_salt_offset, 0, frame_salt_bytes);
+static int has_current_salt(sqlite3_file *file, const unsigned char *frame) {
+    return memcmp(frame + frame_salt_offset, of(file)->salt, frame_salt_bytes) == 0;
 }
 
-static int file_read(sqlite3_file *file, void *into, int count, sqlite3_int64 offset) {
+/// Ends SQLite's recovery of a log at a frame with a wrong checksum, by clearing its salt in memory. A crash
+/// may leave a new page with an old trailer, which SQLite's own checksum does not notice.
+static void check_frame(sqlite3_file *file, unsigned char *frame, sqlite3_int64 offset) {
+    const unsigned char *page = frame + frame_header_bytes;
+    page_trailer trailer = trailer_of(page);
+    if (trailer.number != big_endian(frame) || trailer.checksum != checksum_of(page)) {
+        memset(frame + frame_salt_offset, 0, frame_salt_bytes);
+    } else if (big_endian(frame + frame_commit_offset) != 0 && has_current_salt(file, frame)) {
+        of(file)->database->status.recovered_frames = (int)(offset / (frame_header_bytes + page_bytes)) + 1;
+    }
+}
+
+static int read_verified(sqlite3_file *file, void *into, int count, sqlite3_int64 offset) {
     int code = calls(file)->xRead(real(file), into, count, offset);
     if (code != SQLITE_OK && code != SQLITE_IOERR_SHORT_READ) return code;
     if (!has_checksums(file)) inspect_header(file, into, count, offset);
+    if (is_log(file) && offset == 0 && count == log_header_bytes) {
+        memcpy(of(file)->salt, (unsigned char *)into + log_salt_offset, frame_salt_bytes);
+    }
     int is_frame = is_log(file) && count == frame_header_bytes + page_bytes;
-    if (has_checksums(file) && is_frame) reject_torn_frame(into);
+    if (has_checksums(file) && is_frame) check_frame(file, into, offset);
     // Skip reads of the header alone. They precede recovery, which may replace a torn first page.
     int has_pages = is_log(file) ? is_log_page(count, offset) : offset + count > header_bytes;
     if (!has_checksums(file) || !has_pages) return code;
@@ -167,6 +182,16 @@ static int file_read(sqlite3_file *file, void *into, int count, sqlite3_int64 of
     if (trailer_of(into).checksum != checksum_of(into)) return SQLITE_IOERR_DATA;
     update_page_count(file, into);
     return SQLITE_OK;
+}
+
+/// `SQLITE_IOERR_CORRUPTFS`, the code for `EIO`, which older headers lack.
+enum { unreadable_code = SQLITE_IOERR | 33 << 8 };
+
+static int file_read(sqlite3_file *file, void *into, int count, sqlite3_int64 offset) {
+    int code = read_verified(file, into, count, offset);
+    int has_failed = code == unreadable_code || code == SQLITE_IOERR_DATA;
+    if (has_failed && of(file)->database) of(file)->database->status.has_failed_read = 1;
+    return code;
 }
 
 /// Seals a page in SQLite's own buffer, whose reserved bytes belong to the VFS.
@@ -217,6 +242,10 @@ static int file_check_lock(sqlite3_file *file, int *is_locked) {
     return calls(file)->xCheckReservedLock(real(file), is_locked);
 }
 static int file_control(sqlite3_file *file, int operation, void *argument) {
+    if (operation == apus_read_status_control) {
+        *(apus_read_status *)argument = of(file)->status;
+        return SQLITE_OK;
+    }
     return calls(file)->xFileControl(real(file), operation, argument);
 }
 static int file_sector_size(sqlite3_file *file) { return calls(file)->xSectorSize(real(file)); }

@@ -38,6 +38,19 @@ struct RelayTests {
         for key in ActorCluster.keys { _ = try await ActorCluster.add(running.service(1), key, 1, 1) }
         #expect(try await successCount(from: running.service(3).exchange) == ActorCluster.keys.count)
         #expect(try await successCount(from: running.service(2).exchange) < ActorCluster.keys.count)
+        let list: PeerCall.Body = .list(kind: "counter", after: nil, limit: 99)
+        let relayed = try ActorPage(
+            await running.service(3).document(for: list, at: ClusterLab.node(2), through: ClusterLab.node(1)))
+        let direct = try ActorPage(await running.service(2).local.document(for: list))
+        #expect(relayed.actors.map(\.address) == direct.actors.map(\.address) && !direct.actors.isEmpty)
         await running.stop()
+    }
+
+    @Test("A relayed list has a fixed encoding")
+    func destinationEncodingIsStable() throws {
+        let call = PeerCall(
+            id: 5, body: .list(kind: nil, after: nil, limit: 7), destination: ClusterLab.node(2))
+        #expect(call.encoded() == [1, 5, 8, 2, 3, 0, 0, 7])
+        #expect(try PeerCall.decode(call.encoded()).destination == call.destination)
     }
 }

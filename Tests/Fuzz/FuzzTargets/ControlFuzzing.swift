@@ -3,6 +3,14 @@ import ApusBase
 @testable import ApusClusterCore
 
 extension FuzzTarget {
+    static let comparisonMessage = FuzzTarget(
+        "ComparisonMessage",
+        corpus: [[1, 4, 1, 5, 1, 6], [1, 4, 3, 1, 2], [1, 4, 2] + [UInt8](repeating: 0, count: 19)]
+    ) { bytes in
+        guard let message = try? ComparisonMessage.decode(bytes) else { return nil }
+        return (try? ComparisonMessage.decode(message.encoded())) == message ? nil : "a message changed"
+    }
+
     /// Checks that a decoded request is unchanged after encoding and decoding again.
     package static let controlRequest = FuzzTarget("ControlRequest", corpus: requests.map { $0.encoded() }) {
         bytes in

@@ -56,6 +56,17 @@ extension FuzzTarget {
         return witness.encoded() == bytes ? nil : "a witness has a second form: \(witness)"
     }
 
+    static let scanPosition = FuzzTarget("ScanPosition", corpus: [ScanPosition(cursor: [1]).encoded()]) {
+        bytes in
+        guard let position = try? ScanPosition.decode(bytes, partitionCount: 4) else { return nil }
+        return position.scannedPartition < 4 && position.comparedPartition < 4 ? nil : "no such partition"
+    }
+
+    static let contentCursor = FuzzTarget("ContentCursor", corpus: [[1, 4, 6, 1, 9]]) { bytes in
+        guard let cursor = try? ContentCursor.decode(bytes) else { return nil }
+        return (try? ContentCursor.decode(cursor.encoded())) == cursor ? nil : "a cursor changes: \(cursor)"
+    }
+
     static let actorImage = FuzzTarget(
         "ActorImage", corpus: [[1, 1, 0, 0], [1, 0, 1, 7, 9, 2, 0x7B, 0x7D, 0, 0, 1, 2, 1, 5, 1, 6]]
     ) { bytes in

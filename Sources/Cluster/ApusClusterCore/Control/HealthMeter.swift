@@ -1,4 +1,4 @@
-/// Computes a process's health from its sync latency, event loop delay and backlog (D34, D35).
+/// Computes a process's health from its sync latency, event loop delay, backlog and damage (D34, D35).
 ///
 /// Responding to probes does not prove that the disk works, so syncs are timed by the code that waits for
 /// them. A process whose disk stalls stops sending heartbeats, and is treated as failed.
@@ -27,6 +27,16 @@ package struct HealthMeter: Sendable {
     /// The backlog at which a node stops accepting work.
     package static let backlogBytesMax = 512 << 20
 
+    /// The number of relapses at which the disk counts as failing (D225).
+    package static let failingRelapseCount: Int = 2
+    /// How long after the last relapse all of them are forgotten: one hour.
+    static let damageMemoryTicks: Int = 72_000
+    /// The score of a failing disk. The node is marked as slow if most other nodes are not slow.
+    static let failingDiskScore: Int = Int(SlowNodeDetector.slowScore) + 2
+
+    private var relapseCount: Int = 0
+    private var forgottenRelapseCount: Int = 0
+    private var ticksSinceRelapse: Int = 0
     private var averageSyncLatency = Duration.zero
     private var averageLoopDelay = Duration.zero
     private var pendingSyncAge: Duration?
@@ -42,6 +52,16 @@ package struct HealthMeter: Sendable {
         idleTicks = 0
     }
 
+    /// Records how often damage has returned to a partition that this process had repaired.
+    package mutating func recordDamage(relapseCount total: Int) {
+        guard total > relapseCount else { return }
+        relapseCount = total
+        ticksSinceRelapse = 0
+    }
+
+    /// Whether damage keeps returning, so that another repair on this disk is unlikely to last.
+    package var isDiskFailing: Bool { relapseCount - forgottenRelapseCount >= Self.failingRelapseCount }
+
     /// Records the measurements of one tick.
     ///
     /// - Parameters:
@@ -50,6 +70,8 @@ package struct HealthMeter: Sendable {
     ///   - backlogBytes: The size of the records that wait to be synced, replicated or applied.
     package mutating func tick(late: Duration, waiting: Duration?, backlogBytes: Int = 0) {
         self.backlogBytes = backlogBytes
+        ticksSinceRelapse += 1
+        if ticksSinceRelapse >= Self.damageMemoryTicks { forgottenRelapseCount = relapseCount }
         let delay: Duration = min(max(late, .zero), Self.loopDelayWindow)
         averageLoopDelay +=
             (delay - averageLoopDelay) * min(1, (delay + Self.tickInterval) / Self.loopDelayWindow)
@@ -64,7 +86,7 @@ package struct HealthMeter: Sendable {
         let slowness = Self.latencyThresholds.count(where: { longest >= $0 })
         let fullness = min(
             Self.latencyThresholds.count, backlogBytes * Self.latencyThresholds.count / Self.backlogBytesMax)
-        return UInt8(max(slowness, fullness))
+        return UInt8(max(slowness, fullness, isDiskFailing ? Self.failingDiskScore : 0))
     }
 
     /// Returns whether to measure the disk with an extra sync, because it may be slow and is idle.

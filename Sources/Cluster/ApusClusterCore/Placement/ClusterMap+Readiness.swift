@@ -12,14 +12,16 @@ extension ClusterMap {
     /// update can stop the next node.
     ///
     /// Partitions without an owner are ignored, because their replicas cannot catch up. So are the replicas
-    /// on other nodes that are marked as slow: across a broken link, they never catch up (D110).
-    package func hasCaughtUp(_ instance: NodeIncarnation) -> Bool {
+    /// on other nodes that are marked as slow: across a broken link, they never catch up (D110). For the same
+    /// reason, a marked node ignores the partitions of the owners in its `lostPeers`.
+    package func hasCaughtUp(_ instance: NodeIncarnation, lostPeers: [NodeID] = []) -> Bool {
         guard bootstrap == nil, let node = self[instance.node], node.isUp, node.instance == instance else {
             return false
         }
         let takesReplicas = node.profile.weight > 0 && !node.isDraining
         return !partitions.contains { partition in
-            guard partition.owner != nil else { return false }
+            guard let owner = partition.owner?.node else { return false }
+            if lostPeers.contains(owner), slowNodes.contains(node.id) { return false }
             let isInSync = partition.inSync.contains(node.replica)
             if !isInSync, partition.targets.contains(node.id) { return true }
             guard isAtRisk(partition) else { return false }

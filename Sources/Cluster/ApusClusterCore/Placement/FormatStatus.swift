@@ -3,7 +3,7 @@ import ApusBase
 /// A node's release and format versions, as it reports them to every other member.
 ///
 ///     version u8 | release string | supported u8 | automatic u8 | marked u8 | requested u8 | [low disk u8]
-///     | [report] | [SQLite version string]
+///     | [report] | [SQLite version string] | [differing partitions]
 ///
 /// A later release may append fields, which this decoder skips.
 package struct FormatStatus: Hashable, Sendable {
@@ -48,7 +48,10 @@ package struct FormatStatus: Hashable, Sendable {
         }
         if isLowOnDisk || report != nil { writer.byte(isLowOnDisk ? 1 : 0) }
         report?.encode(into: &writer)
-        if report != nil, let sqliteVersion { writer.string(sqliteVersion) }
+        if let report, let sqliteVersion {
+            writer.string(sqliteVersion)
+            if !report.differingPartitions.isEmpty { writer.values(report.differingPartitions) }
+        }
         return writer.bytes
     }
 
@@ -64,6 +67,10 @@ package struct FormatStatus: Hashable, Sendable {
             status.report = try NodeReport(from: &reader)
         }
         if status.supportedVersion >= .v7, reader.peek() != nil { status.sqliteVersion = try reader.string() }
+        if status.supportedVersion >= .v7, reader.peek() != nil {
+            status.report?.differingPartitions = try reader.values(
+                "differing partitions", limit: NodeReport.listedPartitionsMax)
+        }
         return status
     }
 }

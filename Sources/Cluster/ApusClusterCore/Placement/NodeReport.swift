@@ -23,6 +23,8 @@ package struct NodeReport: Hashable, Sendable {
     package var repairedCount: Int = 0
     /// The first of the partitions that `damagedCount` counts.
     package var damagedPartitions: [PartitionID] = []
+    /// The first partitions that differ from another replica. `FormatStatus` encodes them from format 7.
+    package var differingPartitions: [PartitionID] = []
 
     package init() {}
 }

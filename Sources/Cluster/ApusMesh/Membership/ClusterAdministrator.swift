@@ -188,6 +188,7 @@ package final class ClusterAdministrator: ClusterAdministration {
             }
             let reports: [NodeID: NodeReport] = upgrade.reports(in: map)
             document.reportRepairProblems(map, reports: reports)
+            document.reportDifferences(reports: reports)
             document.reportDamage(map, reports: reports)
         }
         if let time = await control.timeWithoutMajority() {

@@ -70,6 +70,19 @@ extension ClusterDocument {
         message = message.map { "\(advice); \($0)" } ?? advice
     }
 
+    /// Reports the partitions whose replicas have different contents (D223).
+    mutating func reportDifferences(reports: [NodeID: NodeReport]) {
+        let partitions: [PartitionID] = Set(reports.values.flatMap(\.differingPartitions)).sorted()
+        guard let first = partitions.first else { return }
+        differingPartitions = partitions.map(\.rawValue)
+        let others: String = partitions.count > 1 ? " and \(partitions.count - 1) more" : ""
+        let advice: String = """
+            the replicas of partition \(first.rawValue)\(others) have different contents; see the nodes' \
+            logs, and "Replicas differ" in the recovery runbook
+            """
+        message = message.map { "\(advice); \($0)" } ?? advice
+    }
+
     /// Lists the slow nodes if they are the majority, which the cluster does not mark in the map (D45).
     mutating func reportSlowMajority(_ map: ClusterMap, scores: [NodeID: UInt8]) {
         let running: [NodeID] = map.nodes.filter(\.isUp).map(\.id)

@@ -63,6 +63,20 @@ package struct ClusterRecovery: Sendable {
         }
         choices = (0..<(origin?.ring.partitionCount ?? 0)).map { choose(PartitionID($0), from: sources) }
         for (directory, source) in zip(directories, sources) { addDamagedCopies(in: directory, source) }
+        // Without a fault, each node's state stores already reach the end of its journal.
+        if sources.contains(where: { !$0.faults.isEmpty }) { addAssembledReplicas(from: sources) }
+    }
+
+    /// Chooses again, now also among the combinations of one node's state store and other nodes' journals.
+    private mutating func addAssembledReplicas(from sources: [StoreExamination]) {
+        let assembly = ReplicaAssembly(sources)
+        warnings += assembly.warnings
+        for number in choices.indices {
+            let partition = PartitionID(number)
+            var choice: Choice = choose(partition, from: sources, assembled: assembly.replicas(of: partition))
+            if choice.condition != .complete { choice.damagedCopies = choices[number].damagedCopies }
+            choices[number] = choice
+        }
     }
 
     private mutating func addDamagedCopies(in directory: String, _ source: StoreExamination) {
@@ -172,16 +186,23 @@ package struct ClusterRecovery: Sendable {
         return try MemberFiles(directory).controlLog(of: replica).latestMap()
     }
 
-    private func choose(_ partition: PartitionID, from sources: [StoreExamination]) -> Choice {
+    private func choose(
+        _ partition: PartitionID, from sources: [StoreExamination],
+        assembled: [(node: StoreIdentity, replica: OfflineReplica)] = []
+    ) -> Choice {
         var inSync = [OfflineReplica]()
         var others = [OfflineReplica]()
         var restored = [OfflineReplica]()
+        var members: [(node: StoreIdentity, replica: OfflineReplica)] = []
         for source in sources {
             guard let replica = source.replicas[partition] else { continue }
-            guard let identity = source.identity else {
+            if let identity = source.identity {
+                members.append((identity, replica))
+            } else {
                 restored.append(replica)
-                continue
             }
+        }
+        for (identity, replica) in members + assembled {
             if let state = map?[partition], replica.hasJournal, replica.end.epoch <= state.epoch,
                 state.inSync.contains(ReplicaID(node: identity.node, store: identity.store))
             {

@@ -15,6 +15,13 @@ package enum DurableFile<Failure: FileFailure> {
 
     package static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
 
+    /// Like `exists`, but throws if the disk cannot tell. Use it where a missing file counts as an empty one.
+    package static func isPresent(_ path: String) throws(Failure) -> Bool {
+        if exists(path) { return true }
+        guard errno == ENOENT || errno == ENOTDIR else { throw errnoError("looking up the file", path) }
+        return false
+    }
+
     /// Creates the directory if it does not exist. If `syncName` is false, the caller must sync the parent
     /// directory. Missing parents are not created, because they often mean that a volume is not mounted.
     package static func createDirectory(_ path: String, syncName: Bool = true) throws(Failure) {
@@ -136,7 +143,7 @@ package enum DurableFile<Failure: FileFailure> {
 
     /// Lists a directory. Returns an empty array if it does not exist.
     package static func fileNames(in path: String) throws(Failure) -> [String] {
-        guard exists(path) else { return [] }
+        guard try isPresent(path) else { return [] }
         do {
             return try FileManager.default.contentsOfDirectory(atPath: path)
         } catch {

@@ -10,11 +10,12 @@ package struct OfflineReplica: Sendable {
     /// records.
     package var hasJournal: Bool = false
     var unappliedRecords: [SealedRecord] = []
-    private let appliedEnd: LogEnd
-    private let path: String
+    let appliedEnd: LogEnd
+    /// Nil for a replica that consists only of records.
+    private let path: String?
     private let version: FormatVersion?
 
-    init(path: String, applied: LogEnd, version: FormatVersion?) {
+    init(path: String?, applied: LogEnd, version: FormatVersion?) {
         self.path = path
         self.appliedEnd = applied
         self.version = version
@@ -24,7 +25,7 @@ package struct OfflineReplica: Sendable {
     /// Writes a new state store that includes all records, without changing the original. As in a failover,
     /// records that are not known to be committed are applied too.
     package func export(to target: String) throws(StoreError) {
-        if StoreFile.exists(path) {
+        if let path, StoreFile.exists(path) {
             for suffix in ["", "-wal"] where StoreFile.exists(path + suffix) {
                 do {
                     try FileManager.default.copyItem(atPath: path + suffix, toPath: target + suffix)
@@ -35,12 +36,14 @@ package struct OfflineReplica: Sendable {
         } else {
             try StoreFile.replace(target, with: try StateFile.template(scratch: target))
         }
-        try replay(into: StateFile(path: target, what: path))
+        try replay(into: StateFile(path: target, what: path ?? target))
         try StagedBackup.verifyStateStore(target, position: end.position, hash: end.hash)
     }
 
     private func replay(into file: StateFile) throws(StoreError) {
-        guard file.appliedEnd == appliedEnd else { throw .locked(directory: StoreFile.parent(of: path)) }
+        guard file.appliedEnd == appliedEnd else {
+            throw .locked(directory: StoreFile.parent(of: file.errorSubject))
+        }
         if let version { try file.raiseVersion(to: Int(version.rawValue)) }
         if !unappliedRecords.isEmpty { try file.apply(unappliedRecords) }
         try file.checkpoint(emptying: true)

@@ -22,6 +22,8 @@ package final class PartitionStore: Sendable {
     let failureLatch: FailureLatch
     let lock: DirectoryLock
     let isStepped: Bool
+    /// Whether `open` created an empty deployment, instead of opening or restoring one.
+    package let isNew: Bool
     let lifecycle: Mutex<Lifecycle>
 
     struct Lifecycle {
@@ -35,7 +37,7 @@ package final class PartitionStore: Sendable {
         directory: String, identity: StoreIdentity, ends: [LogEnd], logs: [RecoveredLog],
         journalWriter: JournalWriter,
         applier: Applier, snapshots: SnapshotResources, failureLatch: FailureLatch, lock: DirectoryLock,
-        isStepped: Bool
+        isStepped: Bool, isNew: Bool
     ) {
         self.directory = directory
         currentIdentity = Mutex(identity)
@@ -47,6 +49,7 @@ package final class PartitionStore: Sendable {
         self.failureLatch = failureLatch
         self.lock = lock
         self.isStepped = isStepped
+        self.isNew = isNew
     }
 
     /// Stops the threads if the store was not closed. They finish the appended work in the background.
@@ -127,6 +130,13 @@ package final class PartitionStore: Sendable {
         journalWriter.append(records)
     }
 
+    /// Ends a single node's epoch of a damaged partition, and allows the partition to recover. From now on,
+    /// `append` drops the records of that epoch, because they may depend on a failed read (D100).
+    package func endEpoch(_ epoch: Epoch, ofDamaged partition: PartitionID) {
+        journalWriter.endEpoch(epoch, of: partition)
+        damage.acknowledge(partition)
+    }
+
     /// Marks each partition as committed up to the given position. A record is applied only when it is both
     /// committed and locally durable.
     package func commit(_ marks: [DurableMark]) { applier.commit(marks) }
@@ -183,6 +193,7 @@ package final class PartitionStore: Sendable {
         applier.waitForExit()
         applier.storeSet.shutDown()
         snapshots.shutDown()
+        applier.scanPosition.save(version: applier.storeSet.markedVersion)
         defer { lock.release() }
         try journalWriter.close()
         if let error = failureLatch.error { throw error }

@@ -39,9 +39,9 @@ package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
             """
         case .partitionDamaged(let partition, let detail):
             """
-            the state store of partition \(partition.rawValue) is damaged (\(detail)); if it has no intact \
-            replica, restart the node in case the disk error was temporary; otherwise stop it and run \
-            `apus salvage` (`apus cluster recover` for a cluster), or use `apus backup restore`
+            the state store of partition \(partition.rawValue) is damaged (\(detail)); it recovers \
+            automatically if the disk error is temporary or another replica is intact; otherwise stop the \
+            node and run `apus salvage` (`apus cluster recover` for a cluster), or use `apus backup restore`
             """
         case .newerFormat(let what, let found, let newest):
             """

@@ -25,8 +25,10 @@ package struct StoreExamination: Sendable {
     package private(set) var faults: [String] = []
     /// The intact partitions, including empty ones.
     package private(set) var replicas: [PartitionID: OfflineReplica] = [:]
+    /// The intact state stores without any records, including those that this journal does not continue.
+    private(set) var stateStores: [PartitionID: OfflineReplica] = [:]
 
-    private let directory: String
+    let directory: String
     private let scratchDirectory: String
 
     /// Examines the directory, reading all of its data once.
@@ -82,6 +84,7 @@ package struct StoreExamination: Sendable {
             let applied = try examine(partition, at: path) ?? .empty
             replicas[partition] = OfflineReplica(
                 path: path, applied: applied, version: identity?.markedVersion)
+            stateStores[partition] = replicas[partition]
         } catch {
             guard case .damaged(_, let detail) = error else { throw error }
             recordDamage(of: partition, detail)
@@ -115,7 +118,7 @@ package struct StoreExamination: Sendable {
     /// Verifies a partition's state store and adds it to the totals. Returns its last applied record, or nil
     /// if the file does not exist.
     private mutating func examine(_ partition: PartitionID, at path: String) throws(StoreError) -> LogEnd? {
-        guard StoreFile.exists(path) else { return nil }
+        guard try StoreFile.isPresent(path) else { return nil }
         stateStoreCount += 1
         stateStoreBytes += Self.fileSize(path) + Self.fileSize(path + "-wal")
         let hasLog = Self.fileSize(path + "-wal") > 0

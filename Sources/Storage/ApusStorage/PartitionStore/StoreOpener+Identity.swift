@@ -11,7 +11,8 @@ extension StoreOpener {
     /// Loads the directory's identity. A single node also increments and saves its incarnation, or formats
     /// the directory if it has no identity yet. A cluster member's identity must already exist and match the
     /// configuration.
-    func loadOrCreateIdentity() throws(StoreError) -> StoreIdentity {
+    /// - Returns: the identity, and whether the directory had neither data nor a restored backup.
+    func loadOrCreateIdentity() throws(StoreError) -> (identity: StoreIdentity, isNew: Bool) {
         guard var identity = try storedIdentity() else {
             if let member = configuration.memberIdentity {
                 // Fail instead of reformatting, so that a wiped disk cannot rejoin the cluster under its old
@@ -30,7 +31,7 @@ extension StoreOpener {
         }
         if let member = configuration.memberIdentity {
             try check(identity, against: member)
-            return identity
+            return (identity, false)
         }
         guard identity.role == .alone else {
             throw .configuration(
@@ -53,7 +54,7 @@ extension StoreOpener {
         identity.incarnation.rawValue += 1
         identity = identity.marked(with: configuration.formatVersion)
         try StoreFile.replace(identityPath, with: IdentityFile.encode(identity))
-        return identity
+        return (identity, false)
     }
 
     private func storedIdentity() throws(StoreError) -> StoreIdentity? {
@@ -108,7 +109,7 @@ extension StoreOpener {
     /// Formats a new directory. The identity is written last, so a directory without one was never in use.
     private func format(
         _ identity: (HashRing) throws(StoreError) -> StoreIdentity
-    ) throws(StoreError) -> StoreIdentity {
+    ) throws(StoreError) -> (identity: StoreIdentity, isNew: Bool) {
         let restored = StagedBackup(directory: directory)
         let wanted = try restored.origin()
         let isUsed = try containsRecords()
@@ -142,6 +143,6 @@ extension StoreOpener {
             try restored.moveIntoPlace(parts: partitionsPath)
         }
         try StoreFile.replace(identityPath, with: IdentityFile.encode(made))
-        return made
+        return (made, wanted == nil)
     }
 }

@@ -27,7 +27,7 @@ struct StoreOpener {
         }
         try StoreFile.createDirectory(directory)
         let lock = if let lock { lock } else { try DirectoryLock(directory: directory) }
-        let identity = try loadOrCreateIdentity()
+        let (identity, isNew) = try loadOrCreateIdentity()
         let incoming = IncomingSnapshots(directory: directory + "/incoming", parts: partitionsPath)
         try incoming.removeIncompleteFiles()
         Ballast(configuration: configuration).adjust()
@@ -72,13 +72,14 @@ struct StoreOpener {
         let journalWriter = JournalWriter(
             writer: writer, ends: positions, applier: applier,
             failureLatch: failureLatch, polls: configuration.spinsBeforeSleep)
+        applier.setJournal(journalWriter)
         return PartitionStore(
             directory: directory, identity: identity, ends: ends, logs: logs, journalWriter: journalWriter,
             applier: applier,
             snapshots: SnapshotResources(
                 queue: SnapshotQueue(isStepped: configuration.isStepped), pins: pins, incoming: incoming,
                 chunkBytes: configuration.snapshotChunkBytes, random: configuration.random),
-            failureLatch: failureLatch, lock: lock, isStepped: configuration.isStepped)
+            failureLatch: failureLatch, lock: lock, isStepped: configuration.isStepped, isNew: isNew)
     }
 
     /// Opens the existing state stores.

@@ -196,14 +196,50 @@ package final class Connection {
     /// Whether the write-ahead log is empty or invalidated, so that the database file has all commits.
     func isLogEmpty() throws(SQLiteError) -> Bool {
         guard logPages == 0 else { return false }
+        var magic = [UInt8](repeating: 0, count: 4)
+        try readLog(into: &magic, at: 0)
+        return magic.allSatisfy { $0 == 0 }
+    }
+
+    /// Returns whether the first frames of the write-ahead log pass their checksums and belong to its header.
+    /// It needs the verifying VFS, which clears the salt of a frame that fails.
+    func hasIntactLog(frameCount: Int) throws(SQLiteError) -> Bool {
+        guard frameCount > 0 else { return true }
+        var header = [UInt8](repeating: 0, count: WALScan.headerBytes)
+        try readLog(into: &header, at: 0)
+        let salt: UInt64 = Self.salt(in: header, at: 16)
+        guard salt != 0 else { return false }
+        var frame = [UInt8](repeating: 0, count: WALScan.frameHeaderBytes + 4_096)
+        for index in 0..<frameCount {
+            let offset: Int = header.count + index * frame.count
+            try readLog(into: &frame, at: offset)
+            let frameSalt: UInt64 = Self.salt(in: frame, at: 8)
+            guard frameSalt == salt else { return false }
+        }
+        return true
+    }
+
+    private static func salt(in bytes: [UInt8], at offset: Int) -> UInt64 {
+        bytes.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: offset, as: UInt64.self) }
+    }
+
+    /// The observations of the verifying VFS. All fields are zero with any other VFS.
+    var readStatus: apus_read_status {
+        var status = apus_read_status()
+        sqlite3_file_control(handle, "main", Int32(apus_read_status_control), &status)
+        return status
+    }
+
+    /// Reads raw bytes from the write-ahead log. Bytes beyond its end are zeros.
+    private func readLog(into bytes: inout [UInt8], at offset: Int) throws(SQLiteError) {
         let log = try file(SQLITE_FCNTL_JOURNAL_POINTER)
-        var magic: UInt32 = 0
-        let code: Int32 = log.pointee.pMethods?.pointee.xRead(log, &magic, 4, 0) ?? SQLITE_OK
+        guard let read = log.pointee.pMethods?.pointee.xRead else { return }
+        let count = Int32(bytes.count)
+        let code: Int32 = read(log, &bytes, count, sqlite3_int64(offset))
         let shortRead: Int32 = SQLITE_IOERR | 2 << 8
         guard code == SQLITE_OK || code == shortRead else {
             throw SQLiteError(code, on: nil, operation: "read \(path)-wal")
         }
-        return magic == 0
     }
 
     /// Reserves room for checksums in the pages of a new, empty database.

@@ -6,7 +6,18 @@ enum {
     apus_page_trailer_bytes = 16,
     /// The `application_id` of a database with checksums: "Apus" in ASCII.
     apus_page_application_id = 0x41707573,
+    /// The file control that fills an `apus_read_status`.
+    apus_read_status_control = 0x41707501,
 };
+
+/// The results of a connection's reads of a database and its write-ahead log.
+typedef struct {
+    /// The number of log frames up to the last intact commit frame that was read as a whole, as in recovery.
+    int recovered_frames;
+    /// Whether the disk has failed a read, or a page has failed its checksum. SQLite reports some of these
+    /// errors with the same code as a malformed file.
+    int has_failed_read;
+} apus_read_status;
 
 /// Returns the name of a VFS that adds a checksum to each page that it writes, in the database and in its
 /// write-ahead log. Reading a changed, misplaced or missing page fails with `SQLITE_IOERR_DATA`.

@@ -140,8 +140,8 @@ package enum ActorText {
         // A single node serves every partition that is not damaged.
         guard let served = status.partitionsServed, served < status.partitions else { return nil }
         let advice: String = """
-            Their data is damaged; see the node's log. Restart the node in case the disk error was \
-            temporary. Otherwise, stop it and run `apus salvage`.
+            Their data is damaged; see the node's log. They recover automatically if the disk error is \
+            temporary. Otherwise, stop the node and run `apus salvage`.
             """
         return (status.partitions - served, advice)
     }

@@ -69,6 +69,9 @@ package enum ClusterText {
         if let count = cluster.partitionsLowOnDisk, count > 0 {
             parts.append(style(.red, "\(count) rejecting new data"))
         }
+        if let count = cluster.differingPartitions?.count {
+            parts.append(style(.red, "\(count) with differing replicas"))
+        }
         if let count = cluster.partitionsOffline, count > 0 { parts.append(style(.red, "\(count) offline")) }
         if let count = cluster.partitionsWithoutOwner, count > 0 {
             parts.append(style(.yellow, "\(count) without an owner"))

@@ -91,4 +91,19 @@ import Testing
         run(ticks: 110, [0, 0, 0], cuts: [(1, 2), (1, 3)])
         #expect(marked == [1])
     }
+
+    @Test("D225: a node whose damage keeps returning is marked, until it has had none for an hour")
+    mutating func failingDiskIsMarked() {
+        var meter = HealthMeter()
+        for (relapseCount, expected): (Int, [UInt64]) in [(1, []), (2, [3])] {
+            meter.recordDamage(relapseCount: relapseCount)
+            run(ticks: 170, [2, 2, meter.health])
+            #expect(marked == expected)
+        }
+        for _ in 1..<HealthMeter.damageMemoryTicks { meter.tick(late: .zero, waiting: nil) }
+        #expect(meter.isDiskFailing)
+        meter.tick(late: .zero, waiting: nil)
+        meter.recordDamage(relapseCount: 3)
+        #expect(meter.health == 0)
+    }
 }

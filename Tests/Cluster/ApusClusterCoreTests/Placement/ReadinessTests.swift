@@ -64,8 +64,10 @@ struct ReadinessTests {
             ])
         }
         #expect(fleet.map.nodes.allSatisfy { !fleet.map.hasCaughtUp($0.instance) })
+        #expect(!fleet.map.hasCaughtUp(cutOff.instance, lostPeers: [first]))
         fleet.run([.markSlow(second, true)])
         #expect(fleet.map.nodes.filter { !fleet.map.hasCaughtUp($0.instance) }.map(\.id) == [second])
+        #expect(fleet.map.hasCaughtUp(cutOff.instance, lostPeers: [first]))
     }
 
     @Test("A node without replicas is ready at once")

@@ -45,6 +45,12 @@ final class ModeledStore {
         _ = store.stepApplier(isRound: false)
     }
 
+    /// Ends a damaged partition's epoch, as a single node does.
+    func endEpoch(of partition: Int) {
+        store.endEpoch(Epoch(rawValue: logs[partition].epoch), ofDamaged: PartitionID(partition))
+        logs[partition].epoch += 1
+    }
+
     func checkpoint() {
         store.applier.requestCheckpoint(model.indices.map { PartitionID($0) })
         _ = store.stepApplier(isRound: false)

@@ -22,6 +22,7 @@ final class SalvageFixture {
 
     let scratch: Scratch = Scratch()
     private(set) var acknowledged: Contents = Contents()
+    private(set) var records: [SealedRecord] = []
     private var random: SplitMix64
     private var log: LogMaker = LogMaker(0)
     private var ids: [Int: UInt64] = [:]
@@ -31,17 +32,20 @@ final class SalvageFixture {
     /// - Parameters:
     ///   - crashes: whether the last records stay unapplied.
     ///   - trims: whether the journal deletes its older rows.
-    init(seed: UInt64, crashes: Bool, trims: Bool = true) throws {
+    init(seed: UInt64, crashes: Bool, trims: Bool = true, version: FormatVersion = .current) throws {
         random = SplitMix64(seed: seed)
         var configuration = StoreConfiguration.test(scratch.subpath("node"), partitions: 1)
         configuration.isStepped = true
+        configuration.formatVersion = version
         configuration.clock = { .zero }
         if trims { configuration.journalBytesMax = 96 << 10 }
         let store = try PartitionStore.open(configuration)
         try IdentityCopy.save(store.identity, in: configuration.directory)
         store.start(onDurable: { [weak store] in store?.commit($0) }, onFailure: { Issue.record($0) })
         for round in 0..<40 {
-            store.append((0..<(round < 36 ? 10 : 2)).map { _ in randomRecord() })
+            let batch: [SealedRecord] = (0..<(round < 36 ? 10 : 2)).map { _ in randomRecord() }
+            records += batch
+            store.append(batch)
             while store.stepJournal() {}
             if crashes, round >= 38 { continue }
             store.requestApply([Self.partition])
@@ -107,7 +111,8 @@ final class SalvageFixture {
         guard StoreFile.exists(path) else { return Contents() }
         let file = try StateFile(path: path, what: path)
         try file.checkIntegrity()
-        #expect(try file.searchTable() != nil)
+        let version: Int = try StateFile.version(of: file.connection, what: path)
+        if version >= FormatVersion.v3.rawValue { #expect(try file.searchTable() != nil) }
         var contents = Contents(inbox: try file.items(of: .partition, space: .inbox))
         for actor in try file.actors(kind: nil, limit: 999, after: nil) {
             let items = try [ItemSpace.history, .event, .blobChunk, .page].map {

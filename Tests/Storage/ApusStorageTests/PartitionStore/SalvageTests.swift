@@ -1,4 +1,5 @@
 import ApusBase
+import Foundation
 import TestTiers
 import Testing
 
@@ -137,5 +138,43 @@ struct SalvageTests {
         fixture.expectIntactOrNamed(result, "torn")
         #expect(!result.losses.mayLackUnnamedActors)
         #expect(result.losses.actors.count < fixture.acknowledged.actors.count / 2)
+    }
+
+    @Test(
+        "D107: without page checksums, lost blocks and files leave each actor intact or named",
+        arguments: TestTier.choose(quick: [FormatVersion.v5], system: [.v1, .v2, .v3, .v4, .v5]))
+    func olderFormatsAreSalvaged(version: FormatVersion) throws {
+        let fixture = try SalvageFixture(seed: UInt64(version.rawValue), crashes: true, version: version)
+        var random = SplitMix64(seed: UInt64(version.rawValue))
+        for file in Self.redundantFiles + Self.dataFiles {
+            for harm in [Harm.truncated, .deleted] {
+                let result = try fixture.salvage(damaging: file) { harm.apply(to: $0, &random) }
+                fixture.expectIntactOrNamed(result, "\(file), \(harm)")
+                if Self.redundantFiles.contains(file) { #expect(result.losses.isEmpty, "\(file), \(harm)") }
+            }
+        }
+        for name in ["sqlite_schema", "meta", "actor", "item", "sqlite_autoindex_actor_1"] {
+            // The first byte after the file header is the type of the page.
+            let offset: Int = max(100, try fixture.rootOffset(of: name))
+            let result = try fixture.salvage(damaging: Self.stateStore, flipping(offset))
+            fixture.expectIntactOrNamed(result, "\(name)")
+            #expect(!result.contents.actors.isEmpty, "\(name)")
+        }
+    }
+
+    @Test(
+        "A lost folder is reported even if the journal has no record of its partition",
+        arguments: [FormatVersion.v5, .current])
+    func lostFolderIsReported(version: FormatVersion) throws {
+        let scratch = Scratch()
+        let node = try ModeledStore(scratch.subpath("data")) { $0.formatVersion = version }
+        try node.write("k", in: 0)
+        try node.turnOverJournal(rows: 16)
+        try FileManager.default.removeItem(atPath: scratch.copy("data", to: "copy") + "/parts/0000")
+        var salvage = try DirectorySalvage(
+            directory: scratch.subpath("copy"), ring: node.store.identity.ring, version: version)
+        #expect(try salvage.salvage(PartitionID(0), into: scratch.subpath("0.db")).mayLackUnnamedActors)
+        // Older releases left no trace of such a partition, so it looks like the unused partitions 1 and 3.
+        #expect(salvage.warnings.contains { $0.contains("0001, 0003") } == (version < .v6))
     }
 }

@@ -81,7 +81,7 @@ extension Deployment {
         while true {
             if let failure { throw Violation("a node keeps running", failure) }
             // A damaged replica stays in the in-sync set until its owner learns of the damage.
-            let isIntact = await areReplicasIntact()
+            let isIntact = try await areReplicasIntact()
             var readyNodes = 0
             var body = [UInt8]()
             for port in ports {
@@ -99,12 +99,16 @@ extension Deployment {
         }
     }
 
-    private func areReplicasIntact() async -> Bool {
+    private func areReplicasIntact() async throws -> Bool {
         for port in ports {
             let caller = HTTPCaller(host: "127.0.0.1", port: port, token: Self.operatorToken)
             let reply = try? await caller.send(.GET, "/metrics")
             let metrics = String(decoding: reply?.body ?? [], as: UTF8.self)
             if !metrics.contains("\napus_replicas_damaged 0") { return false }
+            guard metrics.contains("\napus_replicas_differing 0") else {
+                throw Violation(
+                    "replicas have equal contents", "the node on port \(port) reports a difference")
+            }
         }
         return true
     }

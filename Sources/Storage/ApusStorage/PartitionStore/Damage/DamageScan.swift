@@ -8,9 +8,14 @@ struct DamageScan {
     /// The pause before each pass over all state stores.
     static let pauseRounds: Int = 15
 
-    private var storeIndex: Int = 0
-    private var nextPage: Int = 0
+    private(set) var storeIndex: Int
+    private(set) var nextPage: Int
     private var roundsToWait: Int = Self.pauseRounds
+
+    init(resuming position: ScanPosition = ScanPosition()) {
+        storeIndex = position.scannedPartition
+        nextPage = position.nextPage
+    }
 
     mutating func advance(_ stores: StateStoreSet) throws(StoreError) {
         guard roundsToWait == 0 else {

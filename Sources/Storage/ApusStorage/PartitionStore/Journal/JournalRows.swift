@@ -17,7 +17,7 @@ struct JournalRows {
     private let pins: JournalPins
     private let configuration: StoreConfiguration
     private var builder: BatchBuilder
-    private var retention: Retention
+    private(set) var retention: Retention
     private(set) var index: LogIndex
     let rowCache = RowCache(bytesMax: Self.rowCacheBytesMax)
     var now: Duration { configuration.clock() }

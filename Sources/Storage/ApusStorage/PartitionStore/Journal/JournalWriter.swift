@@ -13,6 +13,9 @@ final class JournalWriter: Sendable {
         /// The last position appended, by partition.
         var endPositions: [LogPosition]
         var reads: [ReadRequest] = []
+        var retainedReads: [RetainedRead] = []
+        /// The last ended epoch of each partition that a single node has stopped serving.
+        var endedEpochs: [PartitionID: Epoch]?
         /// Whether the writer has stopped and serves no more reads.
         var isStopped = false
         var isAsleep = false
@@ -25,6 +28,11 @@ final class JournalWriter: Sendable {
         var position: LogPosition
         var bytesMax: Int
         var reply: @Sendable ([LogRecord]?) -> Void
+    }
+
+    fileprivate struct RetainedRead: Sendable {
+        var start: DurableMark
+        var reply: @Sendable (Result<[LogRecord], StoreError>) -> Void
     }
 
     private let workQueue: Mutex<WorkQueue>
@@ -61,11 +69,29 @@ final class JournalWriter: Sendable {
     func append(_ records: [SealedRecord]) {
         applier.addBacklog(records.reduce(0) { $0 + $1.bytes.count })
         let mustWake = workQueue.withLock { workQueue in
-            for record in records { workQueue.add(record) }
+            if let ended = workQueue.endedEpochs {
+                let droppedBytes: Int = workQueue.add(records, after: ended)
+                applier.addBacklog(-droppedBytes)
+            } else {
+                for record in records { workQueue.add(record) }
+            }
             defer { workQueue.isAsleep = false }
             return workQueue.isAsleep
         }
         if mustWake { wakeSignal.signal() }
+    }
+
+    /// Makes `append` drop a partition's records of this and earlier epochs from now on.
+    func endEpoch(_ epoch: Epoch, of partition: PartitionID) {
+        workQueue.withLock { workQueue in
+            var ended: [PartitionID: Epoch] = workQueue.endedEpochs ?? [:]
+            ended[partition] = epoch
+            workQueue.endedEpochs = ended
+        }
+    }
+
+    func appendedPosition(of partition: PartitionID) -> LogPosition {
+        workQueue.withLock { $0.endPositions[Int(partition.rawValue)] }
     }
 
     /// Queues one batch of replica writes, and returns whether the caller must call `wake()`.
@@ -104,6 +130,14 @@ final class JournalWriter: Sendable {
 
     /// Queues a read. The journal thread performs it between two commits and calls its `reply`.
     func read(_ read: ReadRequest) { if !enqueueUnlessStopped({ $0.reads.append(read) }) { read.reply(nil) } }
+
+    /// Queues a read of all retained records after `start`. It needs no index, and an error does not stop the
+    /// store. `reply` is not called if the writer stops.
+    func readRetained(
+        after start: DurableMark, reply: @escaping @Sendable (Result<[LogRecord], StoreError>) -> Void
+    ) {
+        _ = enqueueUnlessStopped { $0.retainedReads.append(RetainedRead(start: start, reply: reply)) }
+    }
 
     private func enqueueUnlessStopped(_ add: (inout WorkQueue) -> Void) -> Bool {
         let (mustWake, isEnded) = workQueue.withLock { workQueue in
@@ -192,13 +226,18 @@ final class JournalWriter: Sendable {
         }
         work.dequeuedEntries.removeAll(keepingCapacity: work.dequeuedEntries.capacity < 65_536)
         work.nextIndex = 0
-        let (isClosing, read) = workQueue.withLock { workQueue in
+        let (isClosing, read, retainedRead) = workQueue.withLock { workQueue in
             swap(&workQueue.entries, &work.dequeuedEntries)
             work.batches = workQueue.batches
             workQueue.batches.removeAll()
             let read = workQueue.reads.isEmpty ? nil : workQueue.reads.removeFirst()
-            workQueue.isAsleep = work.dequeuedEntries.isEmpty && read == nil
-            return (workQueue.isClosing, read)
+            let retainedRead: RetainedRead? = read == nil ? workQueue.retainedReads.popLast() : nil
+            workQueue.isAsleep = work.dequeuedEntries.isEmpty && read == nil && retainedRead == nil
+            return (workQueue.isClosing, read, retainedRead)
+        }
+        if let retainedRead {
+            serve(retainedRead, work.writer)
+            return .worked
         }
         // Serve only one read per step, so that a queue of reads does not delay the next commit.
         if let read {
@@ -241,6 +280,14 @@ final class JournalWriter: Sendable {
         }
     }
 
+    private func serve(_ read: RetainedRead, _ writer: JournalRows) {
+        do throws(StoreError) {
+            read.reply(.success(try writer.records(after: read.start, in: writer.retention.groups)))
+        } catch {
+            read.reply(.failure(error))
+        }
+    }
+
     /// Syncs the witness and closes the journal. Call after the thread has ended.
     func close() throws(StoreError) {
         try threadState.withLock { (work) throws(StoreError) in
@@ -261,6 +308,19 @@ final class JournalWriter: Sendable {
 }
 
 extension JournalWriter.WorkQueue {
+    /// Adds the records of later epochs, and returns the size of the others.
+    fileprivate mutating func add(_ records: [SealedRecord], after ended: [PartitionID: Epoch]) -> Int {
+        var droppedBytes: Int = 0
+        for record in records {
+            if let epoch = ended[record.partition], record.epoch <= epoch {
+                droppedBytes += record.bytes.count
+            } else {
+                add(record)
+            }
+        }
+        return droppedBytes
+    }
+
     fileprivate mutating func add(_ record: SealedRecord) {
         let index = Int(record.partition.rawValue)
         // Fail fast on a gap or duplicate, which would otherwise surface as corruption at the next start

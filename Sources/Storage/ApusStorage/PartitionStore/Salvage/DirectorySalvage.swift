@@ -17,6 +17,24 @@ package struct DirectorySalvage {
         self.version = version
         journal = try SalvagedJournal(directory: directory + "/lanes/0", partitionCount: ring.partitionCount)
         warnings = journal.faults
+        // From format version 6, the journal always mentions each partition that has data (D102).
+        let mentionsAllPartitions: Bool = !journal.isTrimmed || version.map { $0 >= .v6 } == true
+        if !mentionsAllPartitions { warnOfAbsentPartitions() }
+    }
+
+    private mutating func warnOfAbsentPartitions() {
+        let absent: [Int] = journal.logs.indices.filter {
+            journal.logs[$0].end == .zero && !StoreFile.exists(home(of: PartitionID($0)))
+        }
+        guard !absent.isEmpty else { return }
+        let names: String = absent.prefix(8).map { StateStore.name(of: PartitionID($0)) }.joined(
+            separator: ", ")
+        warnings.append(
+            """
+            \(directory)/parts has no folder for \(absent.count) of \(journal.logs.count) partitions \
+            (first: \(names)); below format version 6, a lost folder looks like an unused partition, so \
+            compare with a backup
+            """)
     }
 
     /// Reads a small file. Unreadable blocks are returned as zeros.

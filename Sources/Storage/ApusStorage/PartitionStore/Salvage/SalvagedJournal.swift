@@ -11,16 +11,22 @@ struct SalvagedJournal {
     private(set) var logs: [SalvagedLog]
     /// A description of each problem found.
     private(set) var faults: [String] = []
+    /// Whether the witness is intact, without which a loss of the last rows is undetected.
+    let hasWitness: Bool
+    /// Whether the journal has ever deleted rows.
+    let isTrimmed: Bool
 
     init(directory: String, partitionCount: Int) throws {
         logs = Array(repeating: SalvagedLog(), count: partitionCount)
         let rows: [UInt64: Row] = try Self.readRows(directory + "/journal.db")
         let witness = Witness(try RawFile(path: directory + "/witness").read(0..<Witness.byteCount))
+        hasWitness = witness != nil
         if witness == nil {
             faults.append("the witness is damaged, so a loss at the end of the journal would be undetected")
         }
         let newest: BatchHeader? = rows.keys.max().flatMap { rows[$0]?.header }
         var expected: UInt64 = newest?.oldestSequence ?? 1
+        isTrimmed = expected > 1
         // Free pages can still contain deleted rows.
         for (sequence, row) in rows.filter({ $0.key >= expected }).sorted(by: { $0.key < $1.key }) {
             if sequence > expected { recordLoss(of: "rows \(expected) to \(sequence - 1)") }
@@ -72,6 +78,7 @@ struct SalvagedJournal {
                     logs[try index(of: header.partition)].append(header, hash: hash, Array(row.bytes[bytes]))
                 case .control(let control):
                     if let end = control.end { logs[try index(of: control.partition)].truncate(after: end) }
+                    if case .reset = control.kind { logs[try index(of: control.partition)].recordSnapshot() }
                 }
             }
         } catch { throw .unreadableRow(row.bytes, sequence: row.header.sequence, error) }

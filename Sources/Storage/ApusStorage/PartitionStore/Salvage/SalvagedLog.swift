@@ -19,23 +19,30 @@ struct SalvagedLog {
     /// Whether no lost row can have extended the log beyond `end`.
     private(set) var isEndCertain: Bool = true
     private(set) var hasLostRows: Bool = false
+    /// The log's last record, unless a lost row or a snapshot may have replaced or followed it.
+    private(set) var certainLastRecord: LogEnd?
 
     mutating func append(_ header: JournalRecord.Header, hash: UInt64, _ bytes: [UInt8]) {
         while let last = records.last, last.end.position >= header.position { records.removeLast() }
         let mark = LogEnd(epoch: header.epoch, position: header.position, hash: hash, time: header.time)
         records.append(Record(end: mark, previousHash: header.previousHash, bytes: bytes))
         truncate(after: header.position)
+        certainLastRecord = mark
     }
 
     mutating func truncate(after position: LogPosition) {
         while let last = records.last, last.end.position > position { records.removeLast() }
         end = position
         isEndCertain = true
+        if certainLastRecord?.position != position { certainLastRecord = nil }
     }
+
+    mutating func recordSnapshot() { certainLastRecord = nil }
 
     mutating func recordLostRow() {
         isEndCertain = false
         hasLostRows = true
+        certainLastRecord = nil
     }
 
     /// Splits the records into unbroken hash chains.

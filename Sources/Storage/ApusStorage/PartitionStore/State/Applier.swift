@@ -48,7 +48,10 @@ final class Applier: Sendable {
     private let lock: DirectoryLock
     private let journalFiles: WatchedFiles
     private let templates: StateTemplates
-    private let scan: Mutex<DamageScan> = Mutex(DamageScan())
+    private let scan: Mutex<DamageScan>
+    let scanPosition: ScanPositionFile
+    private let recovery: Mutex<DamageRecovery>
+    let digests: DigestRequests = DigestRequests()
     private let migrations: Mutex<MigrationSchedule> = Mutex(MigrationSchedule())
     private let incoming: IncomingSnapshots
     private let interval: Duration
@@ -69,6 +72,9 @@ final class Applier: Sendable {
         self.templates = templates
         self.incoming = incoming
         self.failureLatch = failureLatch
+        scanPosition = ScanPositionFile(directory: configuration.directory, partitionCount: tables.count)
+        scan = Mutex(DamageScan(resuming: scanPosition.current))
+        recovery = Mutex(DamageRecovery(configuration))
         clock = configuration.clock
         interval = configuration.applyInterval
         recordsMax = configuration.applyRecordsMax
@@ -158,6 +164,8 @@ final class Applier: Sendable {
         }
     }
 
+    func setJournal(_ journal: JournalWriter) { recovery.withLock { $0.journal = journal } }
+
     func setOnApplied(_ notify: @escaping @Sendable ([DurableMark]) -> Void) {
         progress.withLock { $0.onApplied = notify }
     }
@@ -200,7 +208,8 @@ final class Applier: Sendable {
             case .idle:
                 let next = min(
                     nextRound, reclaimer.withLock { $0.nextStepTime } ?? nextRound,
-                    migrations.withLock { $0.nextStepTime } ?? nextRound)
+                    migrations.withLock { $0.nextStepTime } ?? nextRound,
+                    recovery.withLock { $0.nextStepTime } ?? nextRound)
                 wakeSignal.wait(atMost: max(.zero, next - clock()))
             case .ended: return
             }
@@ -232,7 +241,8 @@ final class Applier: Sendable {
                 if let lostPath { throw StoreError.damaged(what: lostPath, detail: WatchedFiles.lossDetail) }
                 try reclaim(isRound: isRound)
                 try addChecksums(isRound: isRound)
-                if isRound { try scan.withLock { (scan) throws(StoreError) in try scan.advance(storeSet) } }
+                try recovery.withLock { (recovery) throws(StoreError) in try recovery.advance(self) }
+                if isRound { try advanceScan() }
             }
         } catch {
             failureLatch.fail(error)
@@ -269,7 +279,7 @@ final class Applier: Sendable {
             } catch {
                 guard case .partitionDamaged = error else { throw error }
                 // The records stay in the journal, but must not slow down the other partitions.
-                removeBacklog(queue.withLock { $0.take(index, recordsMax: .max) })
+                skipCommittedRecords(of: PartitionID(index))
             }
             reclaimer.withLock { $0.recordChange(of: index) }
             storeSet.closeIdle()
@@ -295,7 +305,8 @@ final class Applier: Sendable {
         var logBytes = 0
         let limit = disk.isLow() ? min(recordsMax, Self.lowDiskRecordsMax) : recordsMax
         while true {
-            let records = queue.withLock { $0.take(index, recordsMax: limit) }
+            let countMax: Int = digests.isEmpty ? limit : min(limit, serveDigest(of: index))
+            let records = queue.withLock { $0.take(index, recordsMax: countMax) }
             guard let last = records.last else { break }
             defer { removeBacklog(records) }
             if limit < recordsMax, logBytes > logBytesMax {
@@ -315,6 +326,39 @@ final class Applier: Sendable {
 
     private func removeBacklog(_ records: ArraySlice<SealedRecord>) {
         backlog.subtract(records.reduce(0) { $0 + $1.bytes.count }, ordering: .relaxed)
+    }
+
+    private func serveDigest(of index: Int) -> Int {
+        digests.serve(storeSet[index], at: appliedPosition(PartitionID(index)))
+    }
+
+    private func advanceScan() throws(StoreError) {
+        try scan.withLock { (scan) throws(StoreError) in
+            try scan.advance(storeSet)
+            scanPosition.update(from: scan)
+        }
+        if scanPosition.isSaveDue { scanPosition.save(version: storeSet.markedVersion) }
+        requestApply(digests.endRound())
+    }
+
+    /// Discards the queued, committed records of a damaged partition.
+    /// - Returns: the position after which the queue continues.
+    @discardableResult
+    func skipCommittedRecords(of partition: PartitionID) -> LogPosition {
+        queue.withLock { queue in
+            removeBacklog(queue.take(Int(partition.rawValue), recordsMax: .max))
+            return queue.takenPosition(Int(partition.rawValue))
+        }
+    }
+
+    func isReceivingSnapshot(_ partition: PartitionID) -> Bool { incoming.isInProgress(partition) }
+
+    /// Records the position up to which a recovered state store is applied and checkpointed.
+    func recordRecovery(of partition: PartitionID, at position: LogPosition) {
+        progress.withLock { progress in
+            progress.appliedPositions[Int(partition.rawValue)] = position
+            progress.syncedPositions[Int(partition.rawValue)] = position
+        }
     }
 
     /// Performs one migration step in the next state store without page checksums.

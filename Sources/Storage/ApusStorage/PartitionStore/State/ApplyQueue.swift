@@ -10,6 +10,8 @@ struct ApplyQueue {
         var head = 0
         var bytes = 0
         var commitPosition: LogPosition
+        /// The position that precedes the queued records.
+        var takenPosition: LogPosition
         /// Truncations that were appended and are not durable yet.
         var pendingTruncations: [LogPosition] = []
         /// A snapshot that must be installed before more records are applied.
@@ -59,7 +61,7 @@ struct ApplyQueue {
     /// urgent once `urgentBytes` of its records are queued.
     init(applied: [LogPosition], urgentBytes: Int) {
         self.urgentBytes = urgentBytes
-        slots = applied.map { Slot(commitPosition: $0) }
+        slots = applied.map { Slot(commitPosition: $0, takenPosition: $0) }
     }
 
     /// Queues records that have become durable, and processes the truncations and snapshot resets among
@@ -126,6 +128,7 @@ struct ApplyQueue {
         slots[index].head = 0
         slots[index].bytes = 0
         slots[index].commitPosition = reset.mark.position
+        slots[index].takenPosition = reset.mark.position
         slots[index].pendingReset = reset
         return bytes
     }
@@ -199,6 +202,8 @@ struct ApplyQueue {
 
     func committedPosition(_ index: Int) -> LogPosition { slots[index].commitPosition }
 
+    func takenPosition(_ index: Int) -> LogPosition { slots[index].takenPosition }
+
     /// Extends an applied position over the committed records that directly follow it and only start epochs.
     func readablePosition(_ index: Int, applied: LogPosition) -> LogPosition {
         let slot = slots[index]
@@ -236,6 +241,7 @@ struct ApplyQueue {
             end += 1
         }
         let taken = slot.records[slot.head..<end]
+        slots[index].takenPosition.rawValue += UInt64(taken.count)
         slots[index].bytes -= taken.reduce(0) { $0 + $1.bytes.count }
         if end == slot.records.count {
             slots[index].records = []

@@ -7,6 +7,15 @@ import CApusVFS
 /// Commits are not synced (`synchronous=NORMAL`). A power failure may lose the latest transactions, but the
 /// journal still has their records.
 final class StateFile {
+    enum CheckpointFailure {
+        /// The write-ahead log failed its verification, and no page was copied.
+        case damagedLog
+        /// A read failed after some pages may have been copied. The whole log can complete the checkpoint.
+        case unreadableLog
+        /// Any other error occurred after some pages may have been copied.
+        case partial
+    }
+
     let connection: Connection
     let path: String
     let errorSubject: String
@@ -15,8 +24,10 @@ final class StateFile {
     private(set) var appliedEnd: LogEnd
     /// Whether the `database` and `page` tables are known to exist.
     var hasDatabaseTables = false
-    /// Whether a checkpoint has failed, possibly after it copied some pages. Read errors do not count.
-    private(set) var isPartlyCheckpointed: Bool = false
+    /// Why the last checkpoint failed, if it did.
+    private(set) var checkpointFailure: CheckpointFailure?
+    /// The number of frames that SQLite recovered from the write-ahead log, until they are checkpointed.
+    private var recoveredFrameCount: Int = 0
     /// Whether the file has a search index, or nil if this has not been checked yet.
     private var isIndexed: Bool?
 
@@ -107,6 +118,7 @@ final class StateFile {
                     rawValue: try UInt64(bitPattern: meta.integer(at: 1)).validatedCounter("its position")),
                 hash: UInt64(bitPattern: meta.integer(at: 2)), time: UInt64(bitPattern: meta.integer(at: 3)))
             meta.reset()
+            recoveredFrameCount = Int(connection.readStatus.recovered_frames)
             connection.releaseMemory()
         } catch let error as SQLiteError {
             throw StoreError(error, what: what, path: path)
@@ -157,21 +169,41 @@ final class StateFile {
     /// - Returns: whether the whole write-ahead log was copied to the database file.
     @discardableResult
     func checkpoint(emptying: Bool = false) throws(StoreError) -> Bool {
-        try mappingErrors { () throws(SQLiteError) in
+        try verifyLogFrames()
+        return try mappingErrors { () throws(SQLiteError) in
             let isWhole: Bool
             do throws(SQLiteError) {
                 isWhole = try connection.checkpoint(emptying: emptying)
             } catch {
-                // After a read error, the next start either recovers the whole log or fails to read it again.
-                if !error.isUnreadablePage { isPartlyCheckpointed = true }
+                if !isPartlyCheckpointed {
+                    checkpointFailure = error.isUnreadablePage ? .unreadableLog : .partial
+                }
                 throw error
             }
-            isPartlyCheckpointed = false
+            checkpointFailure = nil
+            if isWhole { recoveredFrameCount = 0 }
             // If a copied log were damaged later, SQLite would lay its first frames over newer pages (D102).
             if isWhole { try connection.invalidateLog() }
             return isWhole
         }
     }
+
+    /// Throws if a checkpoint would stop at a damaged frame, and leave the file neither old nor new (D221).
+    private func verifyLogFrames() throws(StoreError) {
+        guard hasChecksums else { return }
+        let frameCount: Int = connection.logPages > 0 ? connection.logPages : recoveredFrameCount
+        let isIntact: Bool = try mappingErrors { () throws(SQLiteError) in
+            try connection.hasIntactLog(frameCount: frameCount)
+        }
+        if isIntact { return }
+        if checkpointFailure == nil { checkpointFailure = .damagedLog }
+        throw .damaged(what: errorSubject, detail: "its write-ahead log has a wrong checksum")
+    }
+
+    var isPartlyCheckpointed: Bool { checkpointFailure == .partial }
+
+    /// Whether the disk has returned an error or wrong bytes, as opposed to valid pages with wrong contents.
+    var hasFailedRead: Bool { checkpointFailure == .damagedLog || connection.readStatus.has_failed_read != 0 }
 
     /// The bytes in the write-ahead log that may not be checkpointed yet.
     var walBytes: Int { connection.logPages * 4_096 }

@@ -7,7 +7,7 @@ import Synchronization
 /// The applier thread writes to it, and any thread may read. One lock serializes access, so a reader waits
 /// for other readers and for at most one apply transaction.
 final class StateStore: Sendable {
-    private struct Contents {
+    struct Contents {
         var file: StateFile?
         /// The files on disk that `file` has open.
         var openFiles: WatchedFiles?
@@ -33,15 +33,21 @@ final class StateStore: Sendable {
         /// Whether the file is known to have page checksums.
         var hasChecksums: Bool = false
         var migration: ChecksumMigration?
+        /// Whether the file failed to open at the start, so that the journal was read without its position.
+        var isUnknownToJournal: Bool = false
+        /// Whether `DamageRecovery` can prove that the current damage has passed.
+        var mayRecover: Bool = false
+        /// Whether the database file has pages of an unfinished checkpoint.
+        var needsWholeLog: Bool = false
 
         /// Whether checkpoints are suspended.
         var isFrozen: Bool { image?.isHeld == true || migration != nil }
     }
 
     let partition: PartitionID
-    private let directory: String
-    private let contents = Mutex(Contents())
-    private let sharedUsage: StateStoreUsage
+    let directory: String
+    let contents = Mutex(Contents())
+    let sharedUsage: StateStoreUsage
     /// The value of `sharedUsage.clock` at the last use, or 0 while the file is closed.
     private let lastUse = Atomic<UInt64>(0)
 
@@ -61,18 +67,21 @@ final class StateStore: Sendable {
     /// Opens the file if it exists, and returns its last applied record.
     func openIfPresent() throws(StoreError) -> LogEnd {
         try access { (contents) throws(StoreError) in
-            guard StoreFile.exists(path) else { return .empty }
+            guard try StoreFile.isPresent(path) else { return .empty }
             // The previous process may not have synced the directory entry.
             contents.needsDirectorySync = true
             contents.isPresent = true
-            if DamageMarker.torn.exists(in: directory) { throw damage(DamageMarker.tornDetail) }
-            let checkpointed: LogPosition? = StateFile.checkpointedPosition(at: path)
-            guard let file = try ensureOpen(&contents) else { return .empty }
-            try file.verifyLog(continues: checkpointed)
+            contents.isUnknownToJournal = true
+            if StoreFile.exists(differenceMarkerPath) { sharedUsage.damage.setDiffers(true, partition) }
+            // A second attempt is much cheaper than the restart that this store would otherwise need.
+            var opened: StateFile? = try? reopen(&contents)
+            if opened == nil { opened = try reopen(&contents) }
+            guard let file = opened else { return .empty }
             if DamageMarker.damaged.exists(in: directory) {
                 try file.checkIntegrity()
                 try DamageMarker.removeAll(in: directory)
             }
+            contents.isUnknownToJournal = false
             contents.hasChecksums = file.hasChecksums
             if !contents.hasChecksums { ChecksumMigration.removeTarget(for: path) }
             return file.appliedEnd
@@ -152,7 +161,7 @@ final class StateStore: Sendable {
 
     /// Checkpoints the file and syncs its directory entry.
     /// - Returns: whether the checkpoint was complete.
-    private func checkpointAndSync(_ file: StateFile, _ contents: inout Contents) throws(StoreError) -> Bool {
+    func checkpointAndSync(_ file: StateFile, _ contents: inout Contents) throws(StoreError) -> Bool {
         let isWhole = try file.checkpoint()
         if contents.needsDirectorySync {
             try StoreFile.syncDirectory(directory)
@@ -297,13 +306,14 @@ final class StateStore: Sendable {
             if isEmpty { try StoreFile.remove(path) }
             contents = Contents(isPresent: !isEmpty, isShutDown: contents.isShutDown)
             sharedUsage.damage.recordReplacement(of: partition)
+            sharedUsage.damage.setDiffers(false, partition)
         }
     }
 
     // MARK: Damage
 
     /// Runs `body` under the lock. If it finds damage, this and all later calls throw `.partitionDamaged`.
-    private func access<Result: Sendable>(
+    func access<Result: Sendable>(
         _ body: (inout Contents) throws(StoreError) -> Result
     ) throws(StoreError) -> Result {
         try contents.withLock { (contents) throws(StoreError) in
@@ -312,66 +322,6 @@ final class StateStore: Sendable {
             }
             do throws(StoreError) { return try body(&contents) } catch { throw isolate(error, &contents) }
         }
-    }
-
-    func markDamaged(_ detail: String) { contents.withLock { _ = isolate(damage(detail), &$0) } }
-
-    /// Takes the state store out of service if `error` reports damage, and returns the error for the caller.
-    private func isolate(_ error: StoreError, _ contents: inout Contents) -> StoreError {
-        guard case .damaged(_, let detail) = error else { return error }
-        sharedUsage.damage.add(partition, reason: detail)
-        let marker: DamageMarker = contents.file?.isPartlyCheckpointed == true ? .torn : .damaged
-        // The write may fail, because the disk is faulty or the directory is missing.
-        try? StoreFile.replace(marker.path(in: directory), with: [])
-        release(&contents)
-        return .partitionDamaged(partition, detail: detail)
-    }
-
-    private func damage(_ detail: String) -> StoreError { .damaged(what: errorSubject, detail: detail) }
-
-    /// Throws if the file is missing or empty. SQLite would delete the write-ahead log of an empty file.
-    private func requireFile() throws(StoreError) {
-        var status = stat()
-        let isLost: Bool = stat(path, &status) == 0 ? status.st_size == 0 : errno == ENOENT
-        if isLost { throw damage("its file is missing or empty") }
-    }
-
-    /// Verifies some pages, and returns the file's number of pages, or 0 if it cannot be read now.
-    func scan(_ pages: Range<Int>) throws(StoreError) -> Int {
-        try access { (contents) throws(StoreError) in
-            guard contents.isPresent, !contents.isFrozen else { return 0 }
-            try requireFile()
-            try closeIfFileIsLost(&contents)
-            let wasClosed: Bool = contents.file == nil
-            let wasLocked: Bool = contents.lock != nil
-            defer {
-                if wasClosed, contents.file?.isPartlyCheckpointed != true {
-                    close(&contents, staysLocked: wasLocked)
-                }
-            }
-            if pages.lowerBound == 0 {
-                // Reopen an idle file to verify its write-ahead log. Checkpoints verify that of a busy one.
-                let position: LogPosition? = contents.file?.appliedEnd.position
-                if position == contents.scannedPosition { close(&contents) }
-                contents.scannedPosition = position
-            }
-            do throws(StoreError) {
-                return try ensureOpen(&contents)?.verifyPages(pages) ?? 0
-            } catch {
-                if error.isTransient { return 0 }
-                guard let file = contents.file else { throw error }
-                try file.checkpoint()
-                return try file.verifyPages(pages)
-            }
-        }
-    }
-
-    /// Saves the changes in a deleted write-ahead log, which is still readable while it is open (D106). The
-    /// next access reopens the file, and detects any loss.
-    private func closeIfFileIsLost(_ contents: inout Contents) throws(StoreError) {
-        guard let file = contents.file, contents.openFiles?.firstLostPath() != nil else { return }
-        _ = try checkpointAndSync(file, &contents)
-        close(&contents)
     }
 
     /// Takes one step towards giving the file page checksums. Returns false if it has them or must wait.
@@ -422,7 +372,7 @@ final class StateStore: Sendable {
 
     // MARK: Opening and closing
 
-    private func release(_ contents: inout Contents) {
+    func release(_ contents: inout Contents) {
         contents.image?.invalidate()
         contents.image = nil
         cancelMigration(&contents)
@@ -453,7 +403,7 @@ final class StateStore: Sendable {
         return time == 0 ? nil : time
     }
 
-    private func close(_ contents: inout Contents, staysLocked: Bool = false) {
+    func close(_ contents: inout Contents, staysLocked: Bool = false) {
         if !staysLocked { contents.lock = nil }
         guard let position = contents.file?.appliedEnd.position else { return }
         contents.closedPosition = position
@@ -463,7 +413,7 @@ final class StateStore: Sendable {
         sharedUsage.openCount.subtract(1, ordering: .relaxed)
     }
 
-    private func ensureOpen(_ contents: inout Contents) throws(StoreError) -> StateFile? {
+    func ensureOpen(_ contents: inout Contents) throws(StoreError) -> StateFile? {
         guard !contents.isShutDown else { throw .closed }
         guard contents.isPresent else { return nil }
         if contents.file == nil {
@@ -495,5 +445,5 @@ final class StateStore: Sendable {
         contents.needsDirectorySync = true
     }
 
-    private var errorSubject: String { "partition \(partition.rawValue) (\(path))" }
+    var errorSubject: String { "partition \(partition.rawValue) (\(path))" }
 }

@@ -1,0 +1,35 @@
+import ApusBase
+
+/// The store's part in the comparison of replicas. No method waits for the disk.
+extension PartitionStore {
+    /// Hashes the range after `cursor` when the state store has applied exactly the records up to `position`.
+    ///
+    /// `reply` runs on an applier thread. It is not called if the state store is unreadable, has passed the
+    /// position, or does not reach it soon.
+    package func requestDigest(
+        of partition: PartitionID, at position: LogPosition, after cursor: [UInt8],
+        reply: @escaping @Sendable (ContentDigest) -> Void
+    ) throws(WireError) {
+        let request = DigestRequests.Request(position: position, cursor: try .decode(cursor), reply: reply)
+        applier.digests.add(request, for: partition)
+        applier.requestApply([partition])
+    }
+
+    /// Records whether a partition differs from another replica. `onFailure` is called if a restart would
+    /// forget the change.
+    package func setDiffers(
+        _ differs: Bool, _ partition: PartitionID, onFailure: @escaping @Sendable (StoreError) -> Void
+    ) {
+        let store: StateStore = applier.storeSet[Int(partition.rawValue)]
+        snapshots.queue.async {
+            do throws(StoreError) { try store.setDiffers(differs) } catch { onFailure(error) }
+        }
+    }
+
+    package var scanPosition: ScanPosition { applier.scanPosition.current }
+
+    /// Records where the comparison continues after a restart.
+    package func recordComparison(of partition: PartitionID, after cursor: [UInt8]) {
+        applier.scanPosition.update(comparedPartition: partition, cursor: cursor)
+    }
+}
