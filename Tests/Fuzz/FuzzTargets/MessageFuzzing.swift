@@ -54,6 +54,7 @@ extension FuzzTarget {
         let value = Array(bytes.dropFirst(1 + count))
         var inbox = InboxCore()
         try? inbox.restore(id: id, value: value)
+        _ = try? MessageEra.decode(outboxItem: id, body: value)
         var outbox = OutboxCore()
         guard (try? outbox.restore(id: id, value: value)) != nil else { return nil }
         let shipments = outbox.streamsNeedingPages.compactMap { stream in
@@ -127,6 +128,7 @@ extension FuzzTarget {
             _ = outbox.handleResult(result, of: shipment.stream, attempt: shipment.attempt, now: 1)
         }
         outbox.trim().forEach(keep)
+        items.append((MessageEra.itemID, MessageEra(ofNumber: 1 << 50).encoded()))
         var inbox = InboxCore()
         keep(inbox.markApplied(1 << 40, from: PartitionID(rawValue: 3), .answer))
         return items.map { [UInt8($0.id.count)] + $0.id + $0.value }

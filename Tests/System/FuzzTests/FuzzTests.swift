@@ -107,6 +107,7 @@ struct FuzzTests {
         "ApusActorCore/Mailbox/ActionTurn": "ActionTurn",
         "ApusActorCore/Mailbox/Messages/ActorMessage": "ActorMessage",
         "ApusActorCore/Mailbox/Messages/MessageBatch": "MessageBatch",
+        "ApusBase/Identifiers/MessageEra": "MessageStreams",
         "ApusActorCore/Mailbox/Messages/OutboxCore": "MessageStreams",
         "ApusActorCore/Mailbox/Messages/InboxCore": "MessageStreams",
         "ApusActorCore/Mailbox/Messages/UndeliveredMessages": "UndeliveredMessage",

@@ -96,6 +96,14 @@ final class Inbox {
     }
 
     private func reportLoss(before batch: MessageBatch) {
+        let lostBySource = core.countLostBySource(before: batch)
+        if lostBySource > 0 {
+            shard.logger.error(
+                """
+                partition \(batch.destination.rawValue) received \(lostBySource) messages that partition \
+                \(batch.source.rawValue) has no record of; the sender's log has lost records
+                """)
+        }
         let lost = core.lostCount(before: batch)
         guard lost > 0 else { return }
         shard.logger.error(

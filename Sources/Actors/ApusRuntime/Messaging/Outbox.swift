@@ -18,7 +18,7 @@ final class Outbox {
 
     private unowned let partition: OwnedPartition
     private let shard: Shard
-    private var core = OutboxCore()
+    private var core: OutboxCore = OutboxCore() { didSet { updateBudget() } }
     /// The part of the shard's budget that this outbox uses.
     private var chargedUsage: OutboxBudget.Usage = OutboxBudget.Usage()
     /// The streams that wait for memory or for the state store before their next page is read.
@@ -51,7 +51,6 @@ final class Outbox {
     func end() {
         core = OutboxCore()
         acknowledgementWaiters = []
-        updateBudget()
     }
 
     private func updateBudget() {
@@ -99,10 +98,11 @@ final class Outbox {
             !message.isResponse && !message.target.isLimit && shard.kinds[message.target.kind.name] == nil
             && shard.store.formatVersion >= .v4
         let destination = shard.ring.partition(of: message.target)
+        let era: MessageEra =
+            shard.store.formatVersion >= .v7 ? MessageEra(of: partition.epoch, first: core.firstEra) : .zero
         let (number, operation) = core.post(
-            message, to: destination, at: partition.position.next,
+            message, to: destination, at: partition.position.next, era: era,
             fitsInMemory: shard.courier.budget.hasRoom(for: message.byteCount))
-        updateBudget()
         let isUnawaited: Bool = message.isSend || message.isOneWay
         if isUnawaited, !message.target.isLimit, !core.hasRoom(for: 0, 0, to: destination) {
             overflows[destination, default: [:]][message.actorID] = message.target
@@ -139,7 +139,6 @@ final class Outbox {
     /// Removes the messages of a record that was rejected.
     func withdraw() {
         core.withdraw(at: partition.position.next)
-        updateBudget()
     }
 
     func assertInvariants() {
@@ -169,7 +168,6 @@ final class Outbox {
             send(shipment)
             if shard.courier.budget.isScarce { core.evictIfFailing(shipment.stream) }
         }
-        updateBudget()
         for stream in core.streamsNeedingPages where streamsAwaitingPages.insert(stream).inserted {
             shard.courier.requestPage(of: stream, in: partition.id)
         }
@@ -197,7 +195,6 @@ final class Outbox {
             partition.logReadFailure(error, tryingTo: "read the outbox of")
             core.postpone(page, now: now)
         }
-        updateBudget()
         armTimer()
     }
 
@@ -231,7 +228,6 @@ final class Outbox {
         let now = shard.reading.monotonic
         let lost = core.handleResult(result, of: stream, attempt: attempt, now: now)
         if shard.courier.budget.isScarce { core.evictIfFailing(stream) }
-        updateBudget()
         let destination = stream.destination
         if lost > 0 {
             shard.logger.error(
@@ -270,7 +266,6 @@ final class Outbox {
     /// Clears the retry delay for `destination`. Returns whether the outbox has any unacknowledged messages.
     func retry(to destination: PartitionID) -> Bool {
         core.retry(to: destination)
-        updateBudget()
         return !core.isEmpty
     }
 

@@ -134,10 +134,10 @@ package struct MessageRepair {
             counts[peerKey] = count
             switch key.stage {
             case .received:
-                repeated += count - peerCount
+                repeated += MessageEra.distance(from: peerCount, to: count)
                 advanceSender(peerKey, to: count)
             case .deleted:
-                lost += count - peerCount
+                lost += MessageEra.distance(from: peerCount, to: count)
                 advanceReceiver(peerKey, to: count)
             case .sent: assertionFailure("a count of sent messages has no upper bound")
             }

@@ -135,6 +135,7 @@ package struct StagedBackup {
         do {
             let connection = try Connection(verifying: path)
             try connection.execute("UPDATE meta SET appliedEpoch = 0")
+            try RestoredOutbox(connection: connection).continueEras()
             let owner = ActorID.partition.rawValue
             let space = ItemSpace.retention.rawValue
             if restartsRetention {

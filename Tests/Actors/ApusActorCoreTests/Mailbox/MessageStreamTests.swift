@@ -233,6 +233,40 @@ struct MessageStreamTests {
         #expect(world.appliedNumbers == Array(1...world.sentCount))
         #expect(world.sentCount > 20)
     }
+
+    @Test(
+        "W250: every message in the sender's log arrives once, although the sender has lost other records",
+        arguments: 0..<TestTier.choose(quick: 10 as UInt64, system: 100)
+    )
+    func deliversAfterLostRecords(seed: UInt64) throws {
+        var world = StreamWorld(seed: seed)
+        for _ in 0..<8 {
+            let replica = world
+            for _ in 0..<80 { try world.step() }
+            try world.promote(replica)
+            for _ in 0..<40 { try world.step() }
+        }
+        try world.drain()
+        let kept = (1...world.sentCount).filter { !world.lostNumbers.contains($0) }
+        #expect(world.appliedNumbers.filter { !world.lostNumbers.contains($0) } == kept)
+        #expect(world.appliedNumbers == Set(world.appliedNumbers).sorted())
+        #expect(!world.lostNumbers.isDisjoint(with: world.appliedNumbers))
+    }
+
+    @Test("W250: the receiver counts the messages that a new era's sender has lost")
+    func receiverCountsTheSendersLoss() throws {
+        var outbox = OutboxCore()
+        try outbox.restore(id: MessageEra.itemID, value: [1, 8])
+        let number = MessageEra(of: Epoch(rawValue: 2), first: outbox.firstEra).number(after: 2)
+        #expect(number == 0x900_0000_0003)
+        var inbox = InboxCore()
+        _ = inbox.markApplied(7, from: Self.localPartition, .request)
+        #expect(inbox.countLostBySource(before: Self.batch(number...number, acknowledged: 2)) == 5)
+        #expect(inbox.decision(for: Self.batch(number...number, acknowledged: 1)) == .nothing)
+        _ = inbox.markApplied(number, from: Self.localPartition, .request)
+        inbox.markUnapplied(number, from: Self.localPartition, .request)
+        #expect(inbox.lastApplied(from: Self.localPartition, .request) == 7)
+    }
 }
 
 extension ItemTable {
@@ -268,8 +302,21 @@ private struct StreamWorld {
     private(set) var sentCount: UInt64 = 0
     /// The numbers of the messages that the destination has applied and committed.
     private(set) var appliedNumbers: [UInt64] = []
+    /// The messages whose committed records the source has lost.
+    private(set) var lostNumbers: Set<UInt64> = []
+    private var epoch = Epoch(rawValue: 1)
+    private var era: MessageEra { MessageEra(of: epoch, first: .zero) }
+    /// The number in each message's content, by the message's number in the stream.
+    private var contents: [UInt64: UInt64] = [:]
 
     init(seed: UInt64) { random = SplitMix64(seed: seed) }
+
+    /// Replaces the source with an earlier state, as a forced promotion does.
+    mutating func promote(_ replica: StreamWorld) throws {
+        lostNumbers.formUnion((replica.sentCount...sentCount).dropFirst())
+        sourceTable = replica.sourceTable
+        try crashSource()
+    }
 
     mutating func step() throws {
         now += random.next() % 50_000
@@ -321,8 +368,9 @@ private struct StreamWorld {
             let number = sentCount + UInt64(sourceLog.reduce(0) { $0 + $1.numbers.count } + numbers.count) + 1
             let posted = outbox.post(
                 MessageStreamTests.message(number), to: MessageStreamTests.remotePartition,
-                at: LogPosition(rawValue: sourcePosition + 1), fitsInMemory: random.next() % 6 != 0)
-            #expect(posted.number == number)
+                at: LogPosition(rawValue: sourcePosition + 1), era: era, fitsInMemory: random.next() % 6 != 0)
+            if lostNumbers.isEmpty { #expect(posted.number == (epoch.rawValue - 1) << 40 + number) }
+            contents[posted.number] = number
             numbers.append(number)
             operations.append(posted.operation)
         }
@@ -335,7 +383,7 @@ private struct StreamWorld {
         for _ in 0..<(1 + random.next() % 3) {
             _ = outbox.post(
                 MessageStreamTests.message(0), to: MessageStreamTests.remotePartition, at: position,
-                fitsInMemory: random.next() % 2 == 0)
+                era: era, fitsInMemory: random.next() % 2 == 0)
         }
         outbox.withdraw(at: position)
     }
@@ -370,15 +418,17 @@ private struct StreamWorld {
         var isHeld = false
         if case .perform(let start) = inbox.decision(for: shipment.batch) {
             #expect(inbox.lostCount(before: shipment.batch) == 0)
+            if lostNumbers.isEmpty { #expect(inbox.countLostBySource(before: shipment.batch) == 0) }
             for index in start..<shipment.batch.messages.count where !isHeld {
                 if random.next() % 12 == 0 {
                     isHeld = true
                     continue
                 }
                 let number = shipment.batch.firstNumber + UInt64(index)
-                #expect(shipment.batch.messages[index] == MessageStreamTests.message(number))
+                let content = contents[number] ?? 0
+                #expect(shipment.batch.messages[index] == MessageStreamTests.message(content))
                 let note = inbox.markApplied(number, from: MessageStreamTests.localPartition, .request)
-                targetLog.append(Record(operations: [note], numbers: [number]))
+                targetLog.append(Record(operations: [note], numbers: [content]))
             }
         }
         let performed = inbox.lastApplied(from: MessageStreamTests.localPartition, .request)
@@ -401,10 +451,11 @@ private struct StreamWorld {
         if !again { results.remove(at: index) }
         let told = random.next() % 5 == 0 ? .unavailable : result
         let lost = outbox.handleResult(told, of: shipment.stream, attempt: shipment.attempt, now: now)
-        #expect(lost == 0)
+        if lostNumbers.isEmpty { #expect(lost == 0) }
     }
 
     private mutating func crashSource() throws {
+        epoch.rawValue += 1
         sourcePosition -= UInt64(sourceLog.count)
         sourceLog.removeAll()
         outbox = OutboxCore()

@@ -106,13 +106,13 @@ struct CommittedState {
         case .ofPartition(.put(.outbox, let id, _)) where id.count == 13:
             let (stream, number) = (Array(id[..<5]), Self.number(id[5...]))
             guard number > 0 else { return }
-            if number != (partitions[index].outboxPositions[stream] ?? 0) + 1 {
+            if !MessageEra.isSuccessor(number, of: partitions[index].outboxPositions[stream] ?? 0) {
                 fail("I13: p\(index) posts message \(number) of stream \(stream) out of order")
             }
             partitions[index].outboxPositions[stream] = number
         case .ofPartition(.put(.inbox, let id, let value)):
             let number = Self.inboxNumber(value)
-            if number != (partitions[index].inboxPositions[id] ?? 0) + 1 {
+            if !MessageEra.isSuccessor(number, of: partitions[index].inboxPositions[id] ?? 0) {
                 fail(
                     "I13: p\(index) performs message \(number) of stream \(id) after message "
                         + "\(partitions[index].inboxPositions[id] ?? 0)")

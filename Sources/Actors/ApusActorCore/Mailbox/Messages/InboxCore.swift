@@ -18,7 +18,13 @@ package struct InboxCore: Sendable {
         var flow: MessageFlow
     }
 
-    private var lastApplied: [Stream: UInt64] = [:]
+    private struct Position {
+        var last: UInt64
+        /// The value of `last` before the latest message, for `markUnapplied`.
+        var previous: UInt64
+    }
+
+    private var positions: [Stream: Position] = [:]
 
     package init() {}
 
@@ -28,27 +34,36 @@ package struct InboxCore: Sendable {
         var reader = try ByteReader(versioned: value, "inbox watermark", newest: Self.version)
         let number = try reader.varint().validatedCounter("a message's number")
         try reader.finish()
-        lastApplied[Stream(source: source, flow: flow)] = number
+        positions[Stream(source: source, flow: flow)] = Position(last: number, previous: number)
     }
 
     /// Returns the number of the last applied message of a stream.
     package func lastApplied(from source: PartitionID, _ flow: MessageFlow) -> UInt64 {
-        lastApplied[Stream(source: source, flow: flow)] ?? 0
+        positions[Stream(source: source, flow: flow)]?.last ?? 0
     }
 
     package func decision(for batch: MessageBatch) -> BatchDecision {
         // Also skip messages that the source considers acknowledged, because it has deleted them. This
         // matters only if a forced promotion lost this partition's committed records.
         let done = max(lastApplied(from: batch.source, batch.flow), batch.lastAcknowledged)
-        guard batch.firstNumber <= done + 1, batch.lastNumber > done else { return .nothing }
-        return .perform(from: Int(done + 1 - batch.firstNumber))
+        guard batch.lastNumber > done else { return .nothing }
+        if batch.firstNumber <= done + 1 { return .perform(from: Int(done + 1 - batch.firstNumber)) }
+        let beginsEra = MessageEra.isSuccessor(batch.firstNumber, of: batch.lastAcknowledged)
+        return beginsEra ? .perform(from: 0) : .nothing
     }
 
     /// Returns the number of messages that this partition acknowledged but no longer has a record of, because
     /// of data loss.
     package func lostCount(before batch: MessageBatch) -> UInt64 {
         let done = lastApplied(from: batch.source, batch.flow)
-        return batch.lastAcknowledged > done ? batch.lastAcknowledged - done : 0
+        return MessageEra.distance(from: done, to: batch.lastAcknowledged)
+    }
+
+    /// Returns the number of applied messages that the source has no record of, because of data loss.
+    package func countLostBySource(before batch: MessageBatch) -> UInt64 {
+        let done = lastApplied(from: batch.source, batch.flow)
+        guard MessageEra(ofNumber: done) < MessageEra(ofNumber: batch.firstNumber) else { return 0 }
+        return MessageEra.distance(from: batch.lastAcknowledged, to: done)
     }
 
     /// Marks a message as applied.
@@ -56,8 +71,11 @@ package struct InboxCore: Sendable {
     package mutating func markApplied(
         _ number: UInt64, from source: PartitionID, _ flow: MessageFlow
     ) -> TurnOperation {
-        assert(number >= lastApplied(from: source, flow), "messages are applied in order (W60)")
-        lastApplied[Stream(source: source, flow: flow)] = number
+        let previous = lastApplied(from: source, flow)
+        assert(number >= previous, "messages are applied in order (W60)")
+        if number > previous {
+            positions[Stream(source: source, flow: flow)] = Position(last: number, previous: previous)
+        }
         var writer = ByteWriter(version: Self.version, capacity: 12)
         writer.varint(number)
         return .ofPartition(.put(.inbox, id: MessageFlow.id(flow, source), writer.bytes))
@@ -66,6 +84,8 @@ package struct InboxCore: Sendable {
     /// Reverts `markApplied` after the message's record was rejected, so that the message is applied again.
     package mutating func markUnapplied(_ number: UInt64, from source: PartitionID, _ flow: MessageFlow) {
         assert(number >= lastApplied(from: source, flow), "only the latest message is reverted (W60)")
-        lastApplied[Stream(source: source, flow: flow)] = number - 1
+        let stream = Stream(source: source, flow: flow)
+        guard let position = positions[stream], position.last == number else { return }
+        positions[stream]?.last = position.previous
     }
 }

@@ -14,8 +14,8 @@ package enum MessageFlow: UInt8, CaseIterable, Comparable, Sendable {
     package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// Consecutive messages of the stream from one partition to another (W60). Numbers start at 1, have no gaps
-/// and never reset, because the counter is stored in the partition's log.
+/// Consecutive messages of the stream from one partition to another (W60). Numbers start at 1, and have gaps
+/// only between eras (`MessageEra`). A batch belongs to one era.
 package struct MessageBatch: Hashable, Sendable {
     package static let version: UInt8 = 1
     package static let messagesMax = 256

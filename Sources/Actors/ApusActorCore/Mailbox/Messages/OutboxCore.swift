@@ -3,7 +3,7 @@ import ApusBase
 /// A partition's unacknowledged outgoing messages (W60). It has no I/O, and `Outbox` drives it on the
 /// partition's shard.
 ///
-/// There is one stream of consecutively numbered messages for each destination partition and `MessageFlow`. A
+/// There is one stream of numbered messages for each destination partition and `MessageFlow`. A
 /// message is stored in its turn's record, and sent once that record is committed (R17). Each stream has at
 /// most one batch in flight, which is resent until it is acknowledged. A later record deletes the
 /// acknowledged messages.
@@ -54,6 +54,8 @@ package struct OutboxCore: Sendable {
     /// The number of messages that are not in memory.
     private var pagedCount: Int = 0
     package private(set) var usage: OutboxBudget.Usage = OutboxBudget.Usage()
+    /// The era of the partition's epoch 1.
+    package private(set) var firstEra: MessageEra = .zero
 
     package init() {}
 
@@ -69,7 +71,10 @@ package struct OutboxCore: Sendable {
         let oldUsage = state.usage
         let wasEmpty = state.isEmpty
         pagedCount -= state.pagedCount
+        untrimmedCount -= state.untrimmedCount
         let value = body(&state)
+        untrimmedCount += state.untrimmedCount
+        if state.untrimmedCount > 0 { untrimmedStreams.insert(stream) }
         pagedCount += state.pagedCount
         usage.replace(oldUsage, with: state.usage)
         if wasEmpty, !state.isEmpty { pendingStreams.insert(stream) }
@@ -80,6 +85,10 @@ package struct OutboxCore: Sendable {
 
     /// Registers a stored item, without keeping its message. Items must be loaded in identifier order.
     package mutating func restore(id: [UInt8], value: [UInt8]) throws(WireError) {
+        guard id != MessageEra.itemID else {
+            firstEra = try MessageEra.decode(value)
+            return
+        }
         let (stream, number) = try Self.readID(id)
         guard number > 0 else {
             var reader = try ByteReader(versioned: value, "outbox watermark", newest: Self.version)
@@ -94,21 +103,18 @@ package struct OutboxCore: Sendable {
             }
             return
         }
-        let message = try Self.decode(id: id, value: value, after: streams[stream]?.lastNumber ?? 0)
+        let previous = streams[stream]?.lastNumber ?? 0
+        guard MessageEra.isSuccessor(number, of: previous) else {
+            throw .invalid("message \(number) of a stream follows message \(previous)")
+        }
+        let message = try Self.decode(value, in: stream)
         update(stream) { state in
-            state.append(message, at: .zero)
+            state.append(message, number: number, at: .zero)
             state.evict()
         }
     }
 
-    /// Decodes a stored message, and checks that it follows the message with the number `previous`.
-    private static func decode(
-        id: [UInt8], value: [UInt8], after previous: UInt64
-    ) throws(WireError) -> ActorMessage {
-        let (stream, number) = try readID(id)
-        guard number == previous + 1 else {
-            throw .invalid("message \(number) of a stream follows message \(previous)")
-        }
+    private static func decode(_ value: [UInt8], in stream: Stream) throws(WireError) -> ActorMessage {
         let message = try ActorMessage.decode(value)
         guard message.flow == stream.flow else {
             throw .invalid("a message is in the stream for the opposite direction")
@@ -136,11 +142,11 @@ package struct OutboxCore: Sendable {
     /// - Returns: its number in its stream, and the operation to add to that record.
     package mutating func post(
         _ message: ActorMessage, to destination: PartitionID, at position: LogPosition,
-        fitsInMemory: Bool = true
+        era: MessageEra = .zero, fitsInMemory: Bool = true
     ) -> (number: UInt64, operation: TurnOperation) {
         let stream = Stream(destination: destination, flow: message.flow)
         let number = update(stream) { state in
-            state.append(message, at: position)
+            state.append(message, number: era.number(after: state.lastNumber), at: position)
             if !fitsInMemory { state.evict() }
             return state.lastNumber
         }
@@ -187,14 +193,14 @@ package struct OutboxCore: Sendable {
         let attempt = OutboxStream.Attempt(
             number: nextAttempt, deadline: now + Self.resendTimeoutMicros, pageBytes: pageBytes)
         nextAttempt += 1
-        let acknowledged = update(stream) { state in
+        let (acknowledged, first) = update(stream) { state in
             assert(state.attempt == nil, "a stream has at most one batch in flight")
             state.attempt = attempt
-            return state.lastAcknowledged
+            return (state.lastAcknowledged, state.batchNumbers.lowerBound)
         }
         let batch = MessageBatch(
             source: source, destination: stream.destination, flow: stream.flow, acknowledged: acknowledged,
-            first: acknowledged + 1, messages: messages)
+            first: first, messages: messages)
         return OutgoingBatch(batch: batch, attempt: attempt.number)
     }
 
@@ -209,10 +215,10 @@ package struct OutboxCore: Sendable {
     /// Returns the next page of a stream, or nil if the stream does not need one now.
     package func page(of stream: Stream, bytesMax: Int) -> Page? {
         guard let state = streams[stream], state.needsPage else { return nil }
-        let last = state.lastAcknowledged + UInt64(state.pageCount(bytesMax: bytesMax))
+        let numbers = state.batchNumbers.prefix(state.pageCount(bytesMax: bytesMax))
         return Page(
-            stream: stream, firstID: Self.id(stream, state.lastAcknowledged + 1),
-            lastID: Self.id(stream, last), position: state.lastRecord.position)
+            stream: stream, firstID: Self.id(stream, numbers.lowerBound),
+            lastID: Self.id(stream, numbers.upperBound - 1), position: state.lastRecord.position)
     }
 
     /// Returns the batch for the first items of a page. The state store has only committed records, so the
@@ -221,11 +227,14 @@ package struct OutboxCore: Sendable {
         of page: Page, items: [(id: [UInt8], value: [UInt8])], from source: PartitionID, now: UInt64
     ) throws(WireError) -> OutgoingBatch {
         guard !items.isEmpty else { throw .invalid("a stored message is missing") }
-        let acknowledged = streams[page.stream]?.lastAcknowledged ?? 0
+        let first = streams[page.stream]?.batchNumbers.lowerBound ?? 0
         var messages: [ActorMessage] = []
         for (id, value) in items {
-            messages.append(
-                try Self.decode(id: id, value: value, after: acknowledged + UInt64(messages.count)))
+            let number = first + UInt64(messages.count)
+            guard id == Self.id(page.stream, number) else {
+                throw .invalid("message \(number) of a stream is missing")
+            }
+            messages.append(try Self.decode(value, in: page.stream))
         }
         let bytes = messages.reduce(0) { $0 + $1.byteCount }
         return beginAttempt(messages, of: page.stream, from: source, pageBytes: bytes, now: now)
@@ -257,11 +266,7 @@ package struct OutboxCore: Sendable {
             state.retryAt = 0
             if isHeld { state.fail(at: now) }
         }
-        if through > acknowledged {
-            untrimmedCount += through - acknowledged
-            untrimmedStreams.insert(stream)
-        }
-        return through > lastNumber ? through - lastNumber : 0
+        return MessageEra.distance(from: lastNumber, to: through)
     }
 
     /// Clears the backoff and any attempt in flight for `destination`, so that the next `takeBatches` resends
@@ -312,7 +317,7 @@ package struct OutboxCore: Sendable {
         var expectedUntrimmed: UInt64 = 0
         var expectedUsage = OutboxBudget.Usage()
         for (stream, state) in streams {
-            let untrimmed = state.lastAcknowledged - state.lastTrimmed
+            let untrimmed = state.untrimmedCount
             expectedUntrimmed += untrimmed
             assert(untrimmedStreams.contains(stream) == (untrimmed > 0), "acknowledged messages get deleted")
             assert(pendingStreams.contains(stream) == !state.isEmpty, "pending messages get sent")

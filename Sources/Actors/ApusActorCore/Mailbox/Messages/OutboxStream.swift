@@ -27,6 +27,8 @@ struct OutboxStream: Sendable {
     /// The earliest time of the next attempt, or 0 for no delay.
     var retryAt: UInt64 = 0
 
+    /// The numbers of the messages, with one range for each `MessageEra`.
+    private var numbers: [Range<UInt64>] = []
     /// The sizes of the paged messages, in order.
     private var pagedSizes: [UInt32] = []
     private var pagedBytes: Int = 0
@@ -39,8 +41,12 @@ struct OutboxStream: Sendable {
     var count: Int { pagedSizes.count + recent.count }
     var isEmpty: Bool { pagedSizes.isEmpty && recent.isEmpty }
     var bytes: Int { pagedBytes + recentBytes }
-    var lastNumber: UInt64 { lastAcknowledged + UInt64(count) }
+    var lastNumber: UInt64 { numbers.last?.last ?? lastAcknowledged }
+    /// The numbers that the next batch may have, which are consecutive.
+    var batchNumbers: Range<UInt64> { (numbers.first ?? 0..<0).prefix(MessageBatch.messagesMax) }
     var pagedCount: Int { pagedSizes.count }
+    /// The number of acknowledged messages that are still stored.
+    var untrimmedCount: UInt64 { MessageEra.distance(from: lastTrimmed, to: lastAcknowledged) }
     /// Whether the next batch is due, and must be read from the state store.
     var needsPage: Bool { !pagedSizes.isEmpty && attempt == nil && retryAt == 0 }
 
@@ -51,8 +57,11 @@ struct OutboxStream: Sendable {
         return usage
     }
 
-    mutating func append(_ message: ActorMessage, at position: LogPosition) {
+    mutating func append(_ message: ActorMessage, number: UInt64, at position: LogPosition) {
         assert(lastRecord.position <= position, "a stream's messages are in log order")
+        assert(MessageEra.isSuccessor(number, of: lastNumber), "a stream has no gaps")
+        let first = numbers.last?.upperBound == number ? numbers.removeLast().lowerBound : number
+        numbers.append(first..<number + 1)
         lastRecord = (position, lastRecord.position == position ? lastRecord.count + 1 : 1)
         recent.append(Entry(message: message, position: position))
         recentBytes += message.byteCount
@@ -70,6 +79,7 @@ struct OutboxStream: Sendable {
     mutating func withdraw(at position: LogPosition) {
         guard lastRecord.position == position else { return }
         for _ in 0..<lastRecord.count {
+            if let rest = numbers.popLast()?.dropLast(), !rest.isEmpty { numbers.append(rest) }
             if let entry = recent.popLast() {
                 recentBytes -= entry.message.byteCount
             } else if let size = pagedSizes.popLast() {
@@ -79,9 +89,16 @@ struct OutboxStream: Sendable {
         lastRecord.count = 0
     }
 
-    /// Removes the messages up to a number, which can be higher than `lastNumber`.
+    /// Removes the messages up to a number, which can be that of a message in a lost record.
     mutating func acknowledge(through number: UInt64) {
-        let arrived = Int(min(UInt64(count), number - lastAcknowledged))
+        var arrived = 0
+        while let range = numbers.first, range.lowerBound <= number {
+            let end = min(range.upperBound, number + 1)
+            arrived += Int(end - range.lowerBound)
+            lastAcknowledged = end - 1
+            numbers[0] = end..<range.upperBound
+            if numbers[0].isEmpty { numbers.removeFirst() }
+        }
         let paged = min(arrived, pagedSizes.count)
         for size in pagedSizes.prefix(paged) { pagedBytes -= Int(size) }
         pagedSizes.removeFirst(paged)
@@ -91,9 +108,10 @@ struct OutboxStream: Sendable {
             // Release the capacity of the arrays, because a partition has a stream to every other partition.
             pagedSizes = []
             recent = []
+            numbers = []
+            lastAcknowledged = number
         }
-        lastAcknowledged = number
-        failureCount = 0
+        if arrived > 0 { failureCount = 0 }
     }
 
     mutating func fail(at now: UInt64) {
@@ -108,7 +126,7 @@ struct OutboxStream: Sendable {
         guard pagedSizes.isEmpty else { return [] }
         var messages: [ActorMessage] = []
         var bytes = 0
-        for entry in recent.prefix(MessageBatch.messagesMax) {
+        for entry in recent.prefix(batchNumbers.count) {
             guard entry.position <= committed, bytes < MessageBatch.targetByteCount else { break }
             messages.append(entry.message)
             bytes += entry.message.byteCount
@@ -121,7 +139,7 @@ struct OutboxStream: Sendable {
     func pageCount(bytesMax: Int) -> Int {
         var count = 0
         var bytes = 0
-        for size in pagedSizes.prefix(failureCount > 0 ? 1 : MessageBatch.messagesMax) {
+        for size in pagedSizes.prefix(failureCount > 0 ? 1 : batchNumbers.count) {
             count += 1
             bytes += Int(size)
             if bytes >= bytesMax { break }
@@ -130,6 +148,7 @@ struct OutboxStream: Sendable {
     }
 
     func assertInvariants() {
+        assert(count == numbers.reduce(0) { $0 + $1.count }, "each message has a number")
         assert(pagedBytes == pagedSizes.reduce(0) { $0 + Int($1) }, "paged messages are counted")
         assert(recentBytes == recent.reduce(0) { $0 + $1.message.byteCount }, "recent messages are counted")
     }
