@@ -127,7 +127,7 @@ lint: ## Check the Swift, Python and shell sources without changing files
 	@./Scripts/install-missing dash python3 python3-venv shellcheck
 	shellcheck --shell sh $(POSIX_SCRIPTS)
 	for script in $(POSIX_SCRIPTS); do dash -n $$script || exit 1; done
-	shellcheck Scripts/test-containers Scripts/test-deploy \
+	shellcheck Scripts/arm64-toolchain Scripts/check-arm64-demo Scripts/test-containers Scripts/test-deploy \
 		Scripts/check-arm64 Scripts/simulate Scripts/test-quietly Tests/Deploy/local-cluster
 	shellcheck --external-sources Examples/Library/run deploy/chaos/remote-steps deploy/chaos/scale
 	swift format lint --strict --parallel --recursive $(SWIFT_SOURCES)
@@ -147,10 +147,11 @@ api-update: build ## Add new public symbols to the list of supported symbols
 	./Scripts/check-api $(TEST_FOLDER)/debug --update
 
 clean: ## Remove all build output
-	rm -rf .build .build-test .build-dist .build-fuzz dist Benchmarks/.build* Benchmarks/bench-data
+	rm -rf .build .build-test .build-dist .build-fuzz .build-arm64 .build-sanitized
+	rm -rf dist Benchmarks/.build* Benchmarks/bench-data
 
 ##@ Longer tests
-.PHONY: test-seeds test-product test-upgrade test-containers test-deploy test-inspector test-model soak drills fuzz chaos chaos-local check-apple check-arm64
+.PHONY: test-seeds test-product test-upgrade test-sanitized test-containers test-deploy test-inspector test-model soak drills fuzz chaos chaos-local check-apple check-arm64
 
 test-seeds: build ## Run many more simulated clusters, random workflows and failovers than the two tiers do
 	APUS_SIMULATION_SEEDS=1000 APUS_SIMULATION_WHOLE=64 APUS_PROGRAMS=10000 APUS_ROUNDS=20 \
@@ -166,6 +167,13 @@ test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEA
 		FifthReleasedProgram SixthReleasedProgram; do \
 		$(BUILD) --product $$product || exit 1; done
 	./Scripts/test-upgrade $(TEST_FOLDER)/debug
+
+test-sanitized: deps ## Run a node and a cluster under Thread Sanitizer
+	@./Scripts/install-missing python3
+	@for product in apus mock-services; do $(BUILD) --product $$product || exit 1; done
+	@./Scripts/build-quietly .build-sanitized/build.log $(SWIFT) build --scratch-path .build-sanitized \
+		--sanitize=thread --disable-index-store -Xswiftc -gline-tables-only -Xcc -g0 --product example-node
+	./Scripts/test-sanitized .build-sanitized/debug $(TEST_FOLDER)/debug
 
 test-containers: ## Test the images, the README's cluster and the template with Docker (needs root; PROGRAMS)
 	./Scripts/test-containers
@@ -208,13 +216,15 @@ chaos-local: deps ## Run the chaos test in network namespaces instead of Docker 
 	@$(call build_release,$(CHAOS_PROGRAMS))
 	@$(if $(PROGRAMS),export APUS_BIN="$(RELEASE)";) $(call chaos,processes)
 
-check-apple: ## Cross-compile the C targets for macOS with zig
+check-apple: build-quick ## Compile the C code and type-check the Swift code for macOS and iOS
 	@./Scripts/install-missing libsqlite3-dev pkg-config python3-venv
-	@./Scripts/check-apple
+	@./Scripts/check-apple $(TEST_FOLDER)/debug
 
-check-arm64: ## Cross-compile the C targets for arm64 Linux, and test them under qemu
-	@./Scripts/install-missing gcc-aarch64-linux-gnu libc6-dev-arm64-cross libsqlite3-dev pkg-config qemu-user
+check-arm64: deps ## Cross-compile the C code and the demo for arm64 Linux, and run them under qemu
+	@./Scripts/install-missing gcc-aarch64-linux-gnu libc6-dev-arm64-cross patchelf pkg-config qemu-user
 	@./Scripts/check-arm64
+	@$(BUILD) --product demo
+	@./Scripts/check-arm64-demo $(TEST_FOLDER)/debug/demo
 
 ##@ Benchmarks
 .PHONY: bench bench-check bench-compare bench-peers

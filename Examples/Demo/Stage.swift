@@ -24,7 +24,9 @@ final class Stage: Sendable {
 
     init() throws {
         let own = Bundle.main.executableURL ?? URL(fileURLWithPath: CommandLine.arguments[0])
-        executable = own.resolvingSymlinksInPath().path
+        // An emulated program needs a launcher to start its servers in the emulator.
+        let launcher = ProcessInfo.processInfo.environment["DEMO_LAUNCHER"]
+        executable = launcher ?? own.resolvingSymlinksInPath().path
         directory = FileManager.default.temporaryDirectory.appendingPathComponent("apus-demo-\(getpid())")
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
     }
