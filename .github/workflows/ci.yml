@@ -17,16 +17,30 @@ jobs:
     name: make ${{ matrix.goal }}
     runs-on: ubuntu-latest
     # The container runs as root, so the Makefile can install the packages that each goal needs.
-    container: swift:6.3-bookworm
-    timeout-minutes: 90
+    container:
+      image: swift:6.3-bookworm
+      # Thread Sanitizer turns off address randomization, which Docker's default profile forbids.
+      options: --security-opt seccomp=unconfined
+    timeout-minutes: 120
     strategy:
       fail-fast: false
       matrix:
-        goal: [lint, test, test-system, test-seeds, bench-check, guide, check-apple, check-arm64, docs]
+        goal:
+          - lint
+          - test
+          - test-system
+          - test-seeds
+          - test-upgrade
+          - test-sanitized
+          - bench-check
+          - guide
+          - check-apple
+          - check-arm64
+          - docs
     steps:
       - uses: actions/checkout@v4
         with:
-          # `make guide` resolves a package from this clone.
+          # `make guide` resolves a package from this clone, and `make test-upgrade` builds its releases.
           fetch-depth: 0
           persist-credentials: false
       - name: Prepare the container
@@ -35,6 +49,29 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE/.git"
           Scripts/install-missing make pkg-config
       - run: make ${{ matrix.goal }}
+
+  sqlite:
+    name: make test with ${{ matrix.package }}
+    runs-on: ubuntu-latest
+    container: swift:6.3-bookworm
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        # The oldest supported version, and the newest.
+        package: [sqlite=3.37, sqlite]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: Scripts/install-missing make pkg-config
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Replace the SQLite library
+        run: |
+          micromamba create --yes --prefix /opt/sqlite --channel conda-forge ${{ matrix.package }}
+          /opt/sqlite/bin/sqlite3 --version
+          echo LD_PRELOAD=/opt/sqlite/lib/libsqlite3.so.0 >> "$GITHUB_ENV"
+      - run: make test
 
   arm64:
     name: make test on arm64 (not yet verified)
