@@ -26,8 +26,8 @@ extension LiveActor {
         deadline = min(deadline, slot.queue.nextTimeout)
         if waiterCount > 0 { deadline = min(deadline, parts.queues.nextExpiry(self)) }
         if parts.queues.hasFailedRead { deadline = 0 }
-        if !commit.isEmpty, run.isWaiting { deadline = min(deadline, run.progressDeadline) }
-        next = min(next, deadline)
+        if !commit.isEmpty, run.isWaiting { next = min(next, run.progressDeadline) }
+        next = min(next, partition.clock.wallTime(of: deadline))
         guard armedDeadline.map({ next < $0 }) ?? true else { return }
         armedDeadline = next
         partition.timers.schedule(id, at: next)

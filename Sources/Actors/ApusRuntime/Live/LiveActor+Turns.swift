@@ -63,7 +63,8 @@ extension LiveActor {
         let committed = publishing(turn, before: then)
         if turn.destroysActor { return deactivation.destroy(recording: extra, committed) }
         run.recordTurn(turn) { record(extra.isEmpty ? turn.operations : turn.operations + extra, committed) }
-        if turn.hasMessages || turn.hasSchedules || parts.deadline < armedDeadline ?? .max { armTimer() }
+        let hasEarlierDeadline = partition.clock.wallTime(of: parts.deadline) < armedDeadline ?? .max
+        if turn.hasMessages || turn.hasSchedules || hasEarlierDeadline { armTimer() }
     }
 
     /// Returns a closure that publishes the turn's events, audit log entries and connection changes, and then

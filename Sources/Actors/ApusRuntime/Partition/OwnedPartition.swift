@@ -62,7 +62,7 @@ final class OwnedPartition: @unchecked Sendable {
     private(set) var committedPosition: LogPosition
     /// When the wait for the next commit began, in microseconds of the monotonic clock.
     private(set) var waitingSince: UInt64
-    private var clock: PartitionClock
+    private(set) var clock: PartitionClock
     /// The positions of split records that are not fully committed, oldest first.
     private var splitRecords: [ClosedRange<UInt64>] = []
     /// Output that waits for the commit of a position, in the order of the positions.
@@ -325,7 +325,7 @@ final class OwnedPartition: @unchecked Sendable {
         guard shard.settings.rules.contains(.wakesDueActors) else { return }
         do {
             for due in try shard.store.wakeTimes(in: id) {
-                let time = due.wakeAt == WakeTime.nextStart.storedValue ? 0 : due.wakeAt
+                let time = due.wakeAt == WakeTime.nextStart.storedValue ? 0 : clock.wallTime(of: due.wakeAt)
                 if time <= shard.reading.wall.rawValue, overdueActors.insert(due.id).inserted {
                     shard.partitions.pendingStartCount.add(1, ordering: .relaxed)
                 }

@@ -14,11 +14,16 @@ final class PartitionTimers {
 
     var count: Int { timers.count }
 
-    /// Replaces the actor's deadline, in microseconds since 1970.
+    /// Replaces the actor's deadline, in microseconds since 1970 on the node's clock.
     func schedule(_ actor: ActorID, at due: UInt64) {
         assert(partition.shard.isOnShard)
         timers.schedule(actor, at: due)
         registerDeadline()
+    }
+
+    /// Replaces the actor's deadline with a time of the partition's clock, such as a stored wake time.
+    func schedule(_ actor: ActorID, atPartitionTime due: UInt64) {
+        schedule(actor, at: partition.clock.wallTime(of: due))
     }
 
     func cancel(_ actor: ActorID) {

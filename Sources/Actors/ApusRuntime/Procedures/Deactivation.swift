@@ -333,14 +333,14 @@ struct Deactivation: ActorProcedure {
         return stalled.record
     }
 
-    /// The time at which this process must reactivate the unloaded actor, or nil if it needs no timer.
+    /// The partition time at which this process must reactivate the unloaded actor, if any.
     var nextWake: UInt64? {
         let wake = actor.commit.wake
         let lifecycle = actor.lifecycle
         // Wait one second after a rejected record, to avoid a busy loop if every activation fails the same
         // way.
         if actor.commit.isDiscarded, !lifecycle.isCommandOnly {
-            return (shard.reading.wall + .seconds(1)).rawValue
+            return (actor.now + .seconds(1)).rawValue
         }
         if lifecycle.departure?.reloads == true { return WakeTime.atOnce.storedValue }
         guard run.record.status != .destroyed else { return wake.storedValue }

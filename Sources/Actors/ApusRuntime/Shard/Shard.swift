@@ -296,7 +296,7 @@ final class ShardTime {
             logger.warning(
                 """
                 the last record of partition \(partition.rawValue) is \((time - now) / 1_000_000) s ahead of \
-                this node's clock; new timers of its actors wait until the clock has caught up
+                this node's clock; its time advances at 99% until the clock has caught up
                 """)
         }
     }

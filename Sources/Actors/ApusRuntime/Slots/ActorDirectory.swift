@@ -125,14 +125,14 @@ final class ActorDirectory {
         let destroyedAt = try stored.runRecord()?.statusChangedAt ?? 0
         let expiry = max(stored.wakeAt ?? 0, Tombstone.expiry(destroyedAt: destroyedAt))
         guard expiry <= now else {
-            partition.timers.schedule(stored.id, at: expiry)
+            partition.timers.schedule(stored.id, atPartitionTime: expiry)
             return
         }
         let (records, next) = try Tombstone(stored, in: partition.id, store: shard.store).expire(at: now)
         for operations in records {
             _ = shard.append(ActorCommit.record(of: stored.id, nil, operations), to: partition)
         }
-        if let next { partition.timers.schedule(stored.id, at: next) }
+        if let next { partition.timers.schedule(stored.id, atPartitionTime: next) }
     }
 
     /// Loads a stored actor. If `hold` is set, the actor is loaded without its code, for one management
@@ -273,7 +273,7 @@ final class ActorDirectory {
 
     private func remove(_ actor: LiveActor) {
         if let wake = actor.deactivation.nextWake {
-            partition.timers.schedule(actor.id, at: wake)
+            partition.timers.schedule(actor.id, atPartitionTime: wake)
         } else {
             partition.timers.cancel(actor.id)
         }

@@ -14,15 +14,20 @@ package struct ClockReading: Hashable, Sendable {
 ///
 /// It never goes backward, and the monotonic clock bounds how fast it advances. A wall clock jump therefore
 /// cannot fire timers or expire sessions early, but a slow wall clock delays timers
-/// (`docs/internals/decisions/0010-where-clocks-are-used.md`).
+/// (`docs/internals/decisions/0010-where-clocks-are-used.md`). A clock that starts far ahead of the wall clock
+/// advances at 99% of its speed until they meet.
 package struct PartitionClock: Hashable, Sendable {
     /// The percentage by which the wall clock may outrun the monotonic clock.
     static let driftPercent: UInt64 = 1
     /// The largest forward jump of the wall clock that is accepted immediately.
     static let slackMicros: UInt64 = 200_000
+    /// The largest lead over the wall clock at which the clock waits instead of advancing.
+    static let pauseMicrosMax: UInt64 = 10_000_000
 
     package private(set) var now: Timestamp
     private var anchor: ClockReading
+    /// The clock's first time, if that was more than `pauseMicrosMax` ahead of the wall clock.
+    private let leadingStart: UInt64?
 
     /// Creates a clock that starts at the later of `last` and the wall clock.
     /// - Parameter last: The timestamp of the partition's last record.
@@ -31,6 +36,8 @@ package struct PartitionClock: Hashable, Sendable {
     package init(last: Timestamp, reading: ClockReading) {
         now = max(last, reading.wall)
         anchor = reading
+        let lead = now.rawValue - reading.wall.rawValue
+        leadingStart = lead > Self.pauseMicrosMax ? last.rawValue : nil
     }
 
     /// Advances the clock to `reading` and returns the new time, which is never earlier than a previous
@@ -38,7 +45,21 @@ package struct PartitionClock: Hashable, Sendable {
     package mutating func advance(to reading: ClockReading) -> Timestamp {
         let elapsed = reading.monotonic > anchor.monotonic ? reading.monotonic - anchor.monotonic : 0
         let allowed = anchor.wall.rawValue + elapsed + elapsed / 100 * Self.driftPercent + Self.slackMicros
-        now = max(now, Timestamp(rawValue: min(reading.wall.rawValue, allowed)))
+        let wall = min(reading.wall.rawValue, allowed)
+        now = max(now, Timestamp(rawValue: wall))
+        if let leadingStart, wall > anchor.wall.rawValue {
+            let passed = wall - anchor.wall.rawValue
+            now = max(now, Timestamp(rawValue: leadingStart + passed - passed / 100 * Self.driftPercent))
+        }
         return now
+    }
+
+    /// Returns the wall clock time at which this clock has reached `time`. Both are in microseconds.
+    package func wallTime(of time: UInt64) -> UInt64 {
+        guard let leadingStart else { return time }
+        let remaining = time - min(time, leadingStart)
+        let atFullSpeed = min(time, anchor.wall.rawValue + remaining)
+        let slowdown = remaining / (100 - Self.driftPercent) * Self.driftPercent
+        return atFullSpeed + min(slowdown, time - atFullSpeed)
     }
 }

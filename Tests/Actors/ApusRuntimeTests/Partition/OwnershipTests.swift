@@ -69,6 +69,27 @@ struct TakeoverTests {
         try await node.host.stop()
     }
 
+    @Test("D43: a sleep ends on time in a partition that is hours ahead", arguments: [1, 1_000])
+    func timersRunAheadOfTheClock(idleSeconds: Int) async throws {
+        let settings = HostSettings(shards: 1, idleOverride: .seconds(idleSeconds))
+        let node = try MovingNode(settings: settings) { workflow, _ in
+            try await workflow.sleep("nap", for: .seconds(99))
+        }
+        node.store.becomeOwner(node.partition, time: (node.clock.reading().wall + .hours(8)).rawValue)
+        #expect(try await node.perform(.getOrCreate(input: nil)) == "created")
+        func isCompleted() async -> Bool {
+            (try? await node.perform(.describe))?.contains(#""status":"completed""#) == true
+        }
+        for seconds in [1, 2, 96] {
+            node.clock.advance(by: .seconds(seconds))
+            await node.settle()
+        }
+        #expect(await !isCompleted())
+        node.clock.advance(by: .seconds(1))
+        await node.waitUntil(isCompleted)
+        try await node.host.stop()
+    }
+
     @Test("An epoch begins with its start record, and partition time continues from the log's end")
     func partitionTimeContinuesFromLog() async throws {
         let node = try MovingNode()

@@ -34,7 +34,28 @@ struct PartitionClockTests {
         #expect(clock.now.rawValue == last)
         let later = clock.advance(
             to: reading(wall: Self.start + Self.microsPerSecond, monotonic: 6 * Self.microsPerSecond))
-        #expect(later.rawValue == last)
+        #expect(later.rawValue == last + 990_000)
+    }
+
+    @Test("D43: a deadline arrives at its wall time, with any lead", arguments: 0..<20 as Range<UInt64>)
+    func deadlineArrivesAtItsWallTime(seed: UInt64) {
+        var random = SplitMix64(seed: seed)
+        for _ in 0..<100 {
+            let lead = random.next() >> UInt64.random(in: 24...50, using: &random)
+            let delay = 100 + random.next() >> UInt64.random(in: 20...60, using: &random)
+            var clock = clock(last: Self.start + lead)
+            func time(after passed: UInt64) -> UInt64 {
+                let monotonic = 5 * Self.microsPerSecond + passed
+                return clock.advance(to: reading(wall: Self.start + passed, monotonic: monotonic)).rawValue
+            }
+            let deadline = Self.start + lead + delay
+            let wait = clock.wallTime(of: deadline) - Self.start
+            #expect(wait >= delay)
+            #expect(wait <= delay + max(delay / 99, 10 * Self.microsPerSecond))
+            #expect(time(after: wait - 2) < deadline)
+            #expect(time(after: wait) >= deadline)
+            #expect(clock.wallTime(of: .max) == .max)
+        }
     }
 
     @Test("The clock does not follow a forward jump")
