@@ -13,6 +13,7 @@ extension StagedBackup {
         defer { try? StoreFile.remove(path + "-wal") }
         let file = try StateFile(path: path, what: path)
         try file.mappingErrors { () throws(SQLiteError) in
+            file.managesPageCache = false
             try file.connection.execute("PRAGMA synchronous=OFF; PRAGMA cache_size=-16384")
         }
         if let version { try file.raiseVersion(to: Int(version.rawValue)) }

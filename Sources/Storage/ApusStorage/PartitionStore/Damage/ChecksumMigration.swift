@@ -51,6 +51,7 @@ final class ChecksumMigration {
     }
 
     private func copySchema() throws(SQLiteError) {
+        target.managesPageCache = false
         try target.connection.execute("PRAGMA cache_size=-8192; DELETE FROM meta")
         let entries: Statement = try source.connection.statement(
             "SELECT type, name, sql FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*' ORDER BY type DESC")

@@ -76,8 +76,8 @@ extension StateFile {
         try mappingErrors { () throws(SQLiteError) in
             // Enlarge the cache temporarily, because SQLite scans the whole freelist for each page that it
             // moves.
-            try connection.pragma("cache_size=-8192")
-            defer { _ = try? connection.pragma("cache_size=-\(Self.cacheKibibytes)") }
+            try connection.setPageCache(kibibytes: 8_192)
+            defer { try? connection.fitPageCache() }
             try connection.execute("PRAGMA incremental_vacuum(\(Self.pagesPerStep * 2))")
         }
     }

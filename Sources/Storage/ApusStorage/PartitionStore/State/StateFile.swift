@@ -28,6 +28,8 @@ final class StateFile {
     private(set) var checkpointFailure: CheckpointFailure?
     /// The number of frames that SQLite recovered from the write-ahead log, until they are checkpointed.
     private var recoveredFrameCount: Int = 0
+    /// Whether `apply` resizes the page cache. Code that sets its own size turns this off.
+    var managesPageCache: Bool = true
     /// Whether the file has a search index, or nil if this has not been checked yet.
     private var isIndexed: Bool?
 
@@ -37,7 +39,6 @@ final class StateFile {
 
     /// The version of a new file.
     static let firstVersion = 1
-    static let cacheKibibytes = 48
     private static let schema = """
         CREATE TABLE meta(
             id INTEGER PRIMARY KEY CHECK(id = 1), appliedPosition INTEGER NOT NULL,
@@ -147,7 +148,7 @@ final class StateFile {
     }
 
     private static func configure(_ connection: Connection) throws(SQLiteError) {
-        try connection.pragma("cache_size=-\(cacheKibibytes)")
+        try connection.fitPageCache()
         // Allow a transaction to keep about 1 MB of changed pages in memory until it commits. If a page
         // spills to the write-ahead log and changes again, SQLite rereads and rewrites the later frames.
         try connection.pragma("cache_spill=250")
@@ -248,7 +249,11 @@ final class StateFile {
         let (wasIndexed, table) = (try searchTable() != nil, SearchTable(connection))
         let isIndexed = wasIndexed || version >= FormatVersion.v3.rawValue
         var update = IndexUpdate(table)
+        let writeCount = changes.reduce(0) { $0 + $1.items.all.count }
         try mappingErrors { () throws(SQLiteError) in
+            let isBulk = managesPageCache && writeCount >= PageCacheSize.bulkWritesMin
+            if isBulk { try connection.setPageCache(kibibytes: PageCacheSize.bulkKibibytes) }
+            defer { if isBulk { try? connection.fitPageCache() } }
             try connection.transaction { () throws(SQLiteError) in
                 try recordLogBase()
                 if wasIndexed { for change in changes { try update.add(change) } }
