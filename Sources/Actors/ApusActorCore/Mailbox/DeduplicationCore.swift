@@ -51,6 +51,7 @@ package struct DeduplicationCore: Sendable {
     package static let version: UInt8 = 2
     /// How long keys and idle sessions are retained, in microseconds.
     package static let retentionMicros: UInt64 = 24 * 3600 * 1_000_000
+    package static let sweepIntervalMicros: UInt64 = retentionMicros / 24
     /// The number of newly acknowledged requests after which a session's old outcomes are deleted. Batching
     /// avoids writing the watermark in every record.
     package static let trimStep: UInt64 = 64
@@ -72,14 +73,17 @@ package struct DeduplicationCore: Sendable {
     private var pendingSweep: [RequestIdentityID] = []
     /// The first storage identifier that has not been loaded yet, or nil if all are loaded.
     package var firstUnloadedID: [UInt8]?
+    /// Whether storage can have keys that are not in memory.
+    package private(set) var hasUnloadedKeys: Bool = false
+    /// When the last sweep began. Keys that had expired by then count as deleted, even if they are still stored.
+    private var sweptAt: UInt64 = 0
 
     package init() {}
 
-    package var isEmpty: Bool { sessions.isEmpty && keys.isEmpty && firstUnloadedID == nil }
+    package var isEmpty: Bool { sessions.isEmpty && keys.isEmpty && !hasUnloadedKeys }
 
-    /// The lowest storage ID of a message deduplication key. These keys sort after all sessions and
-    /// idempotency keys.
-    package static let firstMessageID: [UInt8] = [3]
+    /// The lowest storage ID of a key. Keys sort after all sessions.
+    package static let firstKeyID: [UInt8] = [2]
 
     /// Whether all sessions have been loaded from storage. Sessions load before keys, because their storage
     /// IDs sort first.
@@ -87,7 +91,50 @@ package struct DeduplicationCore: Sendable {
 
     /// Returns whether the request's stored item must be loaded before calling `check`.
     package func mayBeUnloaded(_ identity: RequestIdentityID) -> Bool {
-        if case .key = identity { firstUnloadedID != nil && keys[identity] == nil } else { false }
+        if case .session = identity { false } else { hasUnloadedKeys && keys[identity] == nil }
+    }
+
+    /// Ends the loading, and leaves the remaining keys in storage.
+    package mutating func stopLoading() {
+        assert(areSessionsLoaded, "sessions are always in memory")
+        hasUnloadedKeys = firstUnloadedID != nil
+        firstUnloadedID = nil
+    }
+
+    package var loadedKeyCount: Int { keys.count }
+    package var loadedKeys: [RequestIdentityID] { Array(keys.keys) }
+
+    /// Loads the stored value of a key that is not in memory.
+    package mutating func load(_ key: RequestIdentityID, storedAs value: [UInt8]) throws(WireError) {
+        try restore(id: key.encoded, value: value)
+        if let entry = keys[key], Self.isObsolete(key, entry, at: sweptAt) { keys[key] = nil }
+    }
+
+    /// Drops a key from memory if storage has its current value, and returns whether it did.
+    package mutating func unload(_ key: RequestIdentityID, storedAs value: [UInt8]?) -> Bool {
+        guard let entry = keys[key], Self.encode(entry) == value else { return false }
+        keys[key] = nil
+        hasUnloadedKeys = true
+        return true
+    }
+
+    /// Returns the deletions of the stored keys that are not in memory and for which `isVoid` returns true.
+    package func deletions(
+        ofUnloaded items: [PagedItems.Item], where isVoid: (RequestIdentityID, Entry) -> Bool
+    ) throws(WireError) -> [Change] {
+        var stored = DeduplicationCore()
+        for item in items { try stored.restore(id: item.id, value: item.body) }
+        return stored.removeKeys { keys[$0] == nil && isVoid($0, $1) }
+    }
+
+    /// Returns the deletions of the expired keys among `items` that are not in memory.
+    package mutating func sweep(unloaded items: [PagedItems.Item], at time: UInt64) throws(WireError) -> [Change] {
+        sweptAt = max(sweptAt, time)
+        return try deletions(ofUnloaded: items) { Self.isObsolete($0, $1, at: time) }
+    }
+
+    private static func isObsolete(_ key: RequestIdentityID, _ entry: Entry, at time: UInt64) -> Bool {
+        entry.isExpired(at: time) && !outlivesRetention(key, entry, at: time)
     }
 
     package func check(_ identity: RequestIdentityID) -> CheckResult {
@@ -179,11 +226,10 @@ package struct DeduplicationCore: Sendable {
         guard time >= nextSweep || !pendingSweep.isEmpty, firstUnloadedID == nil else { return [] }
         let cutoff = time > Self.retentionMicros ? time - Self.retentionMicros : 0
         if pendingSweep.isEmpty {
-            nextSweep = time + Self.retentionMicros / 24
-            let old = keys.filter {
-                $0.value.recordedAt < cutoff && !Self.outlivesRetention($0.key, $0.value, at: time)
-            }
-            .keys.map { (key: $0, id: $0.encoded) }
+            nextSweep = time + Self.sweepIntervalMicros
+            sweptAt = max(sweptAt, time)
+            let old = keys.filter { Self.isObsolete($0.key, $0.value, at: time) }
+                .keys.map { (key: $0, id: $0.encoded) }
             let idleSessions = sessions.filter { $0.value.lastUsed < cutoff }.keys.sorted(by: >)
             pendingSweep = idleSessions.map { .session($0, sequence: 0) }
             pendingSweep += old.sorted { $1.id.lexicographicallyPrecedes($0.id) }.map(\.key)

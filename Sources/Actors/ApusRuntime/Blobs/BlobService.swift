@@ -43,10 +43,11 @@ struct BlobService {
 
     /// Writes or deletes a blob for a client or a webhook. Uploads for a duplicate webhook event are ignored.
     static func perform(_ use: BlobRequest, _ request: ShardRequest, _ actor: LiveActor) {
-        if case .write(let write) = use, case .webhook(_, let queue, let key) = write.origin,
-            actor.parts.deduplication.isKnown(messageKey: key, in: queue)
-        {
-            return request.reply(.success(.accepted(0)))
+        if case .write(let write) = use, case .webhook(_, let queue, let key) = write.origin {
+            do {
+                let isDuplicate = try actor.parts.deduplication.isKnown(messageKey: key, in: queue, actor)
+                if isDuplicate { return request.reply(.success(.accepted(0))) }
+            } catch { return request.reply(.failure(error)) }
         }
         Self(partition: actor.partition).applyChange(use, actor) { request.reply($0.map(ActorReply.output)) }
     }

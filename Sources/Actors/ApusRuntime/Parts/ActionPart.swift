@@ -222,7 +222,8 @@ final class ActionPart: ActorPart, ActionOwner {
             if let key {
                 // Use the time at which the idempotency key was bound, so that the result expires with the
                 // key.
-                let time = action.identity.flatMap(deduplication.bindingTime) ?? host.now.rawValue
+                let boundAt = action.identity.flatMap { deduplication.bindingTime(of: $0, host) }
+                let time = boundAt ?? host.now.rawValue
                 let result = ActionTurn(time: time, value: value.bytes)
                 turnResults?[key.request, default: [:]][key.id] = result
                 extra = [.put(.actionTurn, id: key.id, result.encoded())]

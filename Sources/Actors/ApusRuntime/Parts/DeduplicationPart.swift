@@ -6,8 +6,8 @@ import Logging
 
 /// Stores the responses to requests, so that a retried request is not executed twice (A13).
 ///
-/// An actor can have many idempotency keys, so they are loaded one page per shard round. The actor serves
-/// requests in the meantime, reading individual keys from storage as needed.
+/// An actor can have any number of keys, so memory has only the recently used ones, and a lookup reads the
+/// others from storage. A key leaves memory only when storage has its current value (A200).
 final class DeduplicationPart: ActorPart {
     /// The result of looking up a request.
     enum DuplicateCheck: Equatable {
@@ -18,52 +18,116 @@ final class DeduplicationPart: ActorPart {
     }
 
     private static let entriesPerPage = 128
+    private static let keysUnloadedPerRound: Int = 1_024
 
     private var core = DeduplicationCore()
-    private var isLoading = false
+    private var isSweeping: Bool = false
+    private var isUnloading: Bool = false
+    /// When the keys in storage are next swept, in microseconds since 1970.
+    private var nextSweep: UInt64 = 0
+    /// The last key that storage did not have. It saves reads, because a request looks its key up repeatedly.
+    private var absentKey: RequestIdentityID?
 
     var isEmpty: Bool { core.isEmpty }
+    var loadedKeyCount: Int { core.loadedKeyCount }
 
-    func isBusy(at time: Timestamp) -> Bool { isLoading }
+    func isBusy(at time: Timestamp) -> Bool { isSweeping }
 
-    // MARK: Loading
+    // MARK: Loading and unloading
 
     func restore(_ host: any PartHost) throws {
         guard host.settings.rules.contains(.restoresDeduplication) else { return }
         core.firstUnloadedID = []
-        repeat { try readPage(host) } while !core.areSessionsLoaded
-        guard core.firstUnloadedID != nil else { return }
-        // Load all message keys now: turns look them up, and a failed read must not fail a turn.
-        let firstMessageID = DeduplicationCore.firstMessageID
-        for item in try host.storage.items(from: firstMessageID, limit: .max, in: .deduplication) {
-            try core.restore(id: item.id, value: item.body)
+        while let first = core.firstUnloadedID, !core.areSessionsLoaded {
+            let page = try readPage(from: first, host)
+            for item in page.items { try core.restore(id: item.id, value: item.body) }
+            core.firstUnloadedID = page.nextID
         }
-        loadNextPage(host)
+        core.stopLoading()
+        sweepStorageIfDue(host)
     }
 
-    private func readPage(_ host: any PartHost) throws {
-        guard let first = core.firstUnloadedID else { return }
+    private func readPage(
+        from first: [UInt8], _ host: any PartHost
+    ) throws -> (items: [PagedItems.Item], nextID: [UInt8]?) {
         let page = try host.storage.items(from: first, limit: Self.entriesPerPage, in: .deduplication)
-        for item in page { try core.restore(id: item.id, value: item.body) }
-        core.firstUnloadedID = page.count < Self.entriesPerPage ? nil : page.last.map { $0.id + [0] }
+        let nextID = page.count < Self.entriesPerPage ? nil : page.last.map { $0.id + [0] }
+        return (page.map { ($0.id, $0.body) }, nextID)
     }
 
-    private func loadNextPage(_ host: any PartHost) {
-        isLoading = true
+    /// Ensures that a key is in memory until the end of the current job, if it is stored.
+    private func load(_ key: RequestIdentityID, _ host: any PartHost) throws(ActorError) {
+        guard core.mayBeUnloaded(key), key != absentKey else { return }
+        do {
+            guard let value = try host.storage.item(key.encoded, in: .deduplication) else {
+                absentKey = key
+                return
+            }
+            try core.load(key, storedAs: value)
+        } catch {
+            host.logger.error("cannot read a deduplication entry of \(host.address): \(error)")
+            throw .hostFailure(error)
+        }
+        unloadIfFull(host)
+    }
+
+    private func operations(for changes: [DeduplicationCore.Change], _ host: any PartHost) -> [TurnOperation] {
+        unloadIfFull(host)
+        sweepStorageIfDue(host)
+        return changes.map(TurnOperation.init)
+    }
+
+    private func unloadIfFull(_ host: any PartHost) {
+        guard !isUnloading, core.loadedKeyCount > 0, core.loadedKeyCount > host.settings.loadedKeysMax else {
+            return
+        }
+        isUnloading = true
+        host.afterRecordsAreApplied { [self] in unload(core.loadedKeys[...], hasUnloadedAny: false, host) }
+    }
+
+    /// Drops the keys that storage has from memory, some in each round.
+    private func unload(_ keys: ArraySlice<RequestIdentityID>, hasUnloadedAny: Bool, _ host: any PartHost) {
+        guard !keys.isEmpty else {
+            isUnloading = false
+            if hasUnloadedAny { unloadIfFull(host) }
+            return
+        }
         host.scheduleNextRound { [self] in
-            isLoading = false
+            guard host.isActive else { return }
+            absentKey = nil
+            var hasUnloadedAny = hasUnloadedAny
+            let storage = host.storage
+            for key in keys.prefix(Self.keysUnloadedPerRound) {
+                // After a failed read, the key stays in memory.
+                let stored = try? storage.item(key.encoded, in: .deduplication)
+                let isUnloaded = core.unload(key, storedAs: stored)
+                hasUnloadedAny = hasUnloadedAny || isUnloaded
+            }
+            unload(keys.dropFirst(Self.keysUnloadedPerRound), hasUnloadedAny: hasUnloadedAny, host)
+        }
+    }
+
+    private func sweepStorageIfDue(_ host: any PartHost) {
+        guard core.hasUnloadedKeys, !isSweeping, host.now.rawValue >= nextSweep else { return }
+        nextSweep = host.now.rawValue + DeduplicationCore.sweepIntervalMicros
+        sweepStorage(from: DeduplicationCore.firstKeyID, host)
+    }
+
+    /// Deletes the expired keys, one page in each round.
+    private func sweepStorage(from first: [UInt8], _ host: any PartHost) {
+        isSweeping = true
+        host.scheduleNextRound { [self] in
+            isSweeping = false
             guard host.isActive else { return }
             do {
-                try readPage(host)
+                let page = try readPage(from: first, host)
+                var deletions = try core.sweep(unloaded: page.items, at: host.now.rawValue)
+                deletions += core.sweep(host.now.rawValue)
+                host.recordInBatches(deletions.map(TurnOperation.init))
+                if let next = page.nextID { sweepStorage(from: next, host) }
             } catch {
-                return host.logger.error("cannot read the deduplication entries of \(host.address): \(error)")
+                host.logger.error("cannot read the deduplication entries of \(host.address): \(error)")
             }
-            guard core.firstUnloadedID == nil else { return loadNextPage(host) }
-            // Sweep now, because sweeping is disabled during loading and there may be no later request to
-            // trigger it.
-            repeat {
-                host.recordInBatches(core.sweep(host.now.rawValue).map(TurnOperation.init))
-            } while core.isSweeping
         }
     }
 
@@ -78,8 +142,8 @@ final class DeduplicationPart: ActorPart {
 
     /// Deletes the keys of schedule firings, and of messages that are lost when the actor is restored from a
     /// backup. Otherwise reused firing numbers and redelivered messages would be dropped as duplicates.
-    func forgetRestoredWork(isLost: (_ message: UInt64) -> Bool) -> [TurnOperation] {
-        let messages = core.removeKeys { identity, entry in
+    func forgetRestoredWork(_ host: any PartHost, isLost: (_ message: UInt64) -> Bool) throws {
+        func isVoid(_ identity: RequestIdentityID, _ entry: DeduplicationCore.Entry) -> Bool {
             guard case .message = identity else { return false }
             switch entry.outcome {
             case .message(let number): return isLost(number)
@@ -91,30 +155,30 @@ final class DeduplicationPart: ActorPart {
             case .destroyed, nil: return false
             }
         }
+        var nextID = core.hasUnloadedKeys ? DeduplicationCore.firstKeyID : nil
+        while let first = nextID {
+            let page = try readPage(from: first, host)
+            let deletions = try core.deletions(ofUnloaded: page.items, where: isVoid)
+            host.recordInBatches(deletions.map(TurnOperation.init))
+            nextID = page.nextID
+        }
         let firings = RequestIdentityID.key(RequestIdentityID.firingKeyPrefix).encoded
-        return (messages + [.deleteRange(from: firings, through: firings + [0xFF])]).map(TurnOperation.init)
+        let deletions = core.removeKeys(where: isVoid) + [.deleteRange(from: firings, through: firings + [0xFF])]
+        host.recordInBatches(deletions.map(TurnOperation.init))
     }
 
     // MARK: Looking up requests
 
     /// Whether a message with this deduplication key was queued before.
-    func isKnown(messageKey key: String?, in queue: String) -> Bool {
-        key.map { core.check(.message(queue: queue, key: $0, isAwaited: false)) != .new } ?? false
+    func isKnown(messageKey key: String?, in queue: String, _ host: any PartHost) throws(ActorError) -> Bool {
+        guard let key else { return false }
+        return try lookUp(.message(queue: queue, key: key, isAwaited: false), host) != .new
     }
 
     func lookUp(
         _ identity: RequestIdentityID, _ host: any PartHost
     ) throws(ActorError) -> DeduplicationCore.CheckResult {
-        do {
-            if core.mayBeUnloaded(identity),
-                let value = try host.storage.item(identity.encoded, in: .deduplication)
-            {
-                try core.restore(id: identity.encoded, value: value)
-            }
-        } catch {
-            host.logger.error("cannot read a deduplication entry of \(host.address): \(error)")
-            throw .hostFailure(error)
-        }
+        try load(identity, host)
         return core.check(identity)
     }
 
@@ -184,8 +248,8 @@ final class DeduplicationPart: ActorPart {
         _ identity: RequestIdentityID, _ outcome: DeduplicationCore.Outcome, _ host: any PartHost
     ) -> [TurnOperation] {
         // Load the existing entry first, so that its fingerprint is preserved.
-        if core.mayBeUnloaded(identity) { _ = try? lookUp(identity, host) }
-        return core.record(identity, outcome, at: host.now.rawValue).map(TurnOperation.init)
+        if case .key = identity { try? load(identity, host) }
+        return operations(for: core.record(identity, outcome, at: host.now.rawValue), host)
     }
 
     /// Stores the outcome of a request under its identity, and binds its idempotency key.
@@ -201,7 +265,7 @@ final class DeduplicationPart: ActorPart {
         let changes = core.record(
             identity, outcome(), acknowledged: request.identity?.acknowledgedSequence ?? 0,
             fingerprint: isMessageKey ? nil : storableFingerprint(of: request, host), at: host.now.rawValue)
-        return changes.map(TurnOperation.init) + (isMessageKey ? bindKey(of: request, host) : [])
+        return operations(for: changes, host) + (isMessageKey ? bindKey(of: request, host) : [])
     }
 
     /// Records a turn together with its response, and sends the response after the commit.
@@ -220,22 +284,30 @@ final class DeduplicationPart: ActorPart {
         guard let key = request.clientKey, let fingerprint = storableFingerprint(of: request, host) else {
             return []
         }
+        // Bind nothing after a failed read, because the binding could replace a stored response.
+        do { try load(key, host) } catch { return [] }
         if let entry = core.entry(for: key), entry.fingerprint == fingerprint,
             entry.outcome != nil || !entry.isExpired(at: host.now.rawValue)
         {
             return []
         }
-        return core.bind(key, to: fingerprint, at: host.now.rawValue).map(TurnOperation.init)
+        return operations(for: core.bind(key, to: fingerprint, at: host.now.rawValue), host)
     }
 
     /// When the key of an unfinished request was bound; nil if it is not bound.
-    func bindingTime(of identity: RequestIdentityID) -> UInt64? {
-        core.entry(for: identity).flatMap { $0.outcome == nil ? $0.recordedAt : nil }
+    func bindingTime(of identity: RequestIdentityID, _ host: any PartHost) -> UInt64? {
+        try? load(identity, host)
+        return core.entry(for: identity).flatMap { $0.outcome == nil ? $0.recordedAt : nil }
     }
 
     private func storableFingerprint(of request: ActorRequest, _ host: any PartHost) -> RequestFingerprint? {
         request.clientKey != nil && host.admission.version >= .v3 ? request.fingerprint : nil
     }
+}
+
+extension HostSettings {
+    /// The number of an actor's keys above which they leave memory: one for each KiB of its queue window.
+    fileprivate var loadedKeysMax: Int { queueWindowBytesMax >> 10 }
 }
 
 extension DeduplicationCore.Outcome {

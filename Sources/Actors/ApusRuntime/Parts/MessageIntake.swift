@@ -154,7 +154,7 @@ struct MessageIntake {
             }
         }
         host.touch()
-        if queues.deduplication.isKnown(messageKey: delivery.deduplicationKey, in: queue) {
+        if try queues.deduplication.isKnown(messageKey: delivery.deduplicationKey, in: queue, host) {
             host.record([position()]) {}
             return
         }

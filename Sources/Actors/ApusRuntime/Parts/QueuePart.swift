@@ -45,6 +45,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     var awaitsApply: Bool = false
     /// Whether the stored messages are being replaced or deleted without the mailbox.
     private var isDetached: Bool = false
+    private var hasFailedKeyRead: Bool = false
     let deduplication: DeduplicationPart
     private let outbox: OutboxPart
     let blobs: BlobPart
@@ -68,16 +69,17 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     }
 
     /// Whether the mailbox has returned an incomplete result. The activation must then end without a record.
-    var hasFailedRead: Bool { mailbox.isPaged && storage?.failure != nil }
+    var hasFailedRead: Bool { hasFailedKeyRead || mailbox.isPaged && storage?.failure != nil }
 
     /// Whether the actor's next record must be passed to `index`.
-    func needsIndexing(windowBytes: Int) -> Bool { mailbox.needsIndexing(windowBytes: windowBytes) }
+    func needsIndexing(windowBytes: Int) -> Bool { hasFailedKeyRead || mailbox.needsIndexing(windowBytes: windowBytes) }
 
     /// Returns the changes to the mailbox's index that must share a record with `operations`.
     func index(
         _ operations: some Sequence<TurnOperation>, mayPage: Bool, _ host: any PartHost
     ) throws -> [TurnOperation] {
         if let failure = storage?.failure { throw failure }
+        if hasFailedKeyRead { throw ActorError.storeUnavailable }
         guard !isDetached else { return [] }
         let windowBytes = host.settings.queueWindowBytesMax
         let changes = try mailbox.record(operations)
@@ -139,7 +141,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         for messages: [OutgoingMessage], mayUseBacklog: Bool, _ host: any PartHost
     ) throws(ActorError) {
         var arriving: [String: Int] = [:]
-        for message in messages where isNew(message) {
+        for message in messages where isNew(message, host) {
             let queue = message.queue
             if mayUseBacklog, hasRoomForOwnBacklog(in: queue, host) { continue }
             arriving[queue, default: 0] += 1
@@ -157,7 +159,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
         guard !effects.messages.isEmpty else { return }
         if effects.needsRun, try host.rejectsMessages { throw .runEnded }
-        let messages = effects.messages.filter(isNew)
+        let messages = effects.messages.filter { isNew($0, host) }
         for message in messages {
             try ActorError.checkSize(message.body.count, "the message", limit: message.rules.messageBytesMax)
         }
@@ -171,7 +173,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
         // Check each message as it is queued, because one turn can send the same key twice.
-        for var message in effects.messages where isNew(message) {
+        for var message in effects.messages where isNew(message, host) {
             // `checkRoom` has admitted the message.
             message.rules.capacity = .max
             turn.hasMessages = true
@@ -183,10 +185,19 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
                     [.put(queued)] + storeKey(message.options.deduplicationKey, of: queued, host)
             }
         }
+        // Ensure that the turn needs a record, which `index` rejects. Otherwise it could be acknowledged.
+        if hasFailedKeyRead { turn.operations.append(.set(.state, host.instance.encodedState)) }
     }
 
-    private func isNew(_ message: OutgoingMessage) -> Bool {
-        !deduplication.isKnown(messageKey: message.options.deduplicationKey, in: message.queue)
+    /// A failed read ends the activation instead of the turn, because a run would record the turn's error.
+    private func isNew(_ message: OutgoingMessage, _ host: any PartHost) -> Bool {
+        let key = message.options.deduplicationKey
+        do {
+            return try !deduplication.isKnown(messageKey: key, in: message.queue, host)
+        } catch {
+            hasFailedKeyRead = true
+            return false
+        }
     }
 
     /// Stores a message as undelivered because the run has ended. The sending turn still succeeds.

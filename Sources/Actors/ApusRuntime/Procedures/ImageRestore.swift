@@ -104,10 +104,9 @@ struct ImageRestore: ActorProcedure {
         let mailbox = parts.queues.mailbox
         let movedMessages = mailbox.movedMessages
         let origins = Set(movedMessages.map(\.origin))
-        let forgotten = parts.deduplication.forgetRestoredWork { number in
+        try parts.deduplication.forgetRestoredWork(actor) { number in
             number > last && !origins.contains(number) && !mailbox.containsMessage(number)
         }
-        actor.recordInBatches(forgotten)
         // Delete messages that were moved to another queue after the backup. The image restores the
         // originals.
         let moved = movedMessages.filter { $0.origin <= last }.map(\.number)
