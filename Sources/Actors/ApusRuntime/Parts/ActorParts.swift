@@ -20,6 +20,8 @@ final class ActorParts {
     let database: DatabasePart
     /// The connection part, or nil if the kind does not accept connections.
     let connections: ConnectionPart?
+    /// The position after the last chunk that `ImageRestore` has read.
+    var imageCursor: ImageCursor?
 
     /// The earliest wake time of any part, cached by `refreshTimes` because each step reads it.
     private(set) var wakeTime: Timestamp?

@@ -34,7 +34,7 @@ struct QueueContents {
 
     /// Like `summaries`, but after a failed read the totals can include expired messages.
     var bestKnownSummaries: [QueueSummary] {
-        mailbox.counts.compactMap { mailbox.summary(of: $0.queue, since: cutoff(of: $0.queue)) }
+        mailbox.summaries(cutoff: cutoff)
     }
 
     /// Returns the first messages of a queue after `number`: up to `limit`, and about `bytesMax` bytes.
@@ -62,7 +62,7 @@ struct QueueContents {
     /// Returns the result of `body`, or throws if it is incomplete because a read has failed.
     func reading<Value>(_ body: () -> Value) throws -> Value {
         let value = body()
-        if let failure = storage?.failure { throw failure }
+        try storage?.checkReads()
         return value
     }
 
@@ -71,25 +71,27 @@ struct QueueContents {
 
 extension StoredMailbox {
     /// Returns the totals of each non-empty queue without loading the mailbox.
-    func summaries(of kind: (any ActorKindDefinition)?, at now: Timestamp) throws -> [QueueSummary] {
+    func summaries(of kind: (any ActorKindDefinition)?, at now: Timestamp, skipsUndecodable: Bool = false) throws -> [QueueSummary] {
         let summaries = try summaries(
+            skipsUndecodable: skipsUndecodable,
             currentName: { kind?.storedNames.queue($0) ?? $0 },
             cutoff: { kind?.expiryCutoff(ofQueue: $0, at: now) ?? 0 })
-        if let failure { throw failure }
+        try checkReads()
         return summaries
     }
 }
 
 extension PartitionIndex {
-    /// Visits the totals of the non-empty queues of each actor of a kind. It skips an actor with an
-    /// undecodable message, whose own requests report the error.
+    /// Visits the totals of the non-empty queues of each actor of a kind. They omit undecodable messages, and
+    /// an actor whose index is undecodable. That actor's own requests report the error.
     func forEachMailbox(
         of name: String, _ kind: (any ActorKindDefinition)?, at now: Timestamp,
         _ visit: (ActorID, [QueueSummary]) -> Void
     ) throws(StoreError) {
         for actor in try actorsWithMessages(of: name) {
             do {
-                visit(actor, try StoredMailbox(of: actor, in: self).summaries(of: kind, at: now))
+                let mailbox = StoredMailbox(of: actor, in: self)
+                visit(actor, try mailbox.summaries(of: kind, at: now, skipsUndecodable: true))
             } catch let error as StoreError {
                 throw error
             } catch {

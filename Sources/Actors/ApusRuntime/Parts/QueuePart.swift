@@ -43,7 +43,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     private(set) var storage: StoredMailbox?
     /// Whether `QueuePaging` waits for the state store to apply a record.
     var awaitsApply: Bool = false
-    /// Whether the stored messages are being replaced or deleted without the mailbox.
+    /// Whether the stored messages are being deleted without the mailbox.
     private var isDetached: Bool = false
     private var hasFailedKeyRead: Bool = false
     let deduplication: DeduplicationPart
@@ -65,7 +65,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         storage = stored
         mailbox = try MailboxCore(loading: stored) { host.kind.storedNames.queue($0) }
         mailbox.loadFirstMessages(windowBytes: host.settings.queueWindowBytesMax)
-        if let failure = stored.failure { throw failure }
+        try stored.checkReads()
     }
 
     /// Whether the mailbox has returned an incomplete result. The activation must then end without a record.
@@ -78,7 +78,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     func index(
         _ operations: some Sequence<TurnOperation>, mayPage: Bool, _ host: any PartHost
     ) throws -> [TurnOperation] {
-        if let failure = storage?.failure { throw failure }
+        try storage?.checkReads()
         if hasFailedKeyRead { throw ActorError.storeUnavailable }
         guard !isDetached else { return [] }
         let windowBytes = host.settings.queueWindowBytesMax
@@ -124,6 +124,23 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         return deduplication.storeOutcome(
             .message(queue: message.queue, key: key, isAwaited: false),
             .result(.success(.accepted(message.number))), host)
+    }
+
+    // MARK: Restoring from a backup
+
+    /// Removes up to `limit` messages whose first number is at most `last`, and returns their deletions.
+    func removeMessages(originatingThrough last: UInt64, limit: Int) -> [TurnOperation] {
+        mailbox.removeMessages(originatingThrough: last, limit: limit).map(TurnOperation.deleteMessage)
+    }
+
+    /// Adds or replaces a message, and returns the operations that store it.
+    func adopt(_ saved: QueuedMessage, _ host: any PartHost) -> [TurnOperation] {
+        var message = saved
+        message.queue = host.kind.storedNames.queue(saved.queue)
+        let replaced = mailbox.message(message.number)
+        if let replaced { mailbox.remove(replaced) }
+        mailbox.adopt(message)
+        return replaced == nil ? [.put(message)] : [.deleteMessage(message.number), .put(message)]
     }
 
     // MARK: Messages from the actor's own turns

@@ -20,6 +20,9 @@ final class StoredMailbox: MailboxStorage {
 
     func didFail(with error: any Error) { firstFailure.withLock { $0 = $0 ?? error } }
 
+    /// Throws if a read has failed, because the results since then are incomplete.
+    func checkReads() throws { if let failure { throw failure } }
+
     func page(from first: [UInt8], limit: Int, in space: ItemSpace) throws -> [PagedItems.Item] {
         let items: [StoredItem] =
             switch source {

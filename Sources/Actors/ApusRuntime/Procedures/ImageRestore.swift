@@ -8,6 +8,8 @@ import Foundation
 /// Restores a parked actor from a backup image, writing one piece per record. The parking reason marks the
 /// restore as incomplete until the last piece, so user code never sees partial data, even after a crash.
 struct ImageRestore: ActorProcedure {
+    private static let deletionsPerRecord: Int = 4_096
+
     let actor: LiveActor
 
     private func parking(restoring source: String) -> Parking {
@@ -32,15 +34,22 @@ struct ImageRestore: ActorProcedure {
     func readImage(_ number: UInt64) throws -> String {
         try requireParked()
         try rejectIfPartlyRestored()
+        var cursor = parts.imageCursor ?? ImageCursor()
+        if cursor.chunkNumber > number { cursor = ImageCursor() }
+        while cursor.chunkNumber < number, !cursor.isAtEnd { _ = try cursor.readChunk(from: actor.storage) }
+        var piece = number == 0 ? try readHead() : ActorImage()
+        piece.items = try cursor.readChunk(from: actor.storage)
+        piece.isLast = cursor.isAtEnd
+        parts.imageCursor = cursor
+        return Data(piece.encoded()).base64EncodedString()
+    }
+
+    private func readHead() throws -> ActorImage {
         let position = shard.store.appliedPosition(of: actor.partition.id)
         guard let stored = try shard.store.actor(actor.id, in: actor.partition.id) else {
             throw ActorError.notFound(address)
         }
-        let image = try ActorImage(stored, at: position) { (space) throws(StoreError) in
-            space == .page ? [] : try shard.store.items(of: actor.id, in: actor.partition.id, space: space)
-        }
-        let piece = image.chunks.dropFirst(Int(clamping: number)).first ?? ActorImage()
-        return Data(piece.encoded()).base64EncodedString()
+        return try ActorImage(stored, at: position) { _ in [] }
     }
 
     /// Creates an empty, parked actor without running its code.
@@ -62,11 +71,24 @@ struct ImageRestore: ActorProcedure {
             throw ActorError.notRestorable("another restore of \(address) has started in the meantime")
         }
         let hasUndelivered = try parts.outbox.needsAttention(actor)
-        var operations = try piece.head.map(replace) ?? []
-        // The piece changes stored messages directly, so the next activation must index them again.
-        parts.queues.detach()
-        operations.append(.deleteQueueIndex)
-        operations += piece.items.map { .put($0.space, id: $0.id, $0.body) }
+        var operations: [TurnOperation] = []
+        if let head = piece.head {
+            let last = QueuedMessage.lastNumber(at: head.position)
+            operations = parts.queues.removeMessages(originatingThrough: last, limit: Self.deletionsPerRecord)
+            guard operations.count < Self.deletionsPerRecord else {
+                run.park(parking)
+                actor.record(operations) {}
+                partition.retryWhenApplied(request)
+                return
+            }
+            operations += try replace(with: head)
+        }
+        for item in piece.items {
+            operations +=
+                item.space == .message
+                ? parts.queues.adopt(try QueuedMessage.decode(item.body), actor)
+                : [.put(item.space, id: item.id, item.body)]
+        }
         // Undelivered messages are not part of an image, so the actor keeps its own and their mark.
         operations.removeAll { $0 == UndeliveredMessages.attentionMark }
         if hasUndelivered { operations.append(UndeliveredMessages.attentionMark) }
@@ -102,25 +124,28 @@ struct ImageRestore: ActorProcedure {
         let returned = run.record.status.hasEnded ? [] : run.requeueUncompletedMessages()
         let last = QueuedMessage.lastNumber(at: head.position)
         let mailbox = parts.queues.mailbox
-        let movedMessages = mailbox.movedMessages
-        let origins = Set(movedMessages.map(\.origin))
-        try parts.deduplication.forgetRestoredWork(actor) { number in
-            number > last && !origins.contains(number) && !mailbox.containsMessage(number)
+        let origins = Set(mailbox.movedMessages.map(\.origin))
+        do {
+            try parts.deduplication.forgetRestoredWork(actor) { number in
+                number > last && !origins.contains(number) && !mailbox.containsMessage(number)
+            }
+        } catch {
+            // The mailbox in memory has already changed.
+            actor.deactivation.discard(because: .storeUnavailable)
+            throw ActorError.hostFailure(error)
         }
-        // Delete messages that were moved to another queue after the backup. The image restores the
-        // originals.
-        let moved = movedMessages.filter { $0.origin <= last }.map(\.number)
+        // The image has its own copies of the older messages that the run has just returned.
+        let outdated = parts.queues.removeMessages(originatingThrough: last, limit: .max)
         run.replaceRecord(by: restored)
         parts.streams.runReplaced(actor)
         // Keep the retention items, so that an actor that is exempt from its retention policy stays exempt.
-        let deletions = ActorImage.spaces.filter { $0 != .retention }.map { space -> TurnOperation in
-            let end = space == .message ? TurnOperation.itemID(last) : [UInt8](repeating: 0xFF, count: 32)
-            return .deleteRange(space, from: [], through: end)
+        let deletions = ActorImage.spaces.filter { $0 != .retention && $0 != .message }.map {
+            TurnOperation.deleteRange($0, from: [], through: [UInt8](repeating: 0xFF, count: 32))
         }
         // Delete the search attributes. They are recomputed from the restored state once the actor is
         // unparked.
         let attributes = actor.admission.version >= .v3 ? [AttributePart.operation(nil)] : []
-        return returned + moved.map(TurnOperation.deleteMessage) + deletions + attributes
+        return returned + outdated + deletions + attributes
             + [.set(.state, head.state), .set(.input, head.input)]
     }
 }

@@ -280,3 +280,10 @@ extension Steering {
         Parking(cause: .byHand, reason: describe("parked"), since: time.rawValue)
     }
 }
+
+extension OwnedPartition {
+    /// Continues a command that works in batches, once the state store has applied the records so far.
+    func retryWhenApplied(_ request: ShardRequest) {
+        whenCommittedAndApplied(position) { [self] in shard.post { self.dispatcher.retry(request) } }
+    }
+}

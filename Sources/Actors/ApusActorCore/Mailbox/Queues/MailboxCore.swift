@@ -17,8 +17,6 @@ package struct MailboxCore: Sendable {
     private var nextNumber: UInt64 = 1
     private var lastQueueID: UInt32 = 0
     private var pagedLaneBytes: Int = 0
-    /// Whether the state store has an index that this mailbox could not use.
-    private var hasOutdatedIndex: Bool = false
     /// The approximate size of all messages, including those that are only stored.
     package private(set) var byteCount: Int = 0
 
@@ -36,15 +34,8 @@ package struct MailboxCore: Sendable {
         index.storage = storage
         guard try storage.hasMessages() else { return }
         if let header = try storage.header() {
-            // Never reuse a queue's number, because the old entries remain until a new index is applied.
-            lastQueueID = header.queueNames.keys.max() ?? 0
-            let names = header.queueNames.mapValues(currentName)
-            // If a deployment has merged two queues, their lanes must be indexed again.
-            hasOutdatedIndex = Set(names.values).count < names.count
-            guard hasOutdatedIndex else {
-                restore(header, names: names)
-                return
-            }
+            restore(header, names: header.queueNames.mapValues(currentName))
+            return
         }
         try storage.forEachMessage { stored in
             var message = stored
@@ -56,7 +47,15 @@ package struct MailboxCore: Sendable {
 
     private mutating func restore(_ header: MailboxHeader, names: [UInt32: String]) {
         index.restore(header)
-        for (lane, counters) in header.sortedLanes {
+        lastQueueID = names.keys.max() ?? 0
+        // A queue's first segment receives its new messages. Prefer one that is stored under the current name,
+        // so that a merge can be rolled back, and then the one with the newest message.
+        let newestFirst = header.sortedLanes.sorted { $0.value.lastNumber > $1.value.lastNumber }
+        for (lane, _) in newestFirst {
+            guard let name = names[lane.queue], name == header.queueNames[lane.queue] else { continue }
+            if queues[name] == nil { queues[name] = MessageQueue(name: name, id: lane.queue) }
+        }
+        for (lane, counters) in newestFirst {
             guard let name = names[lane.queue] else { continue }
             queues[name, default: MessageQueue(name: name, id: lane.queue)].restore(lane, counters)
             byteCount += counters.byteCount
@@ -79,14 +78,13 @@ package struct MailboxCore: Sendable {
     }
 
     package func needsPaging(windowBytes: Int) -> Bool {
-        !index.isPaged && (byteCount > windowBytes || hasOutdatedIndex)
+        !index.isPaged && byteCount > windowBytes
     }
 
     /// Indexes all messages, and shrinks the windows. Pass the next record to `record` first.
     /// - Returns: The operations that the next record must contain.
     package mutating func beginPaging(windowBytes: Int, in storage: any MailboxStorage) -> [TurnOperation] {
         index.storage = storage
-        hasOutdatedIndex = false
         pagedLaneBytes = windowBytes / Self.lanesPerWindow
         let messages = queues.values.flatMap { queue in
             queue.lanes.flatMap(\.window).map { ($0, QueueEntry($0, queue: queue.id)) }
@@ -113,7 +111,12 @@ package struct MailboxCore: Sendable {
     }
 
     private mutating func storeHeader() -> TurnOperation {
-        index.storeHeader(queueNames: Dictionary(uniqueKeysWithValues: queues.map { ($1.id, $0) }))
+        var names: [UInt32: String] = [:]
+        for (name, queue) in queues {
+            names[queue.id] = name
+            for segment in queue.otherSegments { names[segment] = name }
+        }
+        return index.storeHeader(queueNames: names)
     }
 
     /// Identifies the records so far for `didApply`; nil if no change is kept for the state store.
@@ -149,11 +152,31 @@ package struct MailboxCore: Sendable {
         return summary.count > 0 ? summary : nil
     }
 
+    /// Returns the totals of the non-empty queues, sorted by name.
+    /// - Parameter cutoff: Returns the time before which a queue's messages are omitted.
+    package func summaries(cutoff: (String) -> UInt64) -> [QueueSummary] {
+        counts.compactMap { summary(of: $0.queue, since: cutoff($0.queue)) }
+    }
+
     // MARK: Adding
 
     /// Requeues a received message, which must not be queued.
     package mutating func restore(_ message: QueuedMessage) {
         let entry = entry(for: message)
+        index.add(message, as: entry)
+        insert(message, as: entry)
+    }
+
+    /// Adds a message from a backup, which must not be queued. It does not share a segment with newer messages,
+    /// because expiry would then have to scan their whole lane.
+    package mutating func adopt(_ message: QueuedMessage) {
+        guard index.isPaged, queues[message.queue] != nil else {
+            restore(message)
+            return
+        }
+        let segment = queues[message.queue]?.segment(endingBefore: message.number)
+        if segment == nil { lastQueueID &+= 1 }
+        let entry = QueueEntry(message, queue: segment ?? lastQueueID)
         index.add(message, as: entry)
         insert(message, as: entry)
     }
@@ -167,6 +190,11 @@ package struct MailboxCore: Sendable {
 
     /// Describes a message, and creates its queue if necessary.
     private mutating func entry(for message: QueuedMessage) -> QueueEntry {
+        if index.isPaged, let segments = queues[message.queue]?.otherSegments,
+            let queued = index.entry(message.number, inAnyOf: segments)
+        {
+            return QueueEntry(message, queue: queued.queue)
+        }
         if let id = queues[message.queue]?.id { return QueueEntry(message, queue: id) }
         lastQueueID &+= 1
         queues[message.queue] = MessageQueue(name: message.queue, id: lastQueueID)
@@ -294,11 +322,26 @@ package struct MailboxCore: Sendable {
 
     /// Removes a message, which must be queued.
     package mutating func remove(_ message: QueuedMessage) {
-        let entry = entry(for: message)
+        remove(entry(for: message), from: message.queue)
+    }
+
+    private mutating func remove(_ entry: QueueEntry, from name: String) {
         let limit = laneBytes
         index.remove(entry)
-        queues[message.queue]?.remove(entry, windowBytes: limit, in: index)
+        queues[name]?.remove(entry, windowBytes: limit, in: index)
         byteCount -= entry.byteCount
+    }
+
+    /// Removes up to `limit` messages whose first number is at most `last`, and returns their numbers.
+    package mutating func removeMessages(originatingThrough last: UInt64, limit: Int) -> [UInt64] {
+        var numbers: [UInt64] = []
+        for name in queues.keys.sorted() {
+            let entries = queues[name]?.entries(originatingThrough: last, limit: limit - numbers.count, in: index) ?? []
+            // Remove the last message first, so that the window is not refilled with the others.
+            for entry in entries.reversed() { remove(entry, from: name) }
+            numbers += entries.map(\.number)
+        }
+        return numbers
     }
 
     /// Removes a message that was just added and will not be stored. Its deletion must still be recorded.
@@ -325,10 +368,10 @@ package struct MailboxCore: Sendable {
         return messages
     }
 
-    /// Removes and returns messages that became available before `time`, about `takenBytesMax` at most.
-    package mutating func expire(_ name: String, before time: UInt64) -> [QueuedMessage] {
+    /// Removes and returns messages that became available before `time`, about `bytesMax` at most.
+    package mutating func expire(_ name: String, before time: UInt64, bytesMax: Int = takenBytesMax) -> [QueuedMessage] {
         guard earliestArrival(in: name) < time else { return [] }
-        let expired = queues[name]?.findExpired(before: time, bytesMax: Self.takenBytesMax, in: index) ?? []
+        let expired = queues[name]?.findExpired(before: time, bytesMax: bytesMax, in: index) ?? []
         return remove(expired, from: name).sorted { $0.number < $1.number }
     }
 

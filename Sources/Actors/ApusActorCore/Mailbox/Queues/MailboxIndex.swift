@@ -170,7 +170,14 @@ struct MailboxIndex: Sendable {
         return Array(found.sorted { $0.number < $1.number }.prefix(limit))
     }
 
-    func entry(_ number: UInt64, inQueue queue: UInt32) -> QueueEntry? {
+    func entry(_ number: UInt64, inAnyOf segments: [UInt32]) -> QueueEntry? {
+        for segment in segments {
+            if let entry = entry(number, inQueue: segment) { return entry }
+        }
+        return nil
+    }
+
+    private func entry(_ number: UInt64, inQueue queue: UInt32) -> QueueEntry? {
         if let change = changes[number] { return change.current?.queue == queue ? change.current : nil }
         let id = LaneID.listPrefix(ofQueue: queue) + TurnOperation.itemID(number)
         return read { try $0.body(of: id, in: .queueIndex).map(QueueEntry.decode) }

@@ -18,13 +18,18 @@ extension MailboxStorage {
     }
 
     /// Visits the stored messages in the order of their numbers, until `visit` returns false.
-    package func forEachMessage(_ visit: (QueuedMessage) -> Bool) throws {
+    /// - Parameter skipsUndecodable: Whether to omit a message that cannot be decoded, instead of throwing.
+    package func forEachMessage(skipsUndecodable: Bool = false, _ visit: (QueuedMessage) -> Bool) throws {
         let pageSize = 64
         var first: [UInt8] = []
         while true {
             let items = try page(from: first, limit: pageSize, in: .message)
             for item in items {
-                guard visit(try QueuedMessage.decode(item.body)) else { return }
+                do {
+                    guard visit(try QueuedMessage.decode(item.body)) else { return }
+                } catch {
+                    guard skipsUndecodable else { throw error }
+                }
             }
             guard items.count == pageSize, let last = items.last else { return }
             first = last.id + [0]
@@ -34,15 +39,14 @@ extension MailboxStorage {
     /// Returns the totals of the non-empty queues, sorted by name. It keeps no message in memory.
     /// - Parameter cutoff: Returns the time before which a queue's messages are omitted.
     package func summaries(
-        currentName: (String) -> String, cutoff: (String) -> UInt64
+        skipsUndecodable: Bool = false, currentName: (String) -> String, cutoff: (String) -> UInt64
     ) throws -> [QueueSummary] {
         guard try hasMessages() else { return [] }
-        if let names = try header()?.queueNames.values.map(currentName), Set(names).count == names.count {
-            let mailbox = try MailboxCore(loading: self, currentName: currentName)
-            return mailbox.counts.compactMap { mailbox.summary(of: $0.queue, since: cutoff($0.queue)) }
+        if try header() != nil {
+            return try MailboxCore(loading: self, currentName: currentName).summaries(cutoff: cutoff)
         }
         var totals: [String: QueueSummary] = [:]
-        try forEachMessage { message in
+        try forEachMessage(skipsUndecodable: skipsUndecodable) { message in
             let name = currentName(message.queue)
             guard message.availableAt >= cutoff(name) else { return true }
             var summary =

@@ -1,9 +1,12 @@
 import DequeModule
 
 /// One queue, as a set of lanes. The next message is the first available message of one of them.
+///
+/// After a merge or a restore, a paged queue has several *segments*, each with its own number in the index and
+/// its own lanes, so that no entry is rewritten.
 struct MessageQueue: Sendable {
     let name: String
-    /// The queue's number in the index.
+    /// The number of the segment that receives new messages.
     let id: UInt32
     private(set) var lanes: [MessageLane] = []
     /// The time up to which delayed messages are available.
@@ -28,9 +31,25 @@ struct MessageQueue: Sendable {
         var first: QueueEntry?
         for lane in lanes {
             guard let head = lane.first, head.visibleAt <= dueThrough else { continue }
-            if first?.isBefore(head) != true { first = head }
+            if first?.isBefore(head) != true, !head.isDue(afterAnyOf: lanes.lazy.map(\.first)) { first = head }
         }
         return first
+    }
+
+    /// The numbers of the other segments that have messages.
+    var otherSegments: [UInt32] {
+        var segments: [UInt32] = []
+        for lane in lanes where lane.id.queue != id && lane.counters.count > 0 {
+            if !segments.contains(lane.id.queue) { segments.append(lane.id.queue) }
+        }
+        return segments
+    }
+
+    /// Returns a segment in which a message with this number would be the last one.
+    func segment(endingBefore number: UInt64) -> UInt32? {
+        ([id] + otherSegments).first { segment in
+            lanes.allSatisfy { $0.id.queue != segment || $0.counters.lastNumber < number }
+        }
     }
 
     // MARK: Changing
@@ -127,13 +146,13 @@ struct MessageQueue: Sendable {
     }
 
     func entry(_ number: UInt64, in index: MailboxIndex) -> QueueEntry? {
-        guard lanes.allSatisfy(\.isInMemory) else { return index.entry(number, inQueue: id) }
+        guard lanes.allSatisfy(\.isInMemory) else { return index.entry(number, inAnyOf: [id] + otherSegments) }
         for lane in lanes {
             let offset =
                 lane.id.timing == .immediate
                 ? lane.offset(of: LanePosition(dueTime: 0, number: number))
                 : lane.window.firstIndex { $0.number == number }
-            if let offset { return QueueEntry(lane.window[offset], queue: id) }
+            if let offset { return QueueEntry(lane.window[offset], queue: lane.id.queue) }
         }
         return nil
     }
@@ -141,10 +160,29 @@ struct MessageQueue: Sendable {
     /// Returns the next entries in the order of their numbers, or none if no higher number is queued.
     func entries(after number: UInt64, in index: MailboxIndex) -> [QueueEntry] {
         guard lanes.allSatisfy(\.isInMemory) else {
-            return index.entries(inQueue: id, after: number, limit: 512)
+            let limit = 512
+            let pages = ([id] + otherSegments).flatMap { index.entries(inQueue: $0, after: number, limit: limit) }
+            return Array(pages.sorted { $0.number < $1.number }.prefix(limit))
         }
-        let later = lanes.flatMap { $0.window.filter { $0.number > number } }
-        return later.map { QueueEntry($0, queue: id) }.sorted { $0.number < $1.number }
+        let later = lanes.flatMap { $0.entries(in: index).filter { $0.number > number } }
+        return later.sorted { $0.number < $1.number }
+    }
+
+    /// Returns up to `limit` entries of messages whose first number is at most `last`.
+    func entries(originatingThrough last: UInt64, limit: Int, in index: MailboxIndex) -> [QueueEntry] {
+        var found: [QueueEntry] = []
+        while found.count < limit {
+            let page = entries(after: found.last?.number ?? 0, in: index).prefix { $0.number <= last }
+            if page.isEmpty { break }
+            found += page.prefix(limit - found.count)
+        }
+        for lane in lanes where lane.counters.movedCount > 0 {
+            for entry in lane.entries(in: index) {
+                guard found.count < limit else { return found }
+                if entry.number > last, let origin = entry.originalNumber, origin <= last { found.append(entry) }
+            }
+        }
+        return found
     }
 
     /// Returns the entries that match, reading each lane only until it has found as many as `count` states.

@@ -72,6 +72,15 @@ package struct QueueEntry: Hashable, Sendable {
         return areBothDelayed ? position < other.position : number < other.number
     }
 
+    /// Returns whether another segment's lane of the same timing and priority starts with an earlier due time.
+    func isDue(afterAnyOf heads: some Sequence<QueueEntry?>) -> Bool {
+        guard visibleAt > 0 else { return false }
+        return heads.contains { head in
+            guard let head, head.priority == priority, head.lane.timing == lane.timing else { return false }
+            return head.position < position
+        }
+    }
+
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(version: Self.version, capacity: 40)
         writer.fixed(queue)

@@ -37,6 +37,7 @@ package struct ReadyEntries: Sequence, IteratorProtocol {
         for lane in lanes.indices {
             guard let head = lanes[lane].head, head.visibleAt <= dueThrough else { continue }
             if let first, first.isBefore(head) { continue }
+            if head.isDue(afterAnyOf: lanes.lazy.map(\.head)) { continue }
             first = head
             consumedLane = lane
         }

@@ -37,7 +37,7 @@ package struct ActorImage: Hashable, Sendable {
     /// `.retention` item.
     package static let retentionExemptionID: [UInt8] = [2]
     private static let version: UInt8 = 1
-    private static let chunkBytes = 1 << 20
+    package static let chunkBytes = 1 << 20
 
     /// The actor's row, which only the first chunk contains.
     package var head: Head?
@@ -55,9 +55,14 @@ package struct ActorImage: Hashable, Sendable {
             id: actor.id, position: position, state: actor.state ?? [], run: actor.run ?? [],
             input: actor.input ?? [])
         for space in Self.spaces {
-            items += try read(space).filter { space != .retention || $0.id == Self.retentionExemptionID }
+            items += try read(space).filter { Self.includes($0.id, in: space) }
                 .map { Item(space, id: $0.id, body: $0.body) }
         }
+    }
+
+    /// Returns whether images include an item of one of their `spaces`.
+    package static func includes(_ id: [UInt8], in space: ItemSpace) -> Bool {
+        space != .retention || id == retentionExemptionID
     }
 
     /// Reads an actor from a backup's state store.
