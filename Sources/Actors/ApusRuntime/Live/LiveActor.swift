@@ -131,7 +131,7 @@ final class LiveActor: @unchecked Sendable {
     /// Whether the actor is idle and can hibernate.
     var canHibernate: Bool {
         lifecycle.isActive && turnSite == nil && slot.queue.senderCount == 0
-            && (run.isStopped || run.isWaiting)
+            && (run.isStopped || run.isWaiting) && !run.isSearchingQueues
             && partition.committedPosition >= max(lastPosition, awaitedPosition) && !parts.isBusy(at: now)
     }
 

@@ -10,6 +10,8 @@ struct MessageIntake {
     private static let undeclaredCapacity: Int = 10_000
     /// The approximate total size, in bytes, of the webhook events that a full queue still accepts.
     static let webhookBytesMax: Int = 256 << 20
+    /// Limits the expiry in a long queue, because one job can receive hundreds of messages.
+    private static let expiredBytesPerArrival: Int = 16 << 10
 
     let queues: QueuePart
 
@@ -62,7 +64,7 @@ struct MessageIntake {
             // Reply after the commit, so that the client never sees an uncommitted end of the run (A12).
             return host.whenCommitted { request.reply(.failure(.runEnded)) }
         }
-        queues.expire(in: [queue], host)
+        makeRoom(for: body.bytes, in: queue, &rules, host)
         // A run's request is already committed, so load must not fail it. `waitersMax` bounds such requests.
         if request.isStoredCall, waits || backlogRejection(in: queue, rules, host) == nil {
             rules.capacity = .max
@@ -92,6 +94,14 @@ struct MessageIntake {
         guard isRefused else { return warnIfNeverRead(queue, host) }
         host.offerLateEvent(message)
         if queues.mailbox.count(in: queue) == 1 { logWaitingEvents(in: queue, "the run has ended", host) }
+    }
+
+    /// Deletes some expired messages. If more remain, the queue's length is unknown, and the new message takes
+    /// the place of a deleted one.
+    private func makeRoom(for body: [UInt8], in queue: String, _ rules: inout QueueRules, _ host: any QueueHost) {
+        let bytesMax = queues.mailbox.isPaged ? Self.expiredBytesPerArrival : QueuePart.bytesPerJob
+        let progress = queues.expire(in: [queue], bytesMax: bytesMax + body.count, host)
+        if progress == .unfinished { rules.capacity = .max }
     }
 
     /// Warns about the first message for an actor whose run has failed, or predates its kind's workflow.
@@ -159,8 +169,7 @@ struct MessageIntake {
             return
         }
         guard try !host.rejectsMessages || host.hasRunFailed else { throw ActorError.runEnded }
-        // Delete only one batch, so that a large expired backlog does not delay the stream.
-        queues.expireBatch(in: queue, host)
+        makeRoom(for: body, in: queue, &rules, host)
         if queues.mailbox.count(in: queue) >= rules.capacity {
             if let rejection = backlogRejection(in: queue, rules, host) { throw rejection }
             rules.capacity = .max

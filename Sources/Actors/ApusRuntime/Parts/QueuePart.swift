@@ -36,7 +36,11 @@ extension QueueHost {
 ///
 /// `@unchecked Sendable`: user code reads `mailbox` only in a turn, while all other work of the actor waits.
 final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
+    enum ExpiryProgress { case unfinished, finished }
+
     static let messagesPerRecordMax = QueuedMessage.numbersPerRecord
+    /// The size of the messages that expire, or that a condition examines, before the shard serves other actors.
+    static let bytesPerJob: Int = 1 << 20
 
     private(set) var mailbox = MailboxCore()
     /// The source of the mailbox's stored part; nil until the actor is loaded or its mailbox is paged.
@@ -262,33 +266,41 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         }
     }
 
-    /// Drops messages that have waited longer than their queue's retention, and fails their senders.
-    func expire(in queues: [String], _ host: any QueueHost) {
+    /// Drops a batch of the messages that have waited longer than each queue's retention, and fails their
+    /// senders.
+    @discardableResult
+    func expire(in queues: [String], bytesMax: Int = bytesPerJob, _ host: any QueueHost) -> ExpiryProgress {
+        var progress = ExpiryProgress.finished
         for queue in queues {
-            while expireBatch(in: queue, host) {}
+            guard let (expired, error) = removeExpired(from: queue, bytesMax: bytesMax, host) else { continue }
+            for message in expired {
+                host.addToCommit(delete(message, with: error, host))
+                host.flushIfOverLimit()
+            }
+            let numbers = expired.map(\.number)
+            host.record([]) {
+                for number in numbers { host.notifyWaiters(of: number, .failure(error)) }
+            }
+            let cutoff = host.kind.expiryCutoff(ofQueue: queue, at: host.now)
+            if mailbox.earliestArrival(in: queue) < cutoff { progress = .unfinished }
         }
+        return progress
     }
 
-    /// Drops a few MiB of expired messages, and returns whether there were any.
-    @discardableResult
-    func expireBatch(in queue: String, _ host: any QueueHost) -> Bool {
-        guard let (expired, error) = removeExpired(from: queue, host) else { return false }
-        for message in expired {
-            host.addToCommit(delete(message, with: error, host))
-            host.flushIfOverLimit()
-        }
-        let numbers = expired.map(\.number)
-        host.record([]) {
-            for number in numbers { host.notifyWaiters(of: number, .failure(error)) }
-        }
-        return true
+    /// Drops all expired messages in one job, for a caller that cannot continue later.
+    func expireAll(in queues: [String], _ host: any QueueHost) {
+        var progress = ExpiryProgress.unfinished
+        while progress == .unfinished { progress = expire(in: queues, host) }
     }
 
     /// Removes and returns the next batch of a queue's expired messages with the error for their senders, or
     /// returns nil if none have expired.
-    private func removeExpired(from queue: String, _ host: any TurnHost) -> ([QueuedMessage], ActorError)? {
+    private func removeExpired(
+        from queue: String, bytesMax: Int = bytesPerJob, _ host: any TurnHost
+    ) -> ([QueuedMessage], ActorError)? {
         guard let retention = host.kind.retention(ofQueue: queue) else { return nil }
-        let expired = mailbox.expire(queue, before: host.kind.expiryCutoff(ofQueue: queue, at: host.now))
+        let cutoff = host.kind.expiryCutoff(ofQueue: queue, at: host.now)
+        let expired = mailbox.expire(queue, before: cutoff, bytesMax: bytesMax)
         guard !expired.isEmpty else { return nil }
         host.logger.warning(
             "unread messages expired in queue \"\(queue)\" of \(host.address): \(expired.count)")

@@ -90,7 +90,7 @@ struct ManagementCommand {
         case .discardUndelivered:
             return try UndeliveredCommands(actor: actor, recordCommand: recordCommand).discard()
         case .cancelMessage(Steering.Command.allMessages, let queue):
-            return try MessageCommands(actor: actor, recordCommand: recordCommand).purge(queue)
+            return try MessageCommands(actor: actor, recordCommand: recordCommand).purge(queue, request)
         case .cancelMessage(let number, let queue):
             return try MessageCommands(actor: actor, recordCommand: recordCommand).cancel(
                 number, in: queue, commands)

@@ -35,13 +35,17 @@ struct MessageCommands {
     }
 
     /// Deletes a batch of a queue's oldest messages, and fails the requests that wait for their replies.
-    func purge(_ queue: String) throws -> String? {
+    func purge(_ queue: String, _ request: ShardRequest) throws -> String? {
         let declared = actor.kind.queues
         let isKnown = declared[queue] != nil || !actor.kind.deadLetters.sources(of: queue).isEmpty
         guard isKnown || queues.mailbox.count(in: queue) > 0 else {
             throw ActorError.queueUnknown(queue, kind: actor.address.kind, known: Array(declared.keys))
         }
-        queues.expire(in: [queue], actor)
+        let expiry = queues.expire(in: [queue], actor)
+        guard expiry == .finished else {
+            actor.partition.retryWhenApplied(request)
+            return nil
+        }
         let messages = try contents.messages(
             in: queue, limit: Steering.purgeCountMax, bytesMax: Steering.purgeBytesMax)
         guard !messages.isEmpty else { return "queue \"\(queue)\" is empty" }

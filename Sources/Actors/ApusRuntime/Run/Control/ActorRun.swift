@@ -30,6 +30,8 @@ struct ActorRun {
     var isStopped: Bool { execution.isStopped }
     /// Whether every branch of the workflow is suspended in a wait.
     var isWaiting: Bool { shared.core.isWaiting }
+    /// Whether a search of a long queue is in progress, which a new activation would start again.
+    var isSearchingQueues: Bool { shared.offers.isYielding }
     /// Whether every branch is waiting or running a step attempt.
     var isQuiescent: Bool { shared.core.isQuiescent }
     /// The number of running step attempts.

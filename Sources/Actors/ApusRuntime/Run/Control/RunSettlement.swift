@@ -71,6 +71,7 @@ struct RunSettlement {
         }
         guard let horizon else { return nil }
         run.offers.offer(availableAt: run.catchUp.isActive ? horizon : nil)
+        guard !shared.offers.isYielding else { return nil }
         let due = shared.core.dueWaits(at: horizon, upTo: Self.dueBatchSize)
         for ticket in due {
             if run.steps[ticket] == nil {

@@ -35,7 +35,24 @@ struct LeftoverMessages {
             throw recorder.stall(
                 "\"\(name)\" cannot end the run inside a branch; move it after the join or race")
         }
-        host.queues.expire(in: counts.map(\.queue), host)
+        try endRunAfterExpiry(at: node, output: output, resuming: call)
+    }
+
+    /// Deletes one batch of expired messages in each round, and then completes the run if none is queued.
+    private func endRunAfterExpiry(at node: WorkflowCore.Node, output: [UInt8], resuming call: OpenOperation<Void>) throws {
+        let expiry = host.queues.expire(in: counts.map(\.queue), host)
+        guard expiry == .finished else {
+            host.scheduleNextRound {
+                do {
+                    try recorder.requireOpen(node)
+                    try endRunAfterExpiry(at: node, output: output, resuming: call)
+                } catch {
+                    call.resume(.failure(error))
+                }
+                host.settleRun()
+            }
+            return
+        }
         guard counts.isEmpty else {
             host.record([addEntry(at: node)], then: call.succeed)
             return

@@ -73,14 +73,17 @@ struct RunMessages {
             let entry = recorder.addEntry(.next(deadline: deadline, taken: []), at: node)
             host.record([entry]) { call.resume(.success((node, []))) }
         }
-        queues.expire(in: request.queues, host)
+        if forkToStop != nil { queues.expireAll(in: request.queues, host) }
+        let expiry = queues.expire(in: request.queues, host)
         let isOverdue = deadline.map { $0 <= host.now.rawValue } ?? false
         let mustWait =
             offers.isOffering || offers.mustAwaitCatchUp(hasExpiredEntry: recorded != nil && isOverdue)
         // A stop message takes effect before all overdue events.
         let mayTakeNow = forkToStop != nil || !mustWait
         if mayTakeNow { offers.promoteDueMessages(of: batch, at: host.now) }
-        if mayTakeNow, !offers.isCollecting(batch, at: host.now) {
+        if mayTakeNow, expiry == .unfinished {
+            offers.continueInNextRound(horizon: host.now)
+        } else if mayTakeNow, !offers.isCollecting(batch, at: host.now) {
             var pass = MessageSelector.Pass()
             let messages = offers.take(
                 from: request.queues, upTo: request.limit, as: batch, matching: selector, at: host.now,
@@ -92,7 +95,9 @@ struct RunMessages {
                 didTake(messages)
                 return
             }
-            if isOverdue {
+            if pass.isUnfinished {
+                offers.continueInNextRound(horizon: host.now)
+            } else if isOverdue {
                 timeOut()
                 return
             }

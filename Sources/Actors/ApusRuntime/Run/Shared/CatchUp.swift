@@ -99,7 +99,7 @@ struct CatchUp {
     /// Asks the host to advance the catch-up if it can progress: the workflow has reacted to the previous
     /// event, the execution is closed, or deferred commands and branch completions can continue.
     func continueIfReady() {
-        guard let catchUp = shared.catchUp, !catchUp.isCheckQueued else { return }
+        guard let catchUp = shared.catchUp, !catchUp.isCheckQueued, !shared.offers.isYielding else { return }
         let hasWaiters = catchUp.hasWaitingCommands || !catchUp.branchEnds.isEmpty
         let canReleaseWaiters = hasWaiters && !hasUnrecordedSteps
         guard shared.core.isClosed || shared.core.isQuiescent || canReleaseWaiters else { return }

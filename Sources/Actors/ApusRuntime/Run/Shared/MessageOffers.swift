@@ -12,6 +12,8 @@ struct MessageOffers {
         fileprivate(set) var hasArrival: Bool = false
         /// Whether a job that runs the filters is already queued on the shard.
         fileprivate var isOfferScheduled: Bool = false
+        /// Whether a search or an expiry in a long queue continues in the shard's next round.
+        fileprivate(set) var isYielding: Bool = false
     }
 
     /// The number of conditions that a run evaluates before the shard serves its other actors.
@@ -33,7 +35,7 @@ struct MessageOffers {
 
     /// Whether messages that have arrived are still being offered to the filters. Later events must wait, so
     /// that yielding the shard does not change which wait takes a message or times out.
-    var isOffering: Bool { shared.offers.isOfferScheduled && !catchUp.isActive }
+    var isOffering: Bool { shared.offers.isYielding || shared.offers.isOfferScheduled && !catchUp.isActive }
 
     /// Notes a queued message, which is offered when the run settles.
     func messageArrived() {
@@ -43,6 +45,7 @@ struct MessageOffers {
     /// Delivers queued messages to the waiting operations. During a catch-up, only messages available by
     /// `horizon` are delivered.
     func offer(availableAt horizon: Timestamp? = nil) {
+        guard !shared.offers.isYielding else { return }
         if let horizon {
             serveWaits(horizon: horizon)
             return
@@ -71,10 +74,28 @@ struct MessageOffers {
         }
     }
 
+    /// Lets the shard serve its other actors, and then serves the waits again. No wait ends meanwhile (W200).
+    /// - Parameter horizon: The time up to which messages are delivered if a catch-up is active.
+    func continueInNextRound(horizon: Timestamp?) {
+        guard !shared.offers.isYielding else { return }
+        shared.offers.isYielding = true
+        host.scheduleNextRound {
+            shared.offers.isYielding = false
+            guard host.isActive else { return }
+            catchUp.restartTimeout()
+            serveWaits(horizon: catchUp.isActive ? horizon : nil)
+            host.settleRun()
+        }
+    }
+
     /// Ends each wait that can take a message at `horizon`, or now if `horizon` is nil, oldest first.
     private func serveWaits(horizon: Timestamp?) {
         let servesOnlyStops = horizon == nil && catchUp.isActive
-        if !servesOnlyStops { queues.expire(in: shared.core.waits.queues, host) }
+        let expiry = servesOnlyStops ? .finished : queues.expire(in: shared.core.waits.queues, host)
+        guard expiry == .finished else {
+            continueInNextRound(horizon: horizon)
+            return
+        }
         let time = horizon ?? host.now
         var pass = MessageSelector.Pass()
         var previous: RunCore.Ticket = 0
@@ -86,6 +107,10 @@ struct MessageOffers {
                 return
             }
             serve(ticket, at: time, horizon: horizon, pass: &pass)
+            if pass.isUnfinished {
+                continueInNextRound(horizon: horizon)
+                return
+            }
         }
     }
 
@@ -95,7 +120,7 @@ struct MessageOffers {
         guard let wait = shared.core.waits[ticket], case .message(let names, let limit) = wait.goal else {
             return
         }
-        queues.expire(in: names, host)
+        queues.expireAll(in: names, host)
         let batch = shared.waits.batches[ticket]
         promoteDueMessages(of: batch, at: time)
         if isCollecting(batch, at: time) { return }
@@ -147,7 +172,7 @@ struct MessageOffers {
     /// Returns the oldest wait on a queue if it accepts any single message. Returns nil if there is no wait,
     /// or if the oldest has a filter or collects a batch.
     func firstWait(on queue: String) -> RunCore.Ticket? {
-        guard let ticket = shared.core.waits.receiver(on: queue) else { return nil }
+        guard !shared.offers.isYielding, let ticket = shared.core.waits.receiver(on: queue) else { return nil }
         let acceptsAnyMessage =
             waits.selector(of: ticket) == nil && shared.waits.batches[ticket] == nil
         return acceptsAnyMessage ? ticket : nil

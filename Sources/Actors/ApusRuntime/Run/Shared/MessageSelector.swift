@@ -13,6 +13,8 @@ final class MessageSelector {
         fileprivate var bodies: [UInt64: MessageFilter.Candidate] = [:]
         fileprivate var byteCount: Int = 0
         fileprivate(set) var evaluationCount: Int = 0
+        /// Whether a filter has stopped before the end of its queue, and must continue in a later job.
+        fileprivate(set) var isUnfinished: Bool = false
     }
 
     /// Bounds the rejections and the decoded bodies that are kept in memory.
@@ -59,9 +61,16 @@ final class MessageSelector {
         let host = recorder.host
         host.queues.promoteDue(in: queue, at: time.rawValue)
         var entries = host.queues.mailbox.readyEntries(in: queue, after: cursor)
+        var examinedBytes = 0
         while let entry = entries.next() {
+            // A stop message must be found before the work that it stops can start.
+            guard examinedBytes < QueuePart.bytesPerJob || awaitsStopMessage else {
+                pass.isUnfinished = true
+                return nil
+            }
             if !rejectedNumbers.contains(entry.number) {
                 guard let message = host.queues.mailbox.message(entry, in: queue) else { return nil }
+                examinedBytes += message.byteCount
                 let isStale = filter.staleMessageNumberMax.map { message.number <= $0 } ?? false
                 switch evaluate(message, on: host, pass: &pass) {
                 case .undecodable where !isStale:

@@ -117,7 +117,10 @@ struct TakenMessages {
         }
         guard let message else { return nil }
         let queue = host.kind.deadLetters.queue(for: message.queue)
-        queues.expire(in: [queue], host)
+        var progress = queues.expire(in: [queue], host)
+        while progress == .unfinished, !queues.canKeepDeadLetters(in: queue, host) {
+            progress = queues.expire(in: [queue], host)
+        }
         return queues.canKeepDeadLetters(in: queue, host) ? nil : queue
     }
 
