@@ -139,7 +139,7 @@ final class Inbox {
                 partition.calls.begin(message, place)
                 return .performed
             }
-            if error == .transferringUndelivered, message.isAwaited {
+            if message.awaitsTransfer(after: error) {
                 partition.calls.begin(message, place)
             } else if !partition.calls.storeIfIncompatible(message, place, after: error) {
                 reject(message, place, error)
@@ -388,8 +388,9 @@ final class Inbox {
                 try actor.parts.outbox.loadUndelivered(actor)
                 actor.parts.outbox.recordRejected(
                     UndeliveredMessage(
-                        time: actor.now.rawValue, target: message.sender, queue: queue, body: body,
-                        error: error, delivery: delivery), markApplied(place), actor)
+                        time: message.reportedAt ?? actor.now.rawValue, target: message.sender, queue: queue,
+                        body: body, error: error, delivery: delivery),
+                    isNew: message.reportedAt == nil, markApplied(place), actor)
                 return .performed
             case .send, .call: break
             }

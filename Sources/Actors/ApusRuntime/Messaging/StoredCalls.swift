@@ -30,6 +30,8 @@ final class StoredCalls {
     /// The number of stored messages that are scheduled for redelivery but have not been processed yet.
     private var postedMessageCount: Int = 0
 
+    private(set) lazy var resends: UnfinishedResends = UnfinishedResends(partition)
+
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
     /// Whether stored messages are being redelivered. New messages must wait, so that they do not overtake
@@ -114,6 +116,14 @@ final class StoredCalls {
         }
     }
 
+    func retryLater(_ message: ActorMessage, _ place: InboxPosition) {
+        if retries.isEmpty {
+            partition.timers.schedule(
+                ComponentTimer.storedCalls.id, at: shard.reading.wall.rawValue + Self.retryMicros)
+        }
+        retries.append((message, place.source, place.number))
+    }
+
     func timerFired() {
         for address in exchange(&targetsToReload, with: []) { repeatStoredCalls(to: address) }
         for (message, source, number) in exchange(&retries, with: []) {
@@ -164,6 +174,10 @@ final class StoredCalls {
     func execute(_ message: ActorMessage, _ place: InboxPosition) {
         if let withdrawal = WaitWithdrawal(message) {
             withdraw(withdrawal, message, place)
+            return
+        }
+        if let resend = Resend(message) {
+            do { try resends.resumeResend(of: resend.sender) } catch { retryLater(message, place) }
             return
         }
         let (action, input): (String, [UInt8]) =
@@ -283,15 +297,11 @@ final class StoredCalls {
             return
         }
         if case .failure(let error) = result,
-            [.moved, .overloaded, .storeUnavailable].contains(error)
-                || error == .transferringUndelivered && message.isAwaited
+            error.isRetriedForStoredCalls || message.awaitsTransfer(after: error)
                 || message.isSend && error.is(.queueFull)
         {
-            if retries.isEmpty {
-                partition.timers.schedule(
-                    ComponentTimer.storedCalls.id, at: shard.reading.wall.rawValue + Self.retryMicros)
-            }
-            return retries.append((message, place.source, place.number))
+            retryLater(message, place)
+            return
         }
         if case .call(let action, let input) = message.content, case .failure(let error) = result,
             case .steer(let steering) = ActorRequest.Operation(forwarded: action, input: Payload(input))
@@ -322,6 +332,10 @@ final class StoredCalls {
     }
 }
 
+extension ActorError {
+    var isRetriedForStoredCalls: Bool { [.moved, .overloaded, .storeUnavailable].contains(self) }
+}
+
 extension ActorRequest.Operation {
     fileprivate var isManagementCommand: Bool { if case .steer = self { true } else { false } }
 }
@@ -348,7 +362,7 @@ extension InboxPosition {
     }
 
     /// Identifies a call in storage.
-    fileprivate var id: [UInt8] {
+    var id: [UInt8] {
         TurnOperation.itemID(UInt64(source.rawValue)) + TurnOperation.itemID(number)
     }
 

@@ -101,9 +101,10 @@ final class UndeliveredTransfer {
             guard kept != nil || isApplied else { break }
             readCount += 1
             guard let kept else { continue }
-            let returned = ActorMessage(
+            var returned = ActorMessage(
                 sender: kept.target, target: address, actorID: list.tombstone,
                 content: .returned(queue: kept.queue, body: kept.body, error: kept.error, kept.delivery))
+            returned.reportedAt = kept.failedAt
             batch.append(UndeliveredHolder.redirect(returned))
             bytes += returned.byteCount
             if bytes >= UndeliveredMessages.batchBytesMax { break }
@@ -125,11 +126,16 @@ final class UndeliveredTransfer {
 }
 
 extension ActorMessage {
-    /// Whether a run waits for the response. Such a call can be repeated later without being overtaken.
-    var isAwaited: Bool { !isSend && !isOneWay }
+    /// Whether this call is repeated when its target's transfer has finished. That requires a run that waits
+    /// for the response, because other messages could be overtaken.
+    func awaitsTransfer(after error: ActorError) -> Bool {
+        error.metadata["reason"] == ActorError.transferReason && error.is(.nodeOverloaded) && !isSend && !isOneWay
+    }
 }
 
 extension ActorError {
+    fileprivate static let transferReason: String = "transferring_undelivered"
     static let transferringUndelivered: ActorError = ActorError(
-        .nodeOverloaded, "the undelivered messages of the destroyed actor are being moved; try again later")
+        .nodeOverloaded, "the undelivered messages of the destroyed actor are being moved; try again later",
+        metadata: ["reason": transferReason])
 }

@@ -141,7 +141,15 @@ final class OutboxPart: ActorPart {
     }
 
     /// Records a message that its target has rejected, together with the inbox position.
-    func recordRejected(_ message: UndeliveredMessage, _ position: TurnOperation, _ host: any PartHost) {
+    /// - Parameter isNew: Whether the message still needs to be logged.
+    func recordRejected(_ message: UndeliveredMessage, isNew: Bool = true, _ position: TurnOperation, _ host: any PartHost) {
+        if isNew { logRejection(of: message, host) }
+        host.touch()
+        host.record(storeUndelivered(message, host) + [position]) {}
+        host.deadlinesChanged()
+    }
+
+    private func logRejection(of message: UndeliveredMessage, _ host: any PartHost) {
         let (noun, name) = UndeliveredMessage.destination(message.queue)
         var reason = "unknown error"
         if case .failure(let error)? = try? ReplyRecord.decode(message.error) { reason = error.message }
@@ -150,9 +158,6 @@ final class OutboxPart: ActorPart {
             cannot deliver a message from \(host.address) to \(noun) "\(name)" of \(message.target): \
             \(reason)
             """)
-        host.touch()
-        host.record(storeUndelivered(message, host) + [position]) {}
-        host.deadlinesChanged()
     }
 }
 

@@ -6,12 +6,12 @@ import ApusProtocol
 ///
 /// Each method returns a message that explains why nothing changed, or nil if it takes care of the reply.
 struct UndeliveredCommands {
-    /// The state of a resend between two batches.
-    struct ResendProgress {
-        var sender: ActorID
-        var sentCount: Int = 0
-        /// The number of messages that were undelivered when the command began, and are not sent yet.
-        var remainingCount: Int
+    /// The role of a request in a resend of several batches.
+    enum ResendStage {
+        /// The partition's own request, which is repeated for each batch after the first.
+        case sending(Resend)
+        /// A command that is repeated after the last batch, and then responds with `detail`.
+        case awaitingEnd(detail: String)
     }
 
     private static let nothingToDo: String = "the actor has no undelivered messages"
@@ -21,49 +21,82 @@ struct UndeliveredCommands {
     let recordCommand: (_ detail: String) -> RunChange
 
     private var outbox: OutboxPart { actor.parts.outbox }
+    private var resends: UnfinishedResends { actor.partition.calls.resends }
 
     /// Moves all messages to the outbox, oldest first. Those that fail again return under new numbers, so
     /// they keep their order only because no older message stays behind.
     ///
-    /// Each batch is one record. The request is repeated when the batch has arrived, and replies after the
-    /// last one.
+    /// Each batch is one record, and waits until the previous batch has arrived.
     /// - Parameter deferUntilApplied: Repeats the command later, unless the state store is up to date.
     /// - Parameter noteCommand: Adds the command to the run record, without a response.
     func resend(
         _ request: ShardRequest, noteCommand: (_ detail: String) -> Void, deferUntilApplied: () -> Bool
     ) throws -> String? {
         try outbox.loadUndelivered(actor)
-        let numbers = outbox.undeliveredMessages(actor).numbers
-        var progress =
-            request.resendProgress ?? ResendProgress(sender: actor.id, remainingCount: numbers.count)
-        guard progress.sender == actor.id else { throw ActorError.destroyed(actor.address) }
-        // Another command may have taken messages since the last batch.
-        progress.remainingCount = min(progress.remainingCount, numbers.count)
-        guard progress.sentCount + progress.remainingCount > 0 else { return Self.nothingToDo }
-        guard let batch = try oldestBatch(of: numbers.prefix(progress.remainingCount)) else {
-            let isDeferred = deferUntilApplied()
-            guard isDeferred else { throw WireError.invalid("an undelivered message is missing") }
+        switch request.resendStage {
+        case nil: return try beginResend(request, noteCommand, deferUntilApplied)
+        case .sending(let resend): try continueResend(resend, request, deferUntilApplied)
+        case .awaitingEnd(let detail): actor.record(recordCommand(detail))
+        }
+        return nil
+    }
+
+    private func beginResend(
+        _ request: ShardRequest, _ noteCommand: (String) -> Void, _ deferUntilApplied: () -> Bool
+    ) throws -> String? {
+        let hasEarlierResend = try resends.resumeResend(of: actor.id)
+        if hasEarlierResend {
+            request.resendStage = .awaitingEnd(
+                detail: "an earlier resend has finished; repeat the command for messages that have returned")
+            resends.add(request, awaiting: actor.id)
             return nil
         }
-        if progress.sentCount == 0 { try actor.checkRoom(for: batch) }
-        let partition = actor.partition
-        let posts = batch.map(partition.outbox.post)
-        let deletions = batch.isEmpty ? [] : outbox.removeUndelivered(batch.count)
-        let operations = posts.map(\.operation) + deletions
-        progress.sentCount += batch.count
-        progress.remainingCount -= batch.count
-        guard progress.remainingCount > 0 else {
-            let detail = "\(Self.subject(progress.sentCount)) sent again"
-            actor.record(RunChange(operations: operations) + recordCommand(detail))
+        let numbers = outbox.undeliveredMessages(actor).numbers
+        guard !numbers.isEmpty else { return Self.nothingToDo }
+        guard let batch = try oldestBatch(of: numbers, deferUntilApplied) else { return nil }
+        try actor.checkRoom(for: batch)
+        let posted = post(batch)
+        let detail = "\(Self.subject(numbers.count)) sent again"
+        guard batch.count < numbers.count else {
+            actor.record(RunChange(operations: posted.operations) + recordCommand(detail))
             return nil
         }
         // The request may end before the last batch, so record its author now.
-        if request.resendProgress == nil { noteCommand("began to resend \(numbers.count) messages") }
-        request.resendProgress = progress
-        actor.record(operations) {}
-        let lastNumbers = Dictionary(posts.map { ($0.destination, $0.number) }, uniquingKeysWith: max)
-        partition.outbox.whenAcknowledged(lastNumbers, flow: .request) { partition.dispatcher.retry(request) }
+        noteCommand("began to resend \(numbers.count) messages")
+        let resend = Resend(address: actor.address, sender: actor.id, endNumber: numbers.upperBound)
+        actor.record(posted.operations + resends.insertion(of: resend)) {}
+        guard !actor.commit.isDiscarded else { return nil }
+        request.resendStage = .awaitingEnd(detail: detail)
+        resends.add(request, awaiting: actor.id)
+        actor.partition.outbox.whenAcknowledged(posted.lastNumbers, flow: .request) { [resends] in
+            resends.sendRemainder(of: resend)
+        }
         return nil
+    }
+
+    private func continueResend(_ resend: Resend, _ request: ShardRequest, _ deferUntilApplied: () -> Bool) throws {
+        guard resend.sender == actor.id else { throw ActorError.destroyed(actor.address) }
+        let numbers = outbox.undeliveredMessages(actor).numbers.clamped(to: 0..<resend.endNumber)
+        guard let batch = try oldestBatch(of: numbers, deferUntilApplied) else { return }
+        let posted = post(batch)
+        guard batch.count < numbers.count else {
+            actor.record(posted.operations + [resends.deletion(of: resend)]) {
+                request.reply(.success(.output(.null)))
+            }
+            return
+        }
+        actor.record(posted.operations) {}
+        guard !actor.commit.isDiscarded else { return }
+        let partition = actor.partition
+        partition.outbox.whenAcknowledged(posted.lastNumbers, flow: .request) { partition.dispatcher.retry(request) }
+    }
+
+    /// Moves the oldest messages to the outbox, and returns the last number of each stream.
+    private func post(_ batch: [ActorMessage]) -> (operations: [TurnOperation], lastNumbers: [PartitionID: UInt64]) {
+        let posts = batch.map(actor.partition.outbox.post)
+        let deletions = batch.isEmpty ? [] : outbox.removeUndelivered(batch.count)
+        let lastNumbers = Dictionary(posts.map { ($0.destination, $0.number) }, uniquingKeysWith: max)
+        return (posts.map(\.operation) + deletions, lastNumbers)
     }
 
     func discard() throws(ActorError) -> String? {
@@ -75,13 +108,17 @@ struct UndeliveredCommands {
         return nil
     }
 
-    /// Returns the messages for one record, or nil if the state store lacks one of them.
-    private func oldestBatch(of numbers: Range<UInt64>) throws -> [ActorMessage]? {
+    /// Returns the messages for one record, or nil if the command must wait for the state store.
+    private func oldestBatch(of numbers: Range<UInt64>, _ deferUntilApplied: () -> Bool) throws -> [ActorMessage]? {
         var batch: [ActorMessage] = []
         var bytes = 0
         for number in numbers.prefix(UndeliveredMessages.batchCountMax) {
             guard bytes < UndeliveredMessages.batchBytesMax else { break }
-            guard let kept = try outbox.undeliveredMessage(number, actor) else { return nil }
+            guard let kept = try outbox.undeliveredMessage(number, actor) else {
+                let isDeferred = deferUntilApplied()
+                guard isDeferred else { throw WireError.invalid("an undelivered message is missing") }
+                return nil
+            }
             let message = actor.unawaitedMessage(kept.content, to: kept.target, in: nil)
             batch.append(message)
             bytes += message.byteCount

@@ -30,7 +30,7 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     /// The request identity cannot be used, because its counter is reused after a restore.
     var workID: [UInt8]?
     /// The progress of a resend that has more than one batch.
-    var resendProgress: UndeliveredCommands.ResendProgress?
+    var resendStage: UndeliveredCommands.ResendStage?
 
     init(
         token: RequestToken, request: ActorRequest, partition: PartitionID, deadline: UInt64?,
