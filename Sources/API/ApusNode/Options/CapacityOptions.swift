@@ -28,6 +28,10 @@ struct CapacityOptions: SettingGroup {
                 """
         ) { $0.capacity.memoryBytesMax = $1 },
         Setting(
+            "--max-queue-size", .size(atLeastMiB: 1), variables: [.value("APUS_MAX_QUEUE_SIZE")],
+            help: "The size up to which a queue accepts messages beyond its capacity (default: 10G)."
+        ) { $0.node.settings.queueBacklogBytesMax = $1 },
+        Setting(
             "--job-lease-seconds", .number("seconds", in: 1...3_600),
             variables: [.value("APUS_JOB_LEASE_SECONDS")],
             help: "How long a worker may be silent before its job moves to another worker (default: 30)."
