@@ -15,7 +15,7 @@ struct Faucet: DurableActor {
     }
 }
 
-/// Counts the messages that its run takes.
+/// Counts the messages that its run takes, 20 for each commit.
 struct Drain: DurableActor {
     struct State: DurableState { var count: Int = 0 }
     struct Queues: Declarations { let drops: Queue<String> = Queue() }
@@ -23,8 +23,8 @@ struct Drain: DurableActor {
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         try await workflow.loop("drops") { loop in
-            _ = try await loop.next("take", from: \.drops)
-            try await loop.turn("count") { $0.state.count += 1 }
+            let count = try await loop.batch("take", from: \.drops, upTo: 20).count
+            try await loop.turn("count") { $0.state.count += count }
         }
     }
 }
@@ -49,6 +49,8 @@ enum QueueBacklog {
     private static let memoryMegabytes: Int = 256
     private static let senderCount: Int = 50
     private static let burstCount: Int = 100
+    private static let burstsPerCheck: Int = 10
+    private static let unappliedBytesMax: Int = 16 << 20
     private static let timeoutSeconds: Double = 1_800
 
     @Sendable static func measure() async throws -> [BenchResult] {
@@ -86,6 +88,7 @@ enum QueueBacklog {
         for phase in [Phase.fill, .wake, .drain] {
             let output = try Sections.output(ofChild: ["queue", phase.rawValue, directory, String(count)])
             reports[phase] = try JSONDecoder().decode(Report.self, from: output)
+            Bench.log("\(count.grouped) messages, \(phase): \(String(decoding: output, as: UTF8.self))")
         }
         return reports
     }
@@ -157,13 +160,25 @@ enum QueueBacklog {
                     return false
                 }
             }
-        }
-        try await waitUntil("all messages", seconds: timeoutSeconds, every: .milliseconds(50)) {
-            guard case .document(let actor) = try await bench.perform("drain", fullKey, .describe) else {
-                return false
+            guard index.isMultiple(of: burstsPerCheck) else { continue }
+            // A node whose writes outrun its disk rejects all requests, however short its queues are.
+            try await waitUntil("the earlier bursts", every: .milliseconds(10)) {
+                guard try await queueLength(on: bench) >= start - burstsPerCheck * burstCount else {
+                    return false
+                }
+                return try await bench.metric("backlogBytes") < unappliedBytesMax
             }
-            return actor["queues"]?["drops"]?.text == "\(count)"
         }
+        try await waitUntil("all messages", every: .milliseconds(50)) {
+            try await queueLength(on: bench) == count
+        }
+    }
+
+    private static func queueLength(on bench: BenchNode) async throws -> Int {
+        guard case .document(let actor) = try await bench.perform("drain", fullKey, .describe) else {
+            return 0
+        }
+        return actor["queues"]?["drops"].flatMap { Int($0.text) } ?? 0
     }
 
     private static func wake(_ bench: BenchNode) async throws -> Report {

@@ -128,7 +128,9 @@ package struct DeduplicationCore: Sendable {
     }
 
     /// Returns the deletions of the expired keys among `items` that are not in memory.
-    package mutating func sweep(unloaded items: [PagedItems.Item], at time: UInt64) throws(WireError) -> [Change] {
+    package mutating func sweep(
+        unloaded items: [PagedItems.Item], at time: UInt64
+    ) throws(WireError) -> [Change] {
         sweptAt = max(sweptAt, time)
         return try deletions(ofUnloaded: items) { Self.isObsolete($0, $1, at: time) }
     }

@@ -129,7 +129,8 @@ extension ActorMessage {
     /// Whether this call is repeated when its target's transfer has finished. That requires a run that waits
     /// for the response, because other messages could be overtaken.
     func awaitsTransfer(after error: ActorError) -> Bool {
-        error.metadata["reason"] == ActorError.transferReason && error.is(.nodeOverloaded) && !isSend && !isOneWay
+        error.metadata["reason"] == ActorError.transferReason && error.is(.nodeOverloaded) && !isSend
+            && !isOneWay
     }
 }
 

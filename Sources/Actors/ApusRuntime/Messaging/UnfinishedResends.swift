@@ -56,16 +56,21 @@ final class UnfinishedResends {
         return [.ofPartition(.put(.call, id: place(of: resend.sender).id, resend.message.encoded()))]
     }
 
-    func deletion(of resend: Resend) -> TurnOperation { .ofPartition(.delete(.call, id: place(of: resend.sender).id)) }
+    func deletion(of resend: Resend) -> TurnOperation {
+        .ofPartition(.delete(.call, id: place(of: resend.sender).id))
+    }
 
     /// Repeats a command when the sender's resend has ended.
-    func add(_ command: ShardRequest, awaiting sender: ActorID) { commands[sender, default: []].append(command) }
+    func add(_ command: ShardRequest, awaiting sender: ActorID) {
+        commands[sender, default: []].append(command)
+    }
 
     /// Ensures that a sender's stored resend is running, and returns whether it has one.
     @discardableResult
     func resumeResend(of sender: ActorID) throws -> Bool {
         guard commands[sender] == nil else { return true }
-        let stored = try shard.store.item(place(of: sender).id, of: .partition, in: partition.id, space: .call)
+        let stored = try shard.store.item(
+            place(of: sender).id, of: .partition, in: partition.id, space: .call)
         guard let stored, let resend = Resend(try ActorMessage.decode(stored)) else { return false }
         commands[sender] = []
         sendRemainder(of: resend)

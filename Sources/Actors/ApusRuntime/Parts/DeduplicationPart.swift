@@ -71,7 +71,8 @@ final class DeduplicationPart: ActorPart {
         unloadIfFull(host)
     }
 
-    private func operations(for changes: [DeduplicationCore.Change], _ host: any PartHost) -> [TurnOperation] {
+    private func operations(for changes: [DeduplicationCore.Change], _ host: any PartHost) -> [TurnOperation]
+    {
         unloadIfFull(host)
         sweepStorageIfDue(host)
         return changes.map(TurnOperation.init)
@@ -163,7 +164,8 @@ final class DeduplicationPart: ActorPart {
             nextID = page.nextID
         }
         let firings = RequestIdentityID.key(RequestIdentityID.firingKeyPrefix).encoded
-        let deletions = core.removeKeys(where: isVoid) + [.deleteRange(from: firings, through: firings + [0xFF])]
+        let deletions =
+            core.removeKeys(where: isVoid) + [.deleteRange(from: firings, through: firings + [0xFF])]
         host.recordInBatches(deletions.map(TurnOperation.init))
     }
 

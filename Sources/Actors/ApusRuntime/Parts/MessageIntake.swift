@@ -98,7 +98,9 @@ struct MessageIntake {
 
     /// Deletes some expired messages. If more remain, the queue's length is unknown, and the new message takes
     /// the place of a deleted one.
-    private func makeRoom(for body: [UInt8], in queue: String, _ rules: inout QueueRules, _ host: any QueueHost) {
+    private func makeRoom(
+        for body: [UInt8], in queue: String, _ rules: inout QueueRules, _ host: any QueueHost
+    ) {
         let bytesMax = queues.mailbox.isPaged ? Self.expiredBytesPerArrival : QueuePart.bytesPerJob
         let progress = queues.expire(in: [queue], bytesMax: bytesMax + body.count, host)
         if progress == .unfinished { rules.capacity = .max }

@@ -142,7 +142,9 @@ final class OutboxPart: ActorPart {
 
     /// Records a message that its target has rejected, together with the inbox position.
     /// - Parameter isNew: Whether the message still needs to be logged.
-    func recordRejected(_ message: UndeliveredMessage, isNew: Bool = true, _ position: TurnOperation, _ host: any PartHost) {
+    func recordRejected(
+        _ message: UndeliveredMessage, isNew: Bool = true, _ position: TurnOperation, _ host: any PartHost
+    ) {
         if isNew { logRejection(of: message, host) }
         host.touch()
         host.record(storeUndelivered(message, host) + [position]) {}

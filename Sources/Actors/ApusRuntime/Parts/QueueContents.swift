@@ -71,7 +71,9 @@ struct QueueContents {
 
 extension StoredMailbox {
     /// Returns the totals of each non-empty queue without loading the mailbox.
-    func summaries(of kind: (any ActorKindDefinition)?, at now: Timestamp, skipsUndecodable: Bool = false) throws -> [QueueSummary] {
+    func summaries(
+        of kind: (any ActorKindDefinition)?, at now: Timestamp, skipsUndecodable: Bool = false
+    ) throws -> [QueueSummary] {
         let summaries = try summaries(
             skipsUndecodable: skipsUndecodable,
             currentName: { kind?.storedNames.queue($0) ?? $0 },

@@ -76,7 +76,9 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     var hasFailedRead: Bool { hasFailedKeyRead || mailbox.isPaged && storage?.failure != nil }
 
     /// Whether the actor's next record must be passed to `index`.
-    func needsIndexing(windowBytes: Int) -> Bool { hasFailedKeyRead || mailbox.needsIndexing(windowBytes: windowBytes) }
+    func needsIndexing(windowBytes: Int) -> Bool {
+        hasFailedKeyRead || mailbox.needsIndexing(windowBytes: windowBytes)
+    }
 
     /// Returns the changes to the mailbox's index that must share a record with `operations`.
     func index(
@@ -272,7 +274,9 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     func expire(in queues: [String], bytesMax: Int = bytesPerJob, _ host: any QueueHost) -> ExpiryProgress {
         var progress = ExpiryProgress.finished
         for queue in queues {
-            guard let (expired, error) = removeExpired(from: queue, bytesMax: bytesMax, host) else { continue }
+            guard let (expired, error) = removeExpired(from: queue, bytesMax: bytesMax, host) else {
+                continue
+            }
             for message in expired {
                 host.addToCommit(delete(message, with: error, host))
                 host.flushIfOverLimit()

@@ -74,7 +74,9 @@ struct UndeliveredCommands {
         return nil
     }
 
-    private func continueResend(_ resend: Resend, _ request: ShardRequest, _ deferUntilApplied: () -> Bool) throws {
+    private func continueResend(
+        _ resend: Resend, _ request: ShardRequest, _ deferUntilApplied: () -> Bool
+    ) throws {
         guard resend.sender == actor.id else { throw ActorError.destroyed(actor.address) }
         let numbers = outbox.undeliveredMessages(actor).numbers.clamped(to: 0..<resend.endNumber)
         guard let batch = try oldestBatch(of: numbers, deferUntilApplied) else { return }
@@ -88,11 +90,15 @@ struct UndeliveredCommands {
         actor.record(posted.operations) {}
         guard !actor.commit.isDiscarded else { return }
         let partition = actor.partition
-        partition.outbox.whenAcknowledged(posted.lastNumbers, flow: .request) { partition.dispatcher.retry(request) }
+        partition.outbox.whenAcknowledged(posted.lastNumbers, flow: .request) {
+            partition.dispatcher.retry(request)
+        }
     }
 
     /// Moves the oldest messages to the outbox, and returns the last number of each stream.
-    private func post(_ batch: [ActorMessage]) -> (operations: [TurnOperation], lastNumbers: [PartitionID: UInt64]) {
+    private func post(
+        _ batch: [ActorMessage]
+    ) -> (operations: [TurnOperation], lastNumbers: [PartitionID: UInt64]) {
         let posts = batch.map(actor.partition.outbox.post)
         let deletions = batch.isEmpty ? [] : outbox.removeUndelivered(batch.count)
         let lastNumbers = Dictionary(posts.map { ($0.destination, $0.number) }, uniquingKeysWith: max)
@@ -109,7 +115,9 @@ struct UndeliveredCommands {
     }
 
     /// Returns the messages for one record, or nil if the command must wait for the state store.
-    private func oldestBatch(of numbers: Range<UInt64>, _ deferUntilApplied: () -> Bool) throws -> [ActorMessage]? {
+    private func oldestBatch(
+        of numbers: Range<UInt64>, _ deferUntilApplied: () -> Bool
+    ) throws -> [ActorMessage]? {
         var batch: [ActorMessage] = []
         var bytes = 0
         for number in numbers.prefix(UndeliveredMessages.batchCountMax) {

@@ -29,7 +29,7 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     /// A unique ID for a stored call or schedule firing, from which the action's idempotency key is derived.
     /// The request identity cannot be used, because its counter is reused after a restore.
     var workID: [UInt8]?
-    /// The progress of a resend that has more than one batch.
+    /// The request's role in a resend that has more than one batch.
     var resendStage: UndeliveredCommands.ResendStage?
 
     init(

@@ -165,18 +165,21 @@ private struct Scenario {
     /// A reader of queue "a", and the messages that it has passed.
     var cursor: QueueCursor = QueueCursor()
     var passed: Set<UInt64> = []
+    var mayMerge: Bool = false
+    var isMerged: Bool = false
 
     mutating func pick(_ range: ClosedRange<Int>) -> Int { Int.random(in: range, using: &random) }
     mutating func rarely(_ value: UInt64) -> UInt64 { pick(0...3) == 0 ? value : 0 }
 
     mutating func step() throws {
         now += UInt64(pick(0...2))
-        let queue = Self.queues[pick(0...3) / 3]
+        let queue = isMerged ? "a" : Self.queues[pick(0...3) / 3]
         switch pick(0...19) {
         case 0...6: try enqueue(to: queue)
         case 7...8: take(from: queue)
         case 9: requeue()
         case 10: try changeOneMessage()
+        case 11 where now.isMultiple(of: 4): removeForRestore()
         case 11: removeMany(from: queue)
         case 12:
             driver.mailbox.promoteDue(in: queue, at: now)
@@ -228,7 +231,7 @@ private struct Scenario {
         message.enqueuedAt = now
         message.deliveryCount += UInt64(pick(0...1))
         message.visibleAt = message.deliveryCount > 1 ? rarely(now + 5) : 0
-        driver.mailbox.restore(message)
+        if pick(0...2) == 0 { driver.mailbox.adopt(message) } else { driver.mailbox.restore(message) }
         driver.store(message)
         model.add(message)
         passed.remove(message.number)
@@ -260,6 +263,14 @@ private struct Scenario {
         didRemove(removed)
     }
 
+    private mutating func removeForRestore() {
+        let last = UInt64(pick(0...Int(driver.mailbox.lastNumber)))
+        let covered = model.messages.filter { $0.firstNumber <= last }
+        let numbers = driver.mailbox.removeMessages(originatingThrough: last, limit: 4)
+        #expect(numbers.count == min(4, covered.count))
+        didRemove(covered.filter { numbers.contains($0.number) })
+    }
+
     /// Checks that a cursor skips no message that its reader has not passed.
     private mutating func advanceReader() {
         var entries = driver.mailbox.readyEntries(in: "a", after: cursor)
@@ -278,13 +289,17 @@ private struct Scenario {
         driver.apply(pick(0...1) == 0 ? .max : pick(0...2))
         driver.unrecorded = []
         driver.unapplied = []
-        // A restore deletes the index.
+        // An older format has no index.
         if pick(0...5) == 0 { driver.store.apply([.deleteQueueIndex]) }
         driver.mayPage = driver.mayPage || pick(0...1) == 0
-        try driver.reload()
+        // Once "b" is a former name of "a", it receives no more messages.
+        isMerged = isMerged || mayMerge && pick(0...3) == 0
+        let currentName = { [isMerged] (name: String) in isMerged ? "a" : name }
+        try driver.reload(currentName: currentName)
         let stored = driver.store.page(from: [], limit: .max, in: .message)
         model = Model(messages: try stored.map { try QueuedMessage.decode($0.body) })
-        let summaries = try driver.store.summaries(currentName: { $0 }, cutoff: { _ in now - 30 })
+        for index in model.messages.indices where isMerged { model.messages[index].queue = "a" }
+        let summaries = try driver.store.summaries(currentName: currentName, cutoff: { _ in now - 30 })
         #expect(summaries == Self.queues.compactMap { driver.mailbox.summary(of: $0, since: now - 30) })
         taken = []
         cursor = QueueCursor()
@@ -332,6 +347,7 @@ struct PagedMailboxTests {
         let windowBytes = [0, 2_000, 12_000, .max][Int(seed % 4)]
         var scenario = Scenario(random: SplitMix64(seed: seed), driver: Driver(windowBytes: windowBytes))
         scenario.driver.mayPage = seed % 3 > 0
+        scenario.mayMerge = seed % 5 < 2
         for _ in 0..<300 {
             try scenario.step()
             scenario.check()
@@ -371,7 +387,7 @@ struct PagedMailboxTests {
         #expect(short[0] == 10)
     }
 
-    @Test("A renamed queue keeps its index, and merged queues get a new one", arguments: [false, true])
+    @Test("Renamed and merged queues keep their index", arguments: [false, true])
     func renamedQueuesKeepTheirMessages(merges: Bool) throws {
         var driver = Driver(windowBytes: 0)
         try driver.fill("old", count: 4)
@@ -387,6 +403,26 @@ struct PagedMailboxTests {
         #expect(driver.store.count(in: .queueIndex) == 13)
     }
 
+    @Test("W170: the wake after a merge reads only the first messages")
+    func mergeReadsLittle() throws {
+        var driver = Driver(windowBytes: 0)
+        try driver.fill("old", count: 200)
+        try driver.fill("new", count: 200)
+        try driver.reload { _ in "new" }
+        #expect(driver.mailbox.count(in: "new") == 400)
+        #expect(driver.store.readCount == 10)
+    }
+
+    @Test("Totals can omit an undecodable message")
+    func totalsCanOmitUndecodableMessages() throws {
+        var driver = Driver(windowBytes: .max)
+        try driver.fill("q", count: 3)
+        driver.store.apply([.put(.message, id: TurnOperation.itemID(2), [0xFF])])
+        let totals = try driver.store.summaries(
+            skipsUndecodable: true, currentName: { $0 }, cutoff: { _ in 0 })
+        #expect(totals.map(\.count) == [2])
+    }
+
     @Test("A rename can be rolled back")
     func renameCanBeRolledBack() throws {
         var driver = Driver(windowBytes: 0)
@@ -399,8 +435,8 @@ struct PagedMailboxTests {
         #expect(driver.mailbox.take(from: ["old"], upTo: 9, at: 0).map(\.number) == [4, 1, 3])
     }
 
-    @Test("The index of merged queues ignores the old entries until they are deleted")
-    func oldEntriesAreIgnored() throws {
+    @Test("A message can be removed from any segment of a merged queue")
+    func segmentsSupportRemoval() throws {
         var driver = Driver(windowBytes: 0)
         try driver.fill("old", count: 6)
         try driver.fill("new", count: 1)

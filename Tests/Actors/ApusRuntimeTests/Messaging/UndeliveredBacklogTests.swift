@@ -1,4 +1,5 @@
 import Apus
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -77,6 +78,39 @@ struct UndeliveredBacklogTests {
         try submit(1...7, bytes: Self.largeBytes, on: node)
         try node.command(.resendUndelivered, on: Self.sender)
         #expect(try openOffice(resendingFrom: Self.sender, on: node) == "[1,2,3,4,5,6,7]")
+    }
+
+    @Test(
+        "W201: messages keep their order through a failing resend that a crash interrupts",
+        arguments: TestTier.choose(quick: [8], system: [0, 1, 2, 5, 8, 11, 13, 14]))
+    func interruptedResendKeepsOrder(recordsBeforeCrash: Int) throws {
+        let node = try SteppedNode(Town())
+        try submit(1...7, bytes: Self.largeBytes, on: node)
+        node.restart(crashingAfter: recordsBeforeCrash)
+        try node.submit(.steer(Steering(.resendUndelivered)), to: Self.sender)
+        // The client repeats its command only in some cases.
+        if recordsBeforeCrash.isMultiple(of: 2) { node.forgetRequests() }
+        try node.run(for: .seconds(20))
+        #expect(try openOffice(resendingFrom: Self.sender, on: node) == "[1,2,3,4,5,6,7]")
+    }
+
+    @Test("The messages of a destroyed sender keep their age, and are not logged again")
+    func transferKeepsTheAge() throws {
+        let node = try SteppedNode(Town())
+        try submit(1...2, on: node)
+        let before = try #require(node.describe(Self.sender)["undelivered"]).text
+        try node.run(for: .minutes(5))
+        try node.perform(.destroy, on: Self.sender)
+        #expect(try node.describe(Self.holder)["undelivered"]?.text == before)
+        #expect(node.logLines(with: "cannot deliver").count == 2)
+    }
+
+    @Test("A stored resend matches the golden bytes")
+    func resendMatchesGoldenBytes() throws {
+        let address = try #require(ActorAddress(path: Self.sender))
+        let message = Resend(address: address, sender: ActorID(rawValue: 3), endNumber: 258).message
+        #expect(message.content == .call(action: "apus:finish-resend", input: [0, 0, 0, 0, 0, 0, 1, 2]))
+        #expect(Resend(message)?.endNumber == 258)
     }
 
     @Test(

@@ -32,8 +32,44 @@ struct DeduplicationPartTests {
         #expect(host.result(of: "add", "2", key: "k") == "3")
     }
 
-    @Test("Keys are found while their pages are still loading")
-    func keysAreFoundWhileTheirPagesAreStillLoading() throws {
+    @Test("A200: few keys stay in memory, and all are found while the store lags", arguments: 1...UInt64(4))
+    func keysLeaveMemory(seed: UInt64) throws {
+        var random = SplitMix64(seed: seed)
+        var known: Set<String> = []
+        let part = host.parts.deduplication
+        host.settings.queueWindowBytesMax = 8 << 10
+        for _ in 0..<400 {
+            let key = "k\(Int.random(in: 0..<200, using: &random))"
+            #expect(try part.isKnown(messageKey: key, in: "q", host) == known.contains(key))
+            switch Int.random(in: 0..<6, using: &random) {
+            case 0: host.commit()
+            case 1: host.runRound()
+            default:
+                known.insert(key)
+                let identity = RequestIdentityID.message(queue: "q", key: key, isAwaited: false)
+                host.record(part.storeOutcome(identity, .message(1), host)) {}
+            }
+        }
+        func settle() {
+            for _ in 0..<4 {
+                host.record([]) {}
+                host.commit()
+                host.runRound()
+            }
+        }
+        settle()
+        #expect(part.loadedKeyCount <= 8)
+        #expect(try host.reactivated().parts.deduplication.loadedKeyCount < known.count)
+
+        host.now = host.now + .hours(25)
+        host.call("add", "1", key: "new")
+        #expect(try known.allSatisfy { try !part.isKnown(messageKey: $0, in: "q", host) })
+        settle()
+        #expect(host.fakeStorage.items(in: .deduplication).count == 1)
+    }
+
+    @Test("Keys are found while the stored ones are being swept")
+    func keysAreFoundWhileTheStoredOnesAreSwept() throws {
         for number in 100..<400 { host.call("add", "1", key: "k\(number)") }
         host.commit()
         let next = try host.reactivated()

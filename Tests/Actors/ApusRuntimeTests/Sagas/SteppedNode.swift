@@ -63,6 +63,9 @@ final class SteppedNode {
         for (request, results) in requests { submit(request, results) }
     }
 
+    /// Keeps a restart from repeating the unanswered requests.
+    func forgetRequests() { requests = [] }
+
     private func submit(_ request: ActorRequest, _ results: Collected<Result<ActorReply, ActorError>>) {
         host.submit(request) { [store] result in
             if !store.isCrashed { results.values.withLock { $0.append(result) } }

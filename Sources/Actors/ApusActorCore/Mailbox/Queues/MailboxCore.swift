@@ -336,7 +336,8 @@ package struct MailboxCore: Sendable {
     package mutating func removeMessages(originatingThrough last: UInt64, limit: Int) -> [UInt64] {
         var numbers: [UInt64] = []
         for name in queues.keys.sorted() {
-            let entries = queues[name]?.entries(originatingThrough: last, limit: limit - numbers.count, in: index) ?? []
+            let entries =
+                queues[name]?.entries(originatingThrough: last, limit: limit - numbers.count, in: index) ?? []
             // Remove the last message first, so that the window is not refilled with the others.
             for entry in entries.reversed() { remove(entry, from: name) }
             numbers += entries.map(\.number)
@@ -369,7 +370,9 @@ package struct MailboxCore: Sendable {
     }
 
     /// Removes and returns messages that became available before `time`, about `bytesMax` at most.
-    package mutating func expire(_ name: String, before time: UInt64, bytesMax: Int = takenBytesMax) -> [QueuedMessage] {
+    package mutating func expire(
+        _ name: String, before time: UInt64, bytesMax: Int = takenBytesMax
+    ) -> [QueuedMessage] {
         guard earliestArrival(in: name) < time else { return [] }
         let expired = queues[name]?.findExpired(before: time, bytesMax: bytesMax, in: index) ?? []
         return remove(expired, from: name).sorted { $0.number < $1.number }

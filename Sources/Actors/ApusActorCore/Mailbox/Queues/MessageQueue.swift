@@ -31,7 +31,9 @@ struct MessageQueue: Sendable {
         var first: QueueEntry?
         for lane in lanes {
             guard let head = lane.first, head.visibleAt <= dueThrough else { continue }
-            if first?.isBefore(head) != true, !head.isDue(afterAnyOf: lanes.lazy.map(\.first)) { first = head }
+            if first?.isBefore(head) != true, !head.isDue(afterAnyOf: lanes.lazy.map(\.first)) {
+                first = head
+            }
         }
         return first
     }
@@ -146,7 +148,9 @@ struct MessageQueue: Sendable {
     }
 
     func entry(_ number: UInt64, in index: MailboxIndex) -> QueueEntry? {
-        guard lanes.allSatisfy(\.isInMemory) else { return index.entry(number, inAnyOf: [id] + otherSegments) }
+        guard lanes.allSatisfy(\.isInMemory) else {
+            return index.entry(number, inAnyOf: [id] + otherSegments)
+        }
         for lane in lanes {
             let offset =
                 lane.id.timing == .immediate
@@ -161,7 +165,9 @@ struct MessageQueue: Sendable {
     func entries(after number: UInt64, in index: MailboxIndex) -> [QueueEntry] {
         guard lanes.allSatisfy(\.isInMemory) else {
             let limit = 512
-            let pages = ([id] + otherSegments).flatMap { index.entries(inQueue: $0, after: number, limit: limit) }
+            let pages = ([id] + otherSegments).flatMap {
+                index.entries(inQueue: $0, after: number, limit: limit)
+            }
             return Array(pages.sorted { $0.number < $1.number }.prefix(limit))
         }
         let later = lanes.flatMap { $0.entries(in: index).filter { $0.number > number } }
@@ -179,7 +185,9 @@ struct MessageQueue: Sendable {
         for lane in lanes where lane.counters.movedCount > 0 {
             for entry in lane.entries(in: index) {
                 guard found.count < limit else { return found }
-                if entry.number > last, let origin = entry.originalNumber, origin <= last { found.append(entry) }
+                if entry.number > last, let origin = entry.originalNumber, origin <= last {
+                    found.append(entry)
+                }
             }
         }
         return found

@@ -39,7 +39,9 @@ struct LeftoverMessages {
     }
 
     /// Deletes one batch of expired messages in each round, and then completes the run if none is queued.
-    private func endRunAfterExpiry(at node: WorkflowCore.Node, output: [UInt8], resuming call: OpenOperation<Void>) throws {
+    private func endRunAfterExpiry(
+        at node: WorkflowCore.Node, output: [UInt8], resuming call: OpenOperation<Void>
+    ) throws {
         let expiry = host.queues.expire(in: counts.map(\.queue), host)
         guard expiry == .finished else {
             host.scheduleNextRound {

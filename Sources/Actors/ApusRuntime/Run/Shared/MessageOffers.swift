@@ -81,7 +81,7 @@ struct MessageOffers {
         shared.offers.isYielding = true
         host.scheduleNextRound {
             shared.offers.isYielding = false
-            guard host.isActive else { return }
+            guard host.isAwake else { return }
             catchUp.restartTimeout()
             serveWaits(horizon: catchUp.isActive ? horizon : nil)
             host.settleRun()
@@ -172,7 +172,9 @@ struct MessageOffers {
     /// Returns the oldest wait on a queue if it accepts any single message. Returns nil if there is no wait,
     /// or if the oldest has a filter or collects a batch.
     func firstWait(on queue: String) -> RunCore.Ticket? {
-        guard !shared.offers.isYielding, let ticket = shared.core.waits.receiver(on: queue) else { return nil }
+        guard !shared.offers.isYielding, let ticket = shared.core.waits.receiver(on: queue) else {
+            return nil
+        }
         let acceptsAnyMessage =
             waits.selector(of: ticket) == nil && shared.waits.batches[ticket] == nil
         return acceptsAnyMessage ? ticket : nil

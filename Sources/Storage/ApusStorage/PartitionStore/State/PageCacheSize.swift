@@ -11,7 +11,9 @@ enum PageCacheSize {
     static let bulkWritesMin: Int = 64
 
     /// Returns about a thousandth of the file's size, within the limits.
-    static func kibibytes(forFileBytes bytes: Int) -> Int { min(kibibytesMax, max(kibibytesMin, bytes >> 20)) }
+    static func kibibytes(forFileBytes bytes: Int) -> Int {
+        min(kibibytesMax, max(kibibytesMin, bytes >> 20))
+    }
 }
 
 extension Connection {
