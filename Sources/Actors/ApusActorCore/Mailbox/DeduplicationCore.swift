@@ -104,8 +104,12 @@ package struct DeduplicationCore: Sendable {
     package var loadedKeyCount: Int { keys.count }
     package var loadedKeys: [RequestIdentityID] { Array(keys.keys) }
 
-    /// Loads the stored value of a key that is not in memory.
+    /// Notes that `load` has received every stored key, and that none was unloaded since.
+    package mutating func didLoadAllKeys() { hasUnloadedKeys = false }
+
+    /// Loads the stored value of a key, unless the key is in memory.
     package mutating func load(_ key: RequestIdentityID, storedAs value: [UInt8]) throws(WireError) {
+        guard keys[key] == nil else { return }
         try restore(id: key.encoded, value: value)
         if let entry = keys[key], Self.isObsolete(key, entry, at: sweptAt) { keys[key] = nil }
     }

@@ -23,6 +23,8 @@ final class DeduplicationPart: ActorPart {
     private var core = DeduplicationCore()
     private var isSweeping: Bool = false
     private var isUnloading: Bool = false
+    /// Whether all keys that the first sweep has read so far are in memory.
+    private var isLoadingAllKeys: Bool = false
     /// When the keys in storage are next swept, in microseconds since 1970.
     private var nextSweep: UInt64 = 0
     /// The last key that storage did not have. It saves reads, because a request looks its key up repeatedly.
@@ -44,6 +46,7 @@ final class DeduplicationPart: ActorPart {
             core.firstUnloadedID = page.nextID
         }
         core.stopLoading()
+        isLoadingAllKeys = core.hasUnloadedKeys
         sweepStorageIfDue(host)
     }
 
@@ -83,6 +86,7 @@ final class DeduplicationPart: ActorPart {
             return
         }
         isUnloading = true
+        isLoadingAllKeys = false
         host.afterRecordsAreApplied { [self] in unload(core.loadedKeys[...], hasUnloadedAny: false, host) }
     }
 
@@ -125,11 +129,20 @@ final class DeduplicationPart: ActorPart {
                 var deletions = try core.sweep(unloaded: page.items, at: host.now.rawValue)
                 deletions += core.sweep(host.now.rawValue)
                 host.recordInBatches(deletions.map(TurnOperation.init))
+                try loadIfAllFit(page.items, isLastPage: page.nextID == nil, host)
                 if let next = page.nextID { sweepStorage(from: next, host) }
             } catch {
                 host.logger.error("cannot read the deduplication entries of \(host.address): \(error)")
             }
         }
+    }
+
+    /// Loads a page of keys, so that an actor with few keys needs no read for a lookup.
+    private func loadIfAllFit(_ items: [PagedItems.Item], isLastPage: Bool, _ host: any PartHost) throws {
+        if core.loadedKeyCount + items.count > host.settings.loadedKeysMax { isLoadingAllKeys = false }
+        guard isLoadingAllKeys else { return }
+        for item in items { try core.load(RequestIdentityID.decode(item.id), storedAs: item.body) }
+        if isLastPage { core.didLoadAllKeys() }
     }
 
     /// Inherits the deduplication entries of a destroyed actor with the same address, and returns the

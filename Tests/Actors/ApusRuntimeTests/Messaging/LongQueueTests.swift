@@ -196,6 +196,34 @@ struct LongQueueTests {
         }
     }
 
+    @Test("A200: a failed read of a key delays the run's turn, and neither loses nor repeats its messages")
+    func failedKeyReadLosesNothing() async throws {
+        let script: LabActor.Script = { workflow, _ in
+            try await workflow.turn("first") { $0.send("a", to: \.chores, deduplicationKey: "a") }
+            _ = try await workflow.next("go", from: \.numbers)
+            try await workflow.turn("second") { turn in
+                for chore in ["a", "b"] { turn.send(chore, to: \.chores, deduplicationKey: chore) }
+            }
+        }
+        let node = try HeldHost(script, queueWindowBytes: 0)
+        try node.submit("create", .getOrCreate(input: nil))
+        _ = await node.arrivals(1)
+        #expect(await eventually { (try? storedCount(of: .message, node.store.base)) == 1 })
+        for _ in 0..<5 { await node.settle() }
+        node.store.failReads(of: .items(.deduplication))
+        try node.submit("go", .send(queue: "numbers", body: Payload("1")))
+        #expect(await eventually { node.store.failedReadCount > 0 })
+        await node.settle()
+        node.store.failReads(of: nil)
+        try node.submit("run", .awaitRun)
+        for _ in 0..<1_000 where !node.arrivals.all.contains("run: null") {
+            node.clock.advance(by: .seconds(1))
+            await node.settle()
+        }
+        #expect(node.arrivals.all.contains("run: null"))
+        #expect(try storedCount(of: .message, node.store.base) == 2)
+    }
+
     @Test("A failed read of a stored message delays the run, and loses nothing")
     func failedReadLosesNothing() async throws {
         let node = try HeldHost(Self.consumer(of: 4), queueWindowBytes: 0)

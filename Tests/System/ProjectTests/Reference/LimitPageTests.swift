@@ -66,7 +66,7 @@ struct LimitPageTests {
             Limit("Total size of those pending messages", bytes: OutboxCore.bytesMax),
             Limit(
                 "Size of a queue before messages from other actors return",
-                bytes: HostSettings().queueBacklogBytesMax),
+                bytes: HostSettings().queueBacklogBytesMax, "--max-queue-size"),
             Limit("Memory of a node for pending messages", bytes: HostSettings().outboxMemoryBytesMax),
             Limit("Undelivered messages in a description", UndeliveredMessages.recentCountMax),
             Limit("Retained events per event name", RetainedEvents.countMax),
