@@ -12,7 +12,7 @@ import WorkflowTrials
 private final class EvaluationCounter: Sendable { let count: Mutex<Int> = Mutex(0) }
 
 /// Waits for a command, and then reads its queue of parcels in the way that the command names.
-private struct Depot: DurableActor {
+private struct ParcelRoom: DurableActor {
     struct Parcel: Codable, Sendable {
         var number: Int
         var padding: String
@@ -56,11 +56,11 @@ private struct Depot: DurableActor {
     }
 }
 
-private struct Depots: Registry { let depot: Depot = Depot() }
+private struct ParcelRooms: Registry { let room: ParcelRoom = ParcelRoom() }
 
 @Suite("Work that covers a whole long queue")
 struct QueueBatchTests {
-    private static let path: String = "depot/a"
+    private static let path: String = "room/a"
     /// The size of a parcel of which 18 fill one job.
     private static let largeBytes: Int = 60_000
 
@@ -98,11 +98,11 @@ struct QueueBatchTests {
         "W200: a condition examines a long queue in batches, and its timeout waits for the result",
         arguments: TestTier.choose(quick: [2, 99], system: [0, 1, 2, 3, 99]))
     func searchYields(recordsBeforeCrash: Int) throws {
-        let registry = Depots()
+        let registry = ParcelRooms()
         let node = try SteppedNode(registry)
         try fill(1...40, on: node)
         node.restart(crashingAfter: recordsBeforeCrash)
-        try expectBatches(on: node) { _ in registry.depot.evaluations.count.withLock { $0 } }
+        try expectBatches(on: node) { _ in registry.room.evaluations.count.withLock { $0 } }
         #expect(try receivedNumbers(after: "search", on: node) == "[40]")
     }
 
@@ -110,7 +110,7 @@ struct QueueBatchTests {
         "W200: expired messages are deleted in batches, and a wait receives the message behind them",
         arguments: TestTier.choose(quick: [99], system: [0, 1, 2, 3, 4, 99]))
     func expiryYields(recordsBeforeCrash: Int) throws {
-        let node = try SteppedNode(Depots())
+        let node = try SteppedNode(ParcelRooms())
         try fill(1...60, on: node)
         try node.run(for: .hours(2))
         try fill(61...61, on: node)
@@ -121,7 +121,7 @@ struct QueueBatchTests {
 
     @Test("W200: the end of a run and a purge delete expired messages in batches", arguments: [false, true])
     func endAndPurgeYield(purges: Bool) throws {
-        let node = try SteppedNode(Depots())
+        let node = try SteppedNode(ParcelRooms())
         try fill(1...40, on: node)
         try node.run(for: .hours(2))
         try expectBatches(on: node) { try storedCount(of: .message, on: $0) }
@@ -151,7 +151,7 @@ struct QueueBatchTests {
         "W170: a restore keeps a long queue indexed after each chunk, also if the chunk is repeated",
         arguments: TestTier.choose(quick: [20], system: [20, 4_200]))
     func restoreKeepsTheIndex(count: Int) throws {
-        let node = try SteppedNode(Depots()) { $0.queueWindowBytesMax = 0 }
+        let node = try SteppedNode(ParcelRooms()) { $0.queueWindowBytesMax = 0 }
         try fill(1...count, bytes: count < 100 ? Self.largeBytes : 0, on: node)
         let pieces = try readImage(on: node)
         // A new activation has no cursor.
@@ -175,7 +175,7 @@ struct QueueBatchTests {
 
     @Test("A200: a restore forgets the keys of lost messages that are only in storage")
     func restoreForgetsStoredKeys() throws {
-        let node = try SteppedNode(Depots()) { $0.queueWindowBytesMax = 0 }
+        let node = try SteppedNode(ParcelRooms()) { $0.queueWindowBytesMax = 0 }
         try node.perform(.action("deliver", input: Payload("1")), on: Self.path)
         let pieces = try readImage(on: node)
         try node.command(.release, on: Self.path)
