@@ -75,7 +75,8 @@ package struct DeduplicationCore: Sendable {
     package var firstUnloadedID: [UInt8]?
     /// Whether storage can have keys that are not in memory.
     package private(set) var hasUnloadedKeys: Bool = false
-    /// When the last sweep began. Keys that had expired by then count as deleted, even if they are still stored.
+    /// When the last sweep began. Keys that had expired by then count as deleted, even if they are still
+    /// stored.
     private var sweptAt: UInt64 = 0
 
     package init() {}

@@ -18,7 +18,7 @@ final class DeduplicationPart: ActorPart {
     }
 
     private static let entriesPerPage = 128
-    private static let keysUnloadedPerRound: Int = 1_024
+    private static let keysUnloadedPerRound: Int = 256
 
     private var core = DeduplicationCore()
     private var isSweeping: Bool = false
@@ -321,8 +321,8 @@ final class DeduplicationPart: ActorPart {
 }
 
 extension HostSettings {
-    /// The number of an actor's keys above which they leave memory: one for each KiB of its queue window.
-    fileprivate var loadedKeysMax: Int { queueWindowBytesMax >> 10 }
+    /// The number of an actor's keys above which they leave memory. It follows the queue window.
+    fileprivate var loadedKeysMax: Int { queueWindowBytesMax / 64 }
 }
 
 extension DeduplicationCore.Outcome {

@@ -96,8 +96,8 @@ struct MessageIntake {
         if queues.mailbox.count(in: queue) == 1 { logWaitingEvents(in: queue, "the run has ended", host) }
     }
 
-    /// Deletes some expired messages. If more remain, the queue's length is unknown, and the new message takes
-    /// the place of a deleted one.
+    /// Deletes some expired messages. If more remain, the queue's length is unknown, and the new message
+    /// takes the place of a deleted one.
     private func makeRoom(
         for body: [UInt8], in queue: String, _ rules: inout QueueRules, _ host: any QueueHost
     ) {

@@ -39,7 +39,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     enum ExpiryProgress { case unfinished, finished }
 
     static let messagesPerRecordMax = QueuedMessage.numbersPerRecord
-    /// The size of the messages that expire, or that a condition examines, before the shard serves other actors.
+    /// The size of the messages that expire, or that a condition examines, before the shard serves other
+    /// actors.
     static let bytesPerJob: Int = 1 << 20
 
     private(set) var mailbox = MailboxCore()

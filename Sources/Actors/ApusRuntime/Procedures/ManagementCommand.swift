@@ -34,11 +34,15 @@ struct ManagementCommand {
             actor.run.settle()
         }
         if actor.replyIfDuplicate(request) { return }
-        if let violation { return actor.replyToRead(request, with: .success(.output(violation.document))) }
+        // A resend that has begun has met its conditions, and may have changed their result.
+        let hasBegun = request.resendStage != nil
+        if !hasBegun, let violation {
+            return actor.replyToRead(request, with: .success(.output(violation.document)))
+        }
         do {
             try actor.admission.require(.runs, for: "the \(steering.name) command")
             actor.parts.retention.markUsed(actor)
-            if let statusViolation {
+            if !hasBegun, let statusViolation {
                 replyUnchanged(statusViolation)
             } else if let detail = try dispatch() {
                 replyUnchanged(SteeringOutcome(changed: false, detail: detail))

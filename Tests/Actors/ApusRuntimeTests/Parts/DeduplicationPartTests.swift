@@ -37,7 +37,7 @@ struct DeduplicationPartTests {
         var random = SplitMix64(seed: seed)
         var known: Set<String> = []
         let part = host.parts.deduplication
-        host.settings.queueWindowBytesMax = 8 << 10
+        host.settings.queueWindowBytesMax = 8 * 64
         for _ in 0..<400 {
             let key = "k\(Int.random(in: 0..<200, using: &random))"
             #expect(try part.isKnown(messageKey: key, in: "q", host) == known.contains(key))

@@ -47,8 +47,8 @@ package struct ActorMessage: Hashable, Sendable {
         self.content = content
     }
 
-    /// When a returned message that moves to another actor was first reported, in microseconds since 1970. It is
-    /// encoded as the work hash, which only calls use.
+    /// When a returned message that moves to another actor was first reported, in microseconds since 1970. It
+    /// is encoded as the work hash, which only calls use.
     package var reportedAt: UInt64? {
         get { isResponse ? workHash : nil }
         set { workHash = newValue }

@@ -48,8 +48,8 @@ package struct MailboxCore: Sendable {
     private mutating func restore(_ header: MailboxHeader, names: [UInt32: String]) {
         index.restore(header)
         lastQueueID = names.keys.max() ?? 0
-        // A queue's first segment receives its new messages. Prefer one that is stored under the current name,
-        // so that a merge can be rolled back, and then the one with the newest message.
+        // A queue's first segment receives its new messages. Prefer one that is stored under the current
+        // name, so that a merge can be rolled back, and then the one with the newest message.
         let newestFirst = header.sortedLanes.sorted { $0.value.lastNumber > $1.value.lastNumber }
         for (lane, _) in newestFirst {
             guard let name = names[lane.queue], name == header.queueNames[lane.queue] else { continue }
@@ -167,8 +167,8 @@ package struct MailboxCore: Sendable {
         insert(message, as: entry)
     }
 
-    /// Adds a message from a backup, which must not be queued. It does not share a segment with newer messages,
-    /// because expiry would then have to scan their whole lane.
+    /// Adds a message from a backup, which must not be queued. It does not share a segment with newer
+    /// messages, because expiry would then have to scan their whole lane.
     package mutating func adopt(_ message: QueuedMessage) {
         guard index.isPaged, queues[message.queue] != nil else {
             restore(message)

@@ -2,8 +2,8 @@ import DequeModule
 
 /// One queue, as a set of lanes. The next message is the first available message of one of them.
 ///
-/// After a merge or a restore, a paged queue has several *segments*, each with its own number in the index and
-/// its own lanes, so that no entry is rewritten.
+/// After a merge or a restore, a paged queue has several *segments*, each with its own number in the index
+/// and its own lanes, so that no entry is rewritten.
 struct MessageQueue: Sendable {
     let name: String
     /// The number of the segment that receives new messages.

@@ -72,7 +72,8 @@ package struct QueueEntry: Hashable, Sendable {
         return areBothDelayed ? position < other.position : number < other.number
     }
 
-    /// Returns whether another segment's lane of the same timing and priority starts with an earlier due time.
+    /// Returns whether another segment's lane of the same timing and priority starts with an earlier due
+    /// time.
     func isDue(afterAnyOf heads: some Sequence<QueueEntry?>) -> Bool {
         guard visibleAt > 0 else { return false }
         return heads.contains { head in

@@ -1,7 +1,8 @@
 /// Chooses the size of a state store's page cache.
 ///
-/// To compare a key in a `WITHOUT ROWID` table, SQLite reads the whole row with its overflow pages. One search
-/// among a million items of 2 KB therefore visits about 30 pages, and a smaller cache rereads all of them.
+/// To compare a key in a `WITHOUT ROWID` table, SQLite reads the whole row with its overflow pages. One
+/// search among a million items of 2 KB therefore visits about 30 pages, and a smaller cache rereads all of
+/// them.
 enum PageCacheSize {
     /// The size for a small file, of which a node can have hundreds open.
     static let kibibytesMin: Int = 48
