@@ -26,7 +26,8 @@ final class AdoptingClock: HostClock {
 
     func reading() -> ClockReading {
         var reading = base.reading()
-        reading.monotonic += adoptedMicros
+        reading.adoptedMicros = adoptedMicros
+        reading.monotonic += reading.adoptedMicros
         return reading
     }
 

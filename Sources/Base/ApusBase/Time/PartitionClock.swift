@@ -4,6 +4,8 @@ package struct ClockReading: Hashable, Sendable {
     package var wall: Timestamp
     /// The monotonic clock, in microseconds since an arbitrary origin.
     package var monotonic: UInt64
+    /// The part of `monotonic` that comes from adopted steps of the wall clock.
+    package var adoptedMicros: UInt64 = 0
     package init(wall: Timestamp, monotonic: UInt64) {
         self.wall = wall
         self.monotonic = monotonic
@@ -14,8 +16,8 @@ package struct ClockReading: Hashable, Sendable {
 ///
 /// It never goes backward, and the monotonic clock bounds how fast it advances. A wall clock jump therefore
 /// cannot fire timers or expire sessions early, but a slow wall clock delays timers
-/// (`docs/internals/decisions/0010-where-clocks-are-used.md`). A clock that starts far ahead of the wall clock
-/// advances at 99% of its speed until they meet.
+/// (`docs/internals/decisions/0010-where-clocks-are-used.md`). A clock that starts far ahead of the wall
+/// clock advances at 99% of its speed until they meet.
 package struct PartitionClock: Hashable, Sendable {
     /// The percentage by which the wall clock may outrun the monotonic clock.
     static let driftPercent: UInt64 = 1
@@ -24,10 +26,17 @@ package struct PartitionClock: Hashable, Sendable {
     /// The largest lead over the wall clock at which the clock waits instead of advancing.
     static let pauseMicrosMax: UInt64 = 10_000_000
 
+    /// The start of a clock that was more than `pauseMicrosMax` ahead of the wall clock.
+    private struct Lead: Hashable, Sendable {
+        var time: UInt64
+        /// The wall clock at `time`, plus the steps adopted since. Such a step may correct a wall clock that
+        /// was behind, so it shortens the lead instead of counting as elapsed time.
+        var wall: UInt64
+    }
+
     package private(set) var now: Timestamp
     private var anchor: ClockReading
-    /// The clock's first time, if that was more than `pauseMicrosMax` ahead of the wall clock.
-    private let leadingStart: UInt64?
+    private var lead: Lead?
 
     /// Creates a clock that starts at the later of `last` and the wall clock.
     /// - Parameter last: The timestamp of the partition's last record.
@@ -36,8 +45,9 @@ package struct PartitionClock: Hashable, Sendable {
     package init(last: Timestamp, reading: ClockReading) {
         now = max(last, reading.wall)
         anchor = reading
-        let lead = now.rawValue - reading.wall.rawValue
-        leadingStart = lead > Self.pauseMicrosMax ? last.rawValue : nil
+        if now.rawValue - reading.wall.rawValue > Self.pauseMicrosMax {
+            lead = Lead(time: last.rawValue, wall: reading.wall.rawValue)
+        }
     }
 
     /// Advances the clock to `reading` and returns the new time, which is never earlier than a previous
@@ -47,18 +57,19 @@ package struct PartitionClock: Hashable, Sendable {
         let allowed = anchor.wall.rawValue + elapsed + elapsed / 100 * Self.driftPercent + Self.slackMicros
         let wall = min(reading.wall.rawValue, allowed)
         now = max(now, Timestamp(rawValue: wall))
-        if let leadingStart, wall > anchor.wall.rawValue {
-            let passed = wall - anchor.wall.rawValue
-            now = max(now, Timestamp(rawValue: leadingStart + passed - passed / 100 * Self.driftPercent))
+        lead?.wall = anchor.wall.rawValue + reading.adoptedMicros - anchor.adoptedMicros
+        if let lead, wall > lead.wall {
+            let passed = wall - lead.wall
+            now = max(now, Timestamp(rawValue: lead.time + passed - passed / 100 * Self.driftPercent))
         }
         return now
     }
 
     /// Returns the wall clock time at which this clock has reached `time`. Both are in microseconds.
     package func wallTime(of time: UInt64) -> UInt64 {
-        guard let leadingStart else { return time }
-        let remaining = time - min(time, leadingStart)
-        let atFullSpeed = min(time, anchor.wall.rawValue + remaining)
+        guard let lead, lead.wall < lead.time else { return time }
+        let remaining = time - min(time, lead.time)
+        let atFullSpeed = min(time, lead.wall + remaining)
         let slowdown = remaining / (100 - Self.driftPercent) * Self.driftPercent
         return atFullSpeed + min(slowdown, time - atFullSpeed)
     }

@@ -24,7 +24,8 @@ package struct SteadyClock: Hashable, Sendable {
         let drift = elapsed / 100 * Self.driftPercent
         let expected = anchor.wall.rawValue + elapsed
         lastMicros = max(lastMicros, min(max(reading.wall.rawValue, expected - drift), expected + drift))
-        let steady = ClockReading(wall: Timestamp(rawValue: lastMicros), monotonic: reading.monotonic)
+        var steady = reading
+        steady.wall = Timestamp(rawValue: lastMicros)
         if elapsed >= Self.windowMicros { anchor = steady }
         return steady
     }

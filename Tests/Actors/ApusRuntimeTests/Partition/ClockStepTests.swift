@@ -26,12 +26,12 @@ struct ClockStepTests {
     }
 
     /// Steps the clock by one offset in each second, and returns the partition time minus the true time.
-    private func errors(delay: Duration?, offsets: [Int64]) -> [Int64] {
+    private func errors(delay: Duration?, offsets: [Int64], lead: Duration = .zero) -> [Int64] {
         let machine = Machine()
         let clock = AdoptingClock(machine, delay: delay)
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         var steady = SteadyClock(clock.reading())
-        var partition = PartitionClock(last: Timestamp(rawValue: 0), reading: clock.reading())
+        var partition = PartitionClock(last: clock.reading().wall + lead, reading: clock.reading())
         return offsets.map { offset in
             machine.time.advance(by: .seconds(1))
             machine.offset.store(offset, ordering: .relaxed)
@@ -46,6 +46,13 @@ struct ClockStepTests {
         let errors = errors(delay: .seconds(seconds), offsets: Array(repeating: 8 * Self.hour, count: 70))
         #expect(errors[..<seconds].allSatisfy { $0.magnitude <= Self.second })
         #expect(errors[seconds...].allSatisfy { $0 == 8 * Self.hour })
+    }
+
+    @Test("Correcting a clock that started behind the records does not move the partition's time ahead")
+    func correctionEndsTheLead() {
+        let offsets = Array(repeating: 8 * Self.hour, count: 70)
+        let errors = errors(delay: .seconds(60), offsets: offsets, lead: .hours(8))
+        #expect(errors.allSatisfy { ($0 - 8 * Self.hour).magnitude <= Self.second })
     }
 
     @Test("Without a delay, no step is adopted")
