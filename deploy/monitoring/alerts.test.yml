@@ -219,6 +219,17 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: apus, instance: "a:7420" }
             exp_annotations: { summary: "a:7420 has not joined the cluster" }
+  - name: ApusDataSetAside
+    interval: 1m
+    input_series:
+      - { series: 'apus_replicas_set_aside{job="apus", instance="a:7420"}', values: 0x20 1x200 }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: ApusDataSetAside }
+      - eval_time: 130m
+        alertname: ApusDataSetAside
+        exp_alerts:
+          - exp_labels: { severity: page, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "a:7420 has set aside data that the cluster may lack" }
   - name: ApusReplicasDiffer
     interval: 1m
     input_series:

@@ -140,6 +140,11 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "messages between actors at {{ $labels.instance }} could not be delivered"
+      - alert: ApusDataSetAside
+        expr: apus_replicas_set_aside > 0
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has set aside data that the cluster may lack"
       - alert: ApusReplicasDiffer
         expr: apus_replicas_differing > 0
         labels: { severity: page }

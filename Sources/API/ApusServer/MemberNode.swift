@@ -153,7 +153,12 @@ package final class MemberNode: Sendable {
         administrator.attach(control)
         access.attach(control, maps: member.control.maps)
         service.setService(member.service)
-        peerSaver.withLock { $0 = Task { [self] in await savePeers(member) } }
+        let followMap = Task { [self] in
+            async let deletion: Void = deleteReplacedFiles(member)
+            await savePeers(member)
+            await deletion
+        }
+        peerSaver.withLock { $0 = followMap }
     }
 
     private func openStore() throws -> PartitionStore {
@@ -211,7 +216,7 @@ package final class MemberNode: Sendable {
     }
 
     /// Saves the partition map and the voters' addresses whenever the map changes, so that the node can
-    /// reconnect after a restart. Also deletes the damaged files that the cluster has rebuilt.
+    /// reconnect after a restart.
     private func savePeers(_ member: ClusterMember) async {
         var version: MapVersion?
         while !Task.isCancelled {
@@ -224,6 +229,23 @@ package final class MemberNode: Sendable {
             } catch {
                 settings.logger.error("cannot store the partition map: \(error)")
             }
+        }
+    }
+
+    /// Deletes the damaged files that the cluster has rebuilt.
+    private func deleteReplacedFiles(_ member: ClusterMember) async {
+        let folder = administrator.directory.damagedPath
+        do { try await member.reviewFormerCopies(in: folder) } catch {
+            if !Task.isCancelled {
+                settings.logger.error("cannot examine \(folder), so it is kept: \(error)")
+            }
+            return
+        }
+        var version: MapVersion?
+        while !Task.isCancelled {
+            let known = version
+            let map = await member.control.maps.first { $0.version != known }
+            version = map.version
             do throws(MembershipError) {
                 try administrator.directory.deleteReplacedFiles(accordingTo: map)
             } catch {

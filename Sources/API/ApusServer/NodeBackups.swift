@@ -47,6 +47,10 @@ struct NodeBackups: BackupSource {
                 "apus_replicas_damaged", .gauge, "Partitions whose state store is damaged on this node.",
                 Double(store.damage.reasons.count)),
             NodeMetric(
+                "apus_replicas_set_aside", .gauge,
+                "Copies of partitions on this node that may contain data that the cluster lacks.",
+                Double(store.oldCopies.setAsidePaths.count)),
+            NodeMetric(
                 "apus_replicas_repaired_total", .counter,
                 "Damaged state stores that have recovered or were replaced by an intact copy.",
                 Double(store.damage.replacedCount)),

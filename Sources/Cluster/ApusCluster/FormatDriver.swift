@@ -111,6 +111,7 @@ package actor FormatDriver {
         report.damagedCount = damaged.count
         report.damagedPartitions = Array(damaged.prefix(NodeReport.listedPartitionsMax))
         report.repairedCount = store.damage.replacedCount
+        report.setAsideCount = store.oldCopies.setAsidePaths.count
         report.differingPartitions = Array(
             store.damage.differingPartitions.sorted().prefix(NodeReport.listedPartitionsMax))
         upgrade.setReport(report)

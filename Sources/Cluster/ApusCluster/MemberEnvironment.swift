@@ -92,7 +92,14 @@ final class MemberEnvironment: ReplicaEnvironment {
         snapshots.assumeIsolated { $0.send(partition, to: replica, in: epoch, epochs: epochs) }
     }
 
-    func installSnapshot(of partition: PartitionID) { snapshots.assumeIsolated { $0.install(partition) } }
+    func installSnapshot(of partition: PartitionID, oldCopy disposal: CopyDisposal) {
+        snapshots.assumeIsolated { $0.install(partition, oldCopy: disposal) }
+    }
+
+    func removeCopy(of partition: PartitionID, releasedIn epoch: Epoch, _ disposal: CopyDisposal) {
+        replicas?.assumeIsolated { $0.removeCopy(of: partition, in: epoch, disposal) }
+    }
+
     func discardSnapshot(of partition: PartitionID) { snapshots.assumeIsolated { $0.discard(partition) } }
 
     // MARK: Control plane
@@ -112,6 +119,7 @@ final class MemberEnvironment: ReplicaEnvironment {
     /// Ignores the outcome, because the local replica repeats the proposal if necessary.
     func handOver(_ partition: PartitionID, to instance: NodeIncarnation, by command: Command) {
         control.assumeIsolated { $0.propose([command]) { _ in } }
+        guard instance.node != store.identity.node else { return }
         guard !store.damage.contains(partition) else {
             logger.notice(
                 "node \(instance.node.rawValue) will take over the damaged partition \(partition.rawValue)")
@@ -120,8 +128,8 @@ final class MemberEnvironment: ReplicaEnvironment {
         logger.warning(
             """
             node \(instance.node.rawValue) has newer records of partition \(partition.rawValue) and will \
-            take ownership; if this node's data directory was restored from a disk image or copy, restart \
-            the node with an empty directory
+            take ownership; if this node's data directory was restored from a disk image or copy, wait \
+            until all partitions are healthy, then restart the node with an empty directory
             """)
     }
 

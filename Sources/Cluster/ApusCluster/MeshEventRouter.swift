@@ -163,7 +163,7 @@ final class MeshEventRouter: Sendable {
         case ClusterFrames.messages, ClusterFrames.messagesResponse:
             drivers.carrier.assumeIsolated { $0.receive(frame, from: peer.node) }
         case ClusterFrames.release, ClusterFrames.releaseResponse:
-            drivers.replicas.assumeIsolated { $0.receiveRelease(frame, from: peer.node) }
+            drivers.replicas.assumeIsolated { $0.receiveRelease(frame, from: peer) }
         case ClusterFrames.comparison:
             drivers.replicas.comparison.assumeIsolated { $0.receive(frame.payload, from: peer.node) }
         case ClusterFrames.authority, ClusterFrames.authorityResponse:

@@ -5,65 +5,71 @@ import ApusReplicationCore
 import ApusStorage
 import Logging
 
-/// Deletes the local replicas of partitions that have moved to other nodes. This node first asks each
-/// partition's owner to release the replica; see `Replica+Release.swift` for the rules.
-///
-/// A request is a `ReplicationFrame` with one `confirm` message per partition. The response echoes the
-/// messages of the partitions that the owner has released.
+extension PartitionStore: ReplicaSpace {}
+
+/// Performs the I/O for `ReplicaRelease`, which removes the local copies of partitions that have moved.
 extension ReplicaLoop {
     /// The interval between release requests, in ticks.
     static let releaseTicks: UInt64 = 60
-    private static let releasesMax: Int = 256
-
-    private var releaseRound: UInt64 { ticks / Self.releaseTicks }
 
     func requestReleases() {
-        guard let map = control.maps.map, map.formatVersion >= .v4, let me = replication?.localInstance.node
-        else {
-            return
-        }
-        var requests: [NodeID: [ReplicationFrame.Group]] = [:]
-        for (number, state) in map.partitions.enumerated() where !state.includes(me) {
-            let partition = PartitionID(number)
-            guard let owner = state.owner?.node, !state.targets.contains(me), !map.isAtRisk(state),
-                replication?.replicas[partition]?.isSurplus == true
-            else { continue }
-            replication?.handle(.releaseRequested, of: partition, now: now)
-            requests[owner, default: []].append(
-                .init(partition: partition, message: .confirm(epoch: state.epoch, round: releaseRound)))
-        }
-        for (owner, groups) in requests { send(ClusterFrames.release, groups, to: owner) }
+        guard let map = control.maps.map else { return }
+        let requests = withReplicas { release.requests(for: &$0, in: map, now: now) }
+        for (owner, frame) in requests ?? [] { send(ClusterFrames.release, frame, to: owner) }
     }
 
-    func receiveRelease(_ frame: Frame, from node: NodeID) {
-        var released: [ReplicationFrame.Group] = []
-        for group in (try? ReplicationFrame.decode(frame.payload))?.groups ?? [] {
-            guard case .confirm(let epoch, let round) = group.message,
-                let replica = replication?.replicas[group.partition]
-            else { continue }
-            if frame.kind == ClusterFrames.release {
-                if replica.mayRelease(node, in: epoch) { released.append(group) }
-            } else if round == releaseRound, replica.mayDelete(releasedIn: epoch) {
-                delete(group.partition, in: epoch)
-            }
+    func receiveRelease(_ frame: Frame, from peer: MeshPeer) {
+        guard let messages = try? ReplicationFrame.decode(frame.payload) else { return }
+        if frame.kind == ClusterFrames.releaseResponse {
+            let owner = NodeIncarnation(node: peer.node, incarnation: peer.incarnation, store: peer.store)
+            withReplicas { release.receive(messages, from: owner, into: &$0, now: now) }
+            finishRound()
+        } else if let replicas = replication?.replicas,
+            let response = ReplicaRelease.response(to: messages, from: peer.node, replicas: replicas)
+        {
+            send(ClusterFrames.releaseResponse, response, to: peer.node)
         }
-        if !released.isEmpty { send(ClusterFrames.releaseResponse, released, to: node) }
     }
 
-    private func send(_ kind: FrameKind, _ groups: [ReplicationFrame.Group], to node: NodeID) {
+    /// Returns whether the owner has a record. If that is not known yet, asks the owner and returns nil.
+    func ownerHasRecord(_ mark: LogMark, of partition: PartitionID) -> Bool? {
+        if let known = replication?.replicas[partition]?.ownerHasRecord(mark) { return known }
+        if let state = control.maps.map?[partition], let owner = state.owner?.node,
+            owner != store.identity.node
+        {
+            send(ClusterFrames.release, ReplicaRelease.logRequest(for: partition, in: state.epoch), to: owner)
+        }
+        return nil
+    }
+
+    private func send(_ kind: FrameKind, _ messages: ReplicationFrame, to node: NodeID) {
         // Flush pending acknowledgements first, so that the owner receives them before the release request.
         finishRound()
-        let frame = Frame(kind, ReplicationFrame(Array(groups.prefix(Self.releasesMax))).encoded())
+        let frame = Frame(kind, messages.encoded())
         transport.assumeIsolated { _ = $0.send(frame, to: node, on: .data) }
     }
 
-    private func delete(_ partition: PartitionID, in epoch: Epoch) {
-        let hasStarted = store.deleteReplica(of: partition) { [weak self, loop] result in
+    func removeCopy(of partition: PartitionID, in epoch: Epoch, _ disposal: CopyDisposal) {
+        store.removeReplica(of: partition, disposal) { [weak self, loop] result in
             loop.post { [weak self] in
                 self?.assumeIsolated { $0.finishDeletion(partition, in: epoch, result) }
             }
         }
-        if hasStarted { replication?.handle(.deletionStarted, of: partition, now: now) }
+    }
+
+    /// Deletes expired old copies, and logs the set-aside copies and journal damage that are new.
+    func reviewStore() {
+        if let damage = store.takeJournalDamage() {
+            logger.error(
+                "part of the journal is unreadable (\(damage)); the node continues, but check its disk")
+        }
+        store.reviewOldCopies { [logger] path in
+            logger.critical(
+                """
+                a copy of a partition was set aside in \(path), because it may contain acknowledged data \
+                that the cluster lacks; read it with `apus salvage`, then remove it
+                """)
+        }
     }
 
     private func finishDeletion(
@@ -74,6 +80,7 @@ extension ReplicaLoop {
             logger.info("deleted the local copy of partition \(partition.rawValue), which has moved away")
             replication?.snapshotInstalled(
                 .origin, epochs: [], epoch: epoch, time: 0, of: partition, now: now)
+        case .failure(.busy): replication?.handle(.snapshotFailed, of: partition, now: now)
         case .failure(let error):
             logger.error("cannot delete the local copy of partition \(partition.rawValue): \(error)")
             replication?.handle(.snapshotFailed, of: partition, now: now)

@@ -22,11 +22,13 @@ extension ReplicaLoop {
 
     private func checkOffer(_ header: SnapshotHeader) -> (isWanted: Bool, isDamaged: Bool) {
         guard let replica = replication?.replicas[header.partition] else { return (false, false) }
-        return (replica.wantsSnapshot(header.mark, epoch: header.epoch), replica.isDamaged)
+        return (
+            replica.wantsSnapshot(header.mark, epoch: header.epoch), replica.needsReplacement(by: header.mark)
+        )
     }
 
     private func snapshotReceived(_ header: SnapshotHeader) {
-        handle(.snapshotReady(header.mark, epoch: header.epoch), of: header.partition)
+        handle(.snapshotReady(header.mark, epochs: header.epochs, epoch: header.epoch), of: header.partition)
     }
 
     private func installFinished(_ header: SnapshotHeader, _ didSucceed: Bool) {

@@ -47,6 +47,8 @@ actor ReplicaLoop {
     private var recoveredLogs: [(log: RecoveredLog, time: UInt64)]
     private var earlyFrames = EarlyFrames()
     private var catchUp: CatchUpAdmission
+    private var damage: DamageTracker = DamageTracker()
+    var release: ReplicaRelease = ReplicaRelease()
     private var isRoundPosted = false
     /// The batches that the journal has not synced yet, with their submission times.
     private var unsyncedBatches: [(batch: UInt64, since: Duration)] = []
@@ -55,7 +57,7 @@ actor ReplicaLoop {
     private var isMarkedSlow: Bool = false
     /// The latest map while this process takes part in the cluster's bootstrap, and otherwise nil.
     private var bootstrapMap: ClusterMap?
-    /// The number of ticks so far. `releaseRound` is derived from it.
+    /// The number of ticks so far.
     private(set) var ticks: UInt64 = 0
     /// Measures disk sync latency and event loop lag for this node's health score.
     private(set) var health = HealthMeter()
@@ -80,12 +82,13 @@ actor ReplicaLoop {
         self.onFailure = onFailure
         transport = control.transport
         loop = control.loop
-        catchUp = CatchUpAdmission(store)
         inbox = ReplicaWorkQueue(on: loop)
         snapshots = SnapshotDriver(store, transport: control.transport, logger: logger)
         comparison = ComparisonDriver(store, transport: control.transport, logger: logger)
         environment = MemberEnvironment(store, inbox, control, snapshots, logger)
         let partitions = (0..<store.identity.ring.partitionCount).map { PartitionID($0) }
+        let logEnds = partitions.map { store.logEnd(of: $0).position }
+        catchUp = CatchUpAdmission(node: store.identity.node, logEnds: logEnds, store: store)
         recoveredLogs = partitions.map { (store.recoveredLog(of: $0), store.logEnd(of: $0).time) }
     }
 
@@ -137,6 +140,14 @@ actor ReplicaLoop {
     /// The replicas' time. It omits pauses of this process, so that a paused owner drops no follower (D56).
     var now: UInt64 { RunningClock.shared.micros }
 
+    /// Lets `body` change the replicas without copying them. Returns nil if they do not exist.
+    @discardableResult
+    func withReplicas<Value>(_ body: (inout ProcessReplicas) -> Value) -> Value? {
+        guard var replicas = replication.take() else { return nil }
+        defer { replication = replicas }
+        return body(&replicas)
+    }
+
     // MARK: Events
 
     func applyMap(_ map: ClusterMap) {
@@ -144,7 +155,7 @@ actor ReplicaLoop {
             bootstrapMap = map
             control.maps.isBootstrapping.store(true, ordering: .relaxed)
         }
-        catchUp.applyMap(map)
+        catchUp.applyMap(map, store: store)
         isMarkedSlow = map.slowNodes.contains(store.identity.node)
         guard replication != nil else { return }
         replication?.applyMap(map, now: now)
@@ -166,7 +177,7 @@ actor ReplicaLoop {
         guard replication != nil else { return earlyFrames.append(bytes, from: sender) }
         do {
             var frame = try ReplicationFrame.decode(bytes)
-            if catchUp.hasLearners { frame = catchUp.filter(frame) }
+            if catchUp.hasLearners { frame = catchUp.filter(frame, store: store) }
             replication?.receive(frame, from: sender, now: now)
         } catch {
             logger.error("cannot decode records from node \(sender.node.rawValue): \(error)")
@@ -192,7 +203,10 @@ actor ReplicaLoop {
         reportDamagedStores()
         if !ticks.isMultiple(of: 2) { replication?.handleAll(.tick, now: now) }
         snapshots.assumeIsolated { $0.handleTick() }
-        if ticks.isMultiple(of: Self.releaseTicks) { requestReleases() }
+        if ticks.isMultiple(of: Self.releaseTicks) {
+            requestReleases()
+            reviewStore()
+        }
         finishRound()
         if ticks.isMultiple(of: ComparisonDriver.replicaTicks), let replicas = replication?.replicas,
             let map = control.maps.map
@@ -202,10 +216,11 @@ actor ReplicaLoop {
     }
 
     private func reportDamagedStores() {
-        guard !store.damage.isEmpty else { return }
-        for (partition, reason) in store.damage.reasons
-        where replication?.replicas.isDamaged(partition) == false {
-            replication?.handle(.stateStoreDamaged(reason), of: partition, now: now)
+        guard !store.damage.isEmpty || !damage.isEmpty else { return }
+        let reasons = store.damage.reasons
+        withReplicas { replicas in
+            damage.update(reasons, in: &replicas, now: now)
+            for partition in reasons.keys { store.damage.acknowledge(partition) }
         }
     }
 

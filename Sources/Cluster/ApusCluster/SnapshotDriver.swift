@@ -322,10 +322,10 @@ actor SnapshotDriver {
     }
 
     /// Installs the partition's fully received snapshot after all pending journal writes have completed.
-    func install(_ partition: PartitionID) {
+    func install(_ partition: PartitionID, oldCopy disposal: CopyDisposal) {
         guard let stream = incoming[partition], stream.isComplete else { return }
         let header = stream.receiver.header
-        stream.writer.install { [weak self, loop] result in
+        stream.writer.install(oldCopy: disposal) { [weak self, loop] result in
             loop.post { [weak self] in self?.assumeIsolated { $0.finishInstall(header, result) } }
         }
     }

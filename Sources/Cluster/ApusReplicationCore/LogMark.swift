@@ -15,6 +15,9 @@ package struct LogMark: Hashable, Sendable, CustomStringConvertible {
     /// The mark before the first record.
     package static let origin = LogMark(position: .zero, epoch: Epoch(rawValue: 0), hash: 0)
 
+    /// The hash of a record that only a damaged state store remembers.
+    package static let unknownHash: UInt64 = 0
+
     package var description: String { "\(position.rawValue)@\(epoch.rawValue)" }
 }
 

@@ -6,6 +6,9 @@ package struct Ownership: Sendable {
     /// The end of the log when this process became the owner (R9).
     let start: LogPosition
     var hasStartedEpoch = false
+    /// Whether the state store was damaged during this epoch. The owner then only sends its existing log, and
+    /// neither serves nor removes a member (R211).
+    var isRelay: Bool = false
     /// Whether `requiredReplicas` have all synced the log up to and including the epoch's first record (R9).
     /// That record is still not committed if the in-sync set is smaller than `inSyncMin`.
     var isEpochStartReplicated = false
@@ -45,6 +48,7 @@ package struct Ownership: Sendable {
 struct LogCheckResult: Sendable {
     var instance: NodeIncarnation
     var isAhead: Bool
+    var isBehind: Bool
 }
 
 /// The owner's replication state for one follower or learner.
@@ -95,6 +99,8 @@ package struct Progress: Sendable {
     var announcedCommit = LogPosition.zero
     /// Whether the replica is damaged or needs records that the journal no longer has.
     var needsSnapshot = false
+    /// Whether the replica has reported damage since its last snapshot.
+    var hasReportedDamage: Bool = false
     /// Whether the replica has lost acknowledged records since it last joined the in-sync set (R13).
     var hasLostRecords: Bool = false
 

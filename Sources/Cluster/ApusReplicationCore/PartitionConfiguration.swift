@@ -20,6 +20,8 @@ package struct PartitionConfiguration: Hashable, Sendable {
     /// The minimum number of in-sync replicas needed to commit. This cluster-wide setting can change while
     /// `revision` stays the same.
     package var inSyncMin: Int
+    /// The number of forced promotions of the partition.
+    package var dataLossGeneration: UInt32 = 0
 
     package init(
         epoch: Epoch, revision: UInt64, owner: NodeIncarnation?, inSync: [ReplicaID],

@@ -29,6 +29,9 @@ extension Replica {
         guard isCheckingLogs, let owner else { return true }
         return owner.inSync.allSatisfy { member in
             if let result = owner.logCheckResults[member] { return !result.isAhead }
+            if owner.isRelay {
+                return owner.hasLogCheckTimedOut || configuration?.replacedReplicas.contains(member) == true
+            }
             // Any other silent member is removed after the timeout.
             return owner.hasLogCheckTimedOut && isNeededForMinimum(member)
         }
@@ -49,16 +52,17 @@ extension Replica {
     ///
     /// A member that is needed for the minimum stays. While `isCheckingLogs` is true, a member that has
     /// reported its log end can be removed unless its log is ahead, and any other member only if its disk was
-    /// replaced, it needs a snapshot, or the check has timed out.
+    /// replaced or the check has timed out. That includes a member with a damaged state store (R210).
     func mayRemoveMember(_ member: ReplicaID, _ now: UInt64) -> Bool {
         if isNeededForMinimum(member) { return false }
         // Any member may be the last intact replica.
-        guard !isDamaged else { return false }
+        guard !isRelay else { return false }
         guard isCheckingLogs, let owner, let configuration else { return true }
         if let answer = owner.logCheckResults[member] { return !answer.isAhead }
+        let isDamagedMember = owner.peers.contains { $0.replica == member && $0.needsSnapshot }
+        if isDamagedMember, !rules.contains(.checksDamagedMembers) { return true }
         return configuration.replacedReplicas.contains(member)
             || now >= owner.grantedAt &+ settings.logCheckTimeoutMicros
-            || owner.peers.contains { $0.replica == member && $0.needsSnapshot }
     }
 
     /// Stops waiting for the log ends of silent members that cannot be removed.
@@ -76,12 +80,16 @@ extension Replica {
         }
         self.owner?.nextLogCheckAt = now &+ settings.resendAfterMicros
         for member in owner.inSync where owner.logCheckResults[member] == nil {
-            let append = Append(
-                epoch: owner.epoch, probe: Self.logCheckProbe,
-                previous: LogMark(position: Self.logCheckPosition, epoch: owner.epoch, hash: 0),
-                committed: commitPosition, records: [])
-            effects.append(.send(.append(append), to: member.node))
+            effects.append(.send(logEndRequest, to: member.node))
         }
+    }
+
+    var logEndRequest: ReplicaMessage {
+        let beyondEnd = LogMark(position: Self.logCheckPosition, epoch: promisedEpoch, hash: 0)
+        return .append(
+            Append(
+                epoch: promisedEpoch, probe: Self.logCheckProbe, previous: beyondEnd,
+                committed: commitPosition, records: []))
     }
 
     /// Records where an in-sync replica's log ends, and proposes a change of owner if that log is ahead. As
@@ -94,7 +102,9 @@ extension Replica {
         guard let member = owner?.inSync.first(where: { isSameReplica($0, sender.replica) }) else { return }
         let (mine, theirs) = (log.end, epochs.last?.epoch ?? Epoch(rawValue: 0))
         let isAhead = (theirs, end) > (mine.epoch, mine.position)
-        owner?.logCheckResults[member] = LogCheckResult(instance: sender, isAhead: isAhead)
+        let isBehind = (theirs, end) < (mine.epoch, mine.position)
+        owner?.logCheckResults[member] = LogCheckResult(
+            instance: sender, isAhead: isAhead, isBehind: isBehind)
         if isAhead { return handOverIfBehind(now, &effects) }
         startEpochIfReady(&effects)
     }

@@ -3,7 +3,9 @@ import ApusBase
 /// The follower's side of replication: validates the owner's appends, writes them, and acknowledges them
 /// after the sync.
 extension Replica {
-    mutating func receive(_ append: Append, _ sender: NodeIncarnation, _ effects: inout [ReplicaEffect]) {
+    mutating func receive(
+        _ append: Append, _ sender: NodeIncarnation, _ now: UInt64, _ effects: inout [ReplicaEffect]
+    ) {
         guard append.epoch >= promisedEpoch else {
             effects.append(
                 .send(.rejected(epoch: append.epoch, promised: promisedEpoch), to: sender.node))
@@ -19,7 +21,8 @@ extension Replica {
         leader = sender
         guard !isInstalling else { return }
         guard !isDamaged else {
-            return effects.append(.send(.damaged(epoch: append.epoch), to: sender.node))
+            decline(append, from: sender, now, &effects)
+            return
         }
         guard checkPreviousRecord(append.previous, &effects) else {
             if !isDamaged { reportMismatch(append, sender, &effects) }
@@ -28,13 +31,13 @@ extension Replica {
         var freshCount = 0
         for record in append.records where !containsRecord(record.mark) {
             if record.mark.position <= log.end.position {
-                guard record.mark.position > commitPosition else {
+                guard record.mark.position > lastPossibleCommit else {
                     return reportCommittedConflict(record.mark, &effects)
                 }
                 truncate(after: LogPosition(rawValue: record.mark.position.rawValue - 1), &effects)
             }
             guard record.mark.position == log.end.position.next, record.previousHash == log.end.hash else {
-                return markDamaged("\(record.mark) does not follow \(log.end)", &effects)
+                return markDiverged("\(record.mark) does not follow \(log.end)", &effects)
             }
             var kept = record
             kept.bytes = []
@@ -74,7 +77,7 @@ extension Replica {
         }
         guard let mine = log.mark(at: previous.position), mine.epoch == previous.epoch else { return false }
         guard mine.hash == previous.hash else {
-            markDamaged("the hash of \(mine) differs from the owner's", &effects)
+            markDiverged("the hash of \(mine) differs from the owner's", &effects)
             return false
         }
         return true
@@ -99,7 +102,7 @@ extension Replica {
     }
 
     private mutating func reportCommittedConflict(_ mark: LogMark, _ effects: inout [ReplicaEffect]) {
-        markDamaged("the owner's \(mark) contradicts a committed record", &effects)
+        markDiverged("the owner's \(mark) contradicts a committed record", &effects)
     }
 
     mutating func reportMismatch(
@@ -111,6 +114,8 @@ extension Replica {
             return
         }
         deferredMismatch = nil
+        // A diverged log is of no use to the owner.
+        let log = hasIntactLog ? log : LogTail(base: .origin, epochs: [])
         let epochs = Array(log.epochs.suffix(settings.epochsPerMismatchMax))
         effects.append(
             .send(
@@ -136,10 +141,27 @@ extension Replica {
         trim()
     }
 
-    mutating func markDamaged(_ reason: String, _ effects: inout [ReplicaEffect]) {
-        isDamaged = true
+    private mutating func markDiverged(_ reason: String, _ effects: inout [ReplicaEffect]) {
+        damage = .divergence
         effects.append(.damaged(reason))
     }
+
+    mutating func snapshotReady(
+        _ mark: LogMark, _ epochs: [EpochStart], _ epoch: Epoch, _ effects: inout [ReplicaEffect]
+    ) {
+        let isSetAside = mayHaveCommits(missingFrom: LogOutline(end: mark.position, epochs: epochs))
+        // The store sets aside only the records that are already in the journal.
+        let wouldLoseRecords = isSetAside && durablePosition < log.end.position
+        guard wantsSnapshot(mark, epoch: epoch), !isInstalling, !wouldLoseRecords else {
+            effects.append(.discardSnapshot)
+            return
+        }
+        isInstalling = true
+        effects.append(.installSnapshot(mark, isSetAside ? .setAside : .keepBriefly))
+    }
+
+    /// Returns whether a wanted snapshot replaces the state store even if it is not ahead of it.
+    package func needsReplacement(by mark: LogMark) -> Bool { isDamaged || mark.position <= commitPosition }
 
     /// Resets the log after a snapshot from the owner of `epoch` has replaced the local data.
     mutating func snapshotInstalled(
@@ -149,7 +171,6 @@ extension Replica {
         durablePosition = mark.position
         pendingWrites.removeAll { $0.epoch <= durableEpoch }
         for index in pendingWrites.indices { pendingWrites[index].position = mark.position }
-        isDamaged = false
         isInstalling = false
         ackedPosition = .zero
         matchPosition = epoch == promisedEpoch ? mark.position : .zero

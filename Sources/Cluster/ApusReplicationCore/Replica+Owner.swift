@@ -8,13 +8,14 @@ extension Replica {
         _ configuration: PartitionConfiguration, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
         assert(configuration.epoch > lastOwnedEpoch, "a process starts each epoch at most once (R5)")
-        assert(!isDamaged, "a damaged log starts no epoch (R13)")
+        assert(hasIntactLog, "a damaged log starts no epoch (R13)")
         endOwnership(&effects)
         if configuration.epoch > promisedEpoch { adopt(configuration.epoch, &effects) }
         lastOwnedEpoch = configuration.epoch
         owner = Ownership(
             epoch: configuration.epoch, start: log.end.position,
             inSync: configuration.inSync.filter { $0 != localInstance.replica }, grantedAt: now)
+        if isDamaged { owner?.isRelay = true }
         updatePeers(configuration, areNew: false, now)
         startEpochIfReady(&effects)
         dropDamagedPredecessor(now, &effects)
@@ -22,13 +23,13 @@ extension Replica {
     }
 
     /// Lets the host write the epoch's first record, once the epoch and all earlier records are durable (R10,
-    /// R18) and no in-sync replica is ahead (R20).
+    /// R18) and no in-sync replica is ahead (R20). A relay starts sending instead.
     mutating func startEpochIfReady(_ effects: inout [ReplicaEffect]) {
         guard let epoch = owner?.epoch, owner?.hasStartedEpoch == false, durableEpoch >= epoch,
             noMemberIsAhead
         else { return }
         owner?.hasStartedEpoch = true
-        effects.append(.lead(epoch, after: log.end))
+        if !isRelay { effects.append(.lead(epoch, after: log.end)) }
     }
 
     /// Applies a new configuration revision while this replica remains the owner. Clears `pendingAdds`,
@@ -85,7 +86,7 @@ extension Replica {
     mutating func append(_ records: [LogRecord], _ effects: inout [ReplicaEffect]) {
         // Accept records only after the `lead` effect has started the epoch. The host has already assigned
         // their positions and hashes.
-        guard owner?.hasStartedEpoch == true, !isDamaged, !records.isEmpty else { return }
+        guard owner?.hasStartedEpoch == true, !isRelay, !records.isEmpty else { return }
         for record in records { log.append(record) }
         write(.append(records), &effects)
         trim()
@@ -105,7 +106,7 @@ extension Replica {
         // setting `isEpochStartReplicated`, which must be true before a learner can join the set.
         guard (owner?.inSync.count ?? 0) + 1 >= configuration?.inSyncMin ?? 1 else { return }
         commit(through: position, &effects)
-        if !isServing, !isDamaged, commitPosition > start {
+        if !isServing, !isRelay, commitPosition > start {
             owner?.isServing = true
             isLogKnownComplete = true
             effects.append(.serve(epoch))
@@ -132,7 +133,7 @@ extension Replica {
 
     // MARK: Responses from followers
 
-    private func peerIndex(_ sender: NodeIncarnation) -> Int? {
+    func peerIndex(_ sender: NodeIncarnation) -> Int? {
         owner?.peers.firstIndex { isSameReplica($0.replica, sender.replica) }
     }
 
@@ -314,14 +315,7 @@ extension Replica {
                 return propose(.add(process), now, &effects)
             }
         }
-        // Add no learner until the epoch's first record is replicated. Before that, this owner's commit
-        // position may be too low, so a learner that has reached it could still lack committed records (R9).
-        // A silent member that cannot be removed would block this forever (R31). A learner that has the
-        // epoch's first record is then added anyway, because it has all earlier records too.
-        let mayAdd = owner.isEpochStartReplicated || owner.inSync.contains(where: isNeededForMinimum)
-        guard mayAdd || !rules.contains(.caughtUpPastStart) else { return }
-        let needed =
-            rules.contains(.caughtUpPastStart) ? max(commitPosition, owner.start.next) : commitPosition
+        guard let needed = positionNeededToJoin(owner) else { return }
         for (index, peer) in owner.peers.enumerated() where !configuration.inSync.contains(peer.replica) {
             // The waiting period keeps a slow replica from rejoining at once. A new replica needs none (D81).
             let isReady: Bool = peer.isNew && peer.match >= needed || isCaughtUp(peer, now)
@@ -332,6 +326,21 @@ extension Replica {
             self.owner?.peers[index].isJoining = peer.match < needed
             if peer.match >= needed { return propose(.add(process), now, &effects) }
         }
+    }
+
+    /// Returns the position that a learner must reach to join the in-sync set, or nil if none may join yet.
+    private func positionNeededToJoin(_ owner: Ownership) -> LogPosition? {
+        if owner.isRelay {
+            // An empty log proves nothing: the damaged state store may contain a restored backup.
+            return owner.hasStartedEpoch && log.end.position > .zero ? log.end.position : nil
+        }
+        guard rules.contains(.caughtUpPastStart) else { return commitPosition }
+        // Add no learner until the epoch's first record is replicated. Before that, this owner's commit
+        // position may be too low, so a learner that has reached it could still lack committed records (R9).
+        // A silent member that cannot be removed would block this forever (R31). A learner that has the
+        // epoch's first record is then added anyway, because it has all earlier records too.
+        let mayAdd = owner.isEpochStartReplicated || owner.inSync.contains(where: isNeededForMinimum)
+        return mayAdd ? max(commitPosition, owner.start.next) : nil
     }
 
     private func isCaughtUp(_ peer: Progress, _ now: UInt64) -> Bool {

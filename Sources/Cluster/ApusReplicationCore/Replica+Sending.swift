@@ -7,9 +7,14 @@ import ApusBase
 extension Replica {
     mutating func flush(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
         requestLogEnds(now, &effects)
-        // Send no records until the epoch's first record has been appended.
-        guard let count = owner?.peers.count, let start = owner?.start, log.end.position > start else {
-            return
+        guard let count = owner?.peers.count, let start = owner?.start else { return }
+        if log.end.position <= start {
+            // Only a relay sends records before the epoch has its first record.
+            guard isRelay, owner?.hasStartedEpoch == true else { return }
+            if isRelayWithoutRecords {
+                requestPeerLogs(now, &effects)
+                return
+            }
         }
         for index in 0..<count { sendPendingRecords(index, now, &effects) }
     }
@@ -130,7 +135,7 @@ extension Replica {
         self.owner?.peers[index].match = .zero
         self.owner?.peers[index].caughtUpSince = nil
         self.owner?.peers[index].isJoining = false
-        guard !isDamaged else { return }
+        guard !owner.isRelay else { return }
         self.owner?.peers[index].state = .snapshot
         effects.append(.sendSnapshot(to: peer.replica))
     }
@@ -138,10 +143,14 @@ extension Replica {
     mutating func handleDamageReport(_ sender: NodeIncarnation, _ effects: inout [ReplicaEffect]) {
         guard let index = owner?.peers.firstIndex(where: { $0.replica == sender.replica }) else { return }
         owner?.peers[index].process = sender
+        owner?.peers[index].hasReportedDamage = true
         guard !isCheckingLogs else {
             owner?.peers[index].needsSnapshot = true
             return
         }
+        // Keep probing, because the replica may recover without a snapshot.
+        if owner?.peers[index].state == .stream { owner?.peers[index].probeFromMatch() }
+        effects.append(.send(logDescription, to: sender.node))
         startSnapshot(index, &effects)
     }
 
@@ -151,6 +160,12 @@ extension Replica {
         else { return }
         owner?.peers[index].state = .probe
         owner?.peers[index].needsSnapshot = false
+        if owner?.peers[index].hasReportedDamage == true {
+            // It may have recovered briefly, and acknowledged records that the snapshot has since replaced
+            // (R9).
+            owner?.peers[index].match = .zero
+            owner?.peers[index].hasReportedDamage = false
+        }
         owner?.peers[index].probeFromMatch()
         // The snapshot's position is not known here, so probe from the end of the log.
         owner?.peers[index].next = log.end.position.next

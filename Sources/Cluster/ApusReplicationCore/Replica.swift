@@ -48,6 +48,8 @@ import ApusBase
 /// - A follower truncates only uncommitted records, and only where they conflict with the owner's log (R7).
 /// - No output leaves the node before the records that it depends on are committed (R17).
 /// - An owner that cannot prove its log complete compares it with the other members' logs first (R20).
+/// - The log of a replica with a damaged state store is still compared and sent (R210, R211).
+/// - A copy with commits that the owner lacks is set aside, not deleted (R212).
 ///
 /// `docs/internals/invariants.md` lists all rules and their tests.
 package struct Replica: Sendable {
@@ -70,7 +72,10 @@ package struct Replica: Sendable {
     package internal(set) var owner: Ownership?
     /// The last epoch that this process has owned.
     var lastOwnedEpoch = Epoch(rawValue: 0)
-    package internal(set) var isDamaged = false
+    var damage: Damage?
+    var repairBackoff: RepairBackoff = RepairBackoff()
+    /// The log of the owner of `promisedEpoch`, if that owner has described it (R212).
+    var ownerLog: LogOutline?
     var nextRepairRequestAt: UInt64 = 0
     /// The damaged owner that last asked this replica to take over, and its epoch.
     var damagedOwner: (replica: ReplicaID, epoch: Epoch)?
@@ -127,20 +132,20 @@ package struct Replica: Sendable {
         case .linkChanged(let node): linkChanged(node, now)
         case .logRead(let replica, let position, let records):
             logRead(replica, position, records, now, &effects)
-        case .snapshotReady(let mark, let epoch):
-            isInstalling = wantsSnapshot(mark, epoch: epoch)
-            effects.append(isInstalling ? .installSnapshot(mark) : .discardSnapshot)
+        case .snapshotReady(let mark, let epochs, let epoch): snapshotReady(mark, epochs, epoch, &effects)
         case .snapshotFailed:
             isInstalling = false
             beginIfGranted(now, &effects)
         case .snapshotInstalled(let mark, let epochs, let epoch):
+            if isDamaged { endRepair(now) }
             snapshotInstalled(mark, epochs, epoch, &effects)
             beginIfGranted(now, &effects)
         case .snapshotEnded(let replica): snapshotEnded(replica, now)
         case .releaseRequested: leader = nil
-        case .deletionStarted: (isInstalling, isLogKnownComplete) = (true, false)
+        case .released(let epoch): removeCopy(releasedIn: epoch, &effects)
         case .confirmRead(let id): confirmRead(id, now, &effects)
         case .stateStoreDamaged(let reason): stateStoreDamaged(reason, now, &effects)
+        case .stateStoreRecovered: stateStoreRecovered(now, &effects)
         case .tick:
             requestRepair(now, &effects)
             tick(now, &effects)
@@ -185,6 +190,7 @@ package struct Replica: Sendable {
             if (new.epoch, new.revision) == (old.epoch, old.revision) {
                 return refreshConfiguration(from: new, now, &effects)
             }
+            if new.dataLossGeneration > old.dataLossGeneration { isLogKnownComplete = false }
         }
         let isFirst = configuration == nil
         configuration = new
@@ -204,11 +210,11 @@ package struct Replica: Sendable {
     ///
     /// Does nothing if this process has already owned the epoch (R5) or is installing a snapshot. Reports
     /// damage instead if the log is damaged (R13).
-    private mutating func beginIfGranted(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
+    mutating func beginIfGranted(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard let configuration, isGrantedToSelf(configuration), configuration.epoch >= promisedEpoch,
             configuration.epoch > lastOwnedEpoch, !isInstalling
         else { return }
-        guard !isDamaged else {
+        guard !isDamaged || hasIntactLog && rules.contains(.relaysLog) else {
             return effects.append(
                 .damaged("cannot start the granted epoch \(configuration.epoch.rawValue)"))
         }
@@ -231,6 +237,7 @@ package struct Replica: Sendable {
         assert(owner == nil, "an owner stands down before it adopts another epoch")
         promisedEpoch = epoch
         leader = nil
+        ownerLog = nil
         deferredMismatch = nil
         matchPosition = .zero
         ackedPosition = .zero
@@ -314,7 +321,7 @@ package struct Replica: Sendable {
         // accept records from an epoch that has already ended (R12).
         if case .none = configuration, rules.contains(.learnsEpochsFirst) { return }
         switch message {
-        case .append(let append): receive(append, sender, &effects)
+        case .append(let append): receive(append, sender, now, &effects)
         case .confirm(let epoch, let round):
             if epoch < promisedEpoch {
                 effects.append(.send(.rejected(epoch: epoch, promised: promisedEpoch), to: sender.node))
@@ -329,10 +336,16 @@ package struct Replica: Sendable {
         case .acknowledged(let epoch, let position):
             guard epoch == owner?.epoch else { return }
             handleAck(position, from: sender, now, &effects)
+        case .mismatch(let epoch, Self.ownerLogProbe, let end, let epochs):
+            if epoch == promisedEpoch { ownerLog = LogOutline(end: end, epochs: epochs) }
         case .mismatch(let epoch, let probe, let end, let epochs):
             guard epoch == owner?.epoch else { return }
             guard !isCheckingLogs else { return receiveLogEnd(end, epochs, from: sender, now, &effects) }
-            handleMismatch(probe, end, epochs, at: sender, now)
+            if isRelayWithoutRecords {
+                confirmLog(LogOutline(end: end, epochs: epochs), of: sender)
+            } else {
+                handleMismatch(probe, end, epochs, at: sender, now)
+            }
         case .damaged(let epoch):
             guard epoch == owner?.epoch else { return }
             handleDamageReport(sender, &effects)

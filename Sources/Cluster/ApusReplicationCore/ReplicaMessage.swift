@@ -7,7 +7,8 @@ package enum ReplicaMessage: Hashable, Sendable {
     /// The sender's log matches the owner's and is synced up to `position` (R6).
     case acknowledged(epoch: Epoch, position: LogPosition)
     /// The sender's log does not contain `Append.previous`. `end` and `epochs` (in ascending order) describe
-    /// the sender's log, so that the owner can find where the two logs diverge.
+    /// the sender's log, so that the owner can find where the two logs diverge. The owner describes its
+    /// own log in the same form to a replica that is about to discard its copy (R212).
     case mismatch(epoch: Epoch, probe: UInt64, end: LogPosition, epochs: [EpochStart])
     /// The sender's data is corrupt or conflicts with the owner's log, and needs a snapshot.
     case damaged(epoch: Epoch)
@@ -63,8 +64,8 @@ package enum ReplicaEvent: Sendable {
     case logRead(for: ReplicaID, after: LogPosition, records: [LogRecord]?)
     /// A snapshot from the epoch's owner is complete and verified. The replica responds with
     /// `installSnapshot` or `discardSnapshot`.
-    case snapshotReady(LogMark, epoch: Epoch)
-    /// `installSnapshot` has failed, and the local data is unchanged.
+    case snapshotReady(LogMark, epochs: [EpochStart], epoch: Epoch)
+    /// `installSnapshot` or `removeCopy` has failed, and the local data is unchanged.
     case snapshotFailed
     /// A snapshot up to the mark has durably replaced the local data.
     case snapshotInstalled(LogMark, epochs: [EpochStart], epoch: Epoch)
@@ -73,14 +74,15 @@ package enum ReplicaEvent: Sendable {
     /// This node has asked the owner for permission to delete its local data. The replica sends no
     /// acknowledgements until the next append.
     case releaseRequested
-    /// The store is deleting the local data by installing an empty snapshot. `snapshotInstalled` or
-    /// `snapshotFailed` follows.
-    case deletionStarted
+    /// The owner of this epoch has permitted the deletion. The replica may respond with `removeCopy`.
+    case released(Epoch)
     /// Requests confirmation that this process still owns the partition, for a linearizable read. The value
     /// is a read ID, which is returned in `readConfirmed` or `readLost`.
     case confirmRead(UInt64)
     /// The local state store is corrupt or missing. Contains the reason.
     case stateStoreDamaged(String)
+    /// The state store is usable again without a snapshot, because its read error was temporary.
+    case stateStoreRecovered
     /// Checks the timeouts.
     case tick
     /// Ends a round of events. The owner sends the records that have accumulated.
@@ -109,13 +111,16 @@ package enum ReplicaEffect: Hashable, Sendable {
     case standDown(Epoch)
     case propose(MembershipRequest)
     /// Propose transferring ownership to an in-sync replica whose log is ahead of this one (R20), or that is
-    /// intact while this one is damaged. The proposal applies only if the partition is still at `revision`.
+    /// intact while this one is damaged. A recovered owner proposes itself, to get a new epoch. The proposal
+    /// applies only if the partition is still at `revision`.
     case handOver(to: NodeIncarnation, revision: UInt64)
     case readLog(for: ReplicaID, after: LogPosition, bytesMax: Int)
     case sendSnapshot(to: ReplicaID)
     /// Replace the local data with the received snapshot, after all earlier writes. The replica writes no
     /// records until `snapshotInstalled` or `snapshotFailed`.
-    case installSnapshot(LogMark)
+    case installSnapshot(LogMark, CopyDisposal)
+    /// Remove the local data by installing an empty snapshot, which the owner of the epoch has permitted.
+    case removeCopy(releasedIn: Epoch, CopyDisposal)
     /// Discard the received snapshot, which is no longer needed.
     case discardSnapshot
     case readConfirmed(UInt64)

@@ -62,6 +62,14 @@ package struct ReplicationRules: OptionSet, Hashable, Sendable {
     package static let durableEpoch = Self(rawValue: 1 << 18)
     /// R20: An owner that cannot prove its log complete checks the other members' logs first.
     package static let logCheckBeforeEpoch = Self(rawValue: 1 << 20)
+    /// R21: A node deletes its copy only after the owner has released it.
+    package static let releaseBeforeDeletion = Self(rawValue: 1 << 21)
+    /// R210: The log check includes the members whose state store is damaged.
+    package static let checksDamagedMembers = Self(rawValue: 1 << 22)
+    /// R211: A replica that is granted an epoch sends its log even if its state store is damaged.
+    package static let relaysLog = Self(rawValue: 1 << 23)
+    /// R212: A copy with commits that the owner lacks is set aside.
+    package static let setsAsideNewerCopies = Self(rawValue: 1 << 24)
 
     package static let all = Self(rawValue: .max)
 }

@@ -50,6 +50,8 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
     package var replicasDamaged: Int?
     /// The number of damaged replicas that the running nodes have replaced since they started, if any.
     package var replicasRepaired: Int?
+    /// The number of copies on the running nodes that may contain data that the cluster lacks, if any.
+    package var replicasSetAside: Int?
     /// The cluster's active format version, which determines the formats that nodes store and send.
     package var formatVersion: Int?
     package var releases: [NodeRelease]?

@@ -67,6 +67,23 @@ import Testing
         #expect(sentMessages(again) == Self.damagedReply)
     }
 
+    @Test(
+        "After a forced promotion, a restarted replica sets aside its unapplied records", arguments: [0, 1])
+    func unappliedRecordsAreSetAside(generation: UInt32) throws {
+        var log = learner(trimmedThrough: 50).log
+        log.append(LogRecord(mark: Self.mark(51, 1), previousHash: log.end.hash, bytes: []))
+        var restarted = Replica(
+            partition: PartitionID(0), me: Self.instance(2), log: log, promised: Epoch(rawValue: 1),
+            committed: log.base.position)
+        var configuration = try #require(learner().configuration)
+        configuration.dataLossGeneration = generation
+        _ = restarted.handle(.configured(configuration), now: 1)
+        _ = restarted.handle(append(after: log.base, through: 51), now: 1)
+        let mark = Self.mark(51, 2)
+        let effects = restarted.handle(.snapshotReady(mark, epochs: [], epoch: mark.epoch), now: 1)
+        #expect(effects == [generation == 0 ? .discardSnapshot : .installSnapshot(mark, .setAside)])
+    }
+
     @Test("Trimmed records with a matching epoch are still acknowledged")
     func matchingTrimmedRecordsAreAcknowledged() {
         var learner = learner(trimmedThrough: 50)

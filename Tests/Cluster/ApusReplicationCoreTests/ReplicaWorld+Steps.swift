@@ -68,7 +68,7 @@ extension ReplicaWorld {
         case .snapshot(let mark, let epochs, let epoch):
             guard !process.replica.isInstalling else { return }
             nodes[index].process?.receivedSnapshot = .snapshot(mark, epochs, epoch)
-            perform(.snapshotReady(mark, epoch: epoch), at: index)
+            perform(.snapshotReady(mark, epochs: epochs, epoch: epoch), at: index)
         }
     }
 

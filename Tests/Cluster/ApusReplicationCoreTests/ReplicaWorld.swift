@@ -290,12 +290,12 @@ struct ReplicaWorld {
         case .readLog(let replica, let position, _):
             perform(.logRead(for: replica, after: position, records: read(index, after: position)), at: index)
         case .sendSnapshot(let replica): sendSnapshot(from: index, to: replica)
-        case .installSnapshot(let mark):
+        case .installSnapshot(let mark, _):
             guard let snapshot = process.receivedSnapshot else { return }
             addTrace("\(process.instance) installs a snapshot up to \(mark)")
             nodes[index].process?.pendingWrites.append(snapshot)
         case .discardSnapshot: nodes[index].process?.receivedSnapshot = nil
-        case .readConfirmed, .readLost: break
+        case .readConfirmed, .readLost, .removeCopy: break
         case .damaged(let reason):
             if !nodes[index].disk.isDamaged { failures.append("\(process.instance) is damaged: \(reason)") }
         }

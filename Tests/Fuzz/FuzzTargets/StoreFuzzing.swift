@@ -67,6 +67,14 @@ extension FuzzTarget {
         return (try? ContentCursor.decode(cursor.encoded())) == cursor ? nil : "a cursor changes: \(cursor)"
     }
 
+    static let journalSummary = FuzzTarget(
+        "JournalSummary", corpus: [JournalSummary(sequence: 3, hash: 4, entries: controlEntries).encoded()]
+    ) { bytes in
+        guard let summary = try? JournalSummary.decode(bytes) else { return nil }
+        return (try? JournalSummary.decode(summary.encoded())) == summary
+            ? nil : "a summary changes: \(summary)"
+    }
+
     static let actorImage = FuzzTarget(
         "ActorImage", corpus: [[1, 1, 0, 0], [1, 0, 1, 7, 9, 2, 0x7B, 0x7D, 0, 0, 1, 2, 1, 5, 1, 6]]
     ) { bytes in

@@ -6,6 +6,8 @@ import ApusReplicationCore
 /// and records the first violation.
 struct Checker {
     private(set) var failure: String?
+    /// Whether acknowledged records may be lost, which disables I1, I2, I5, I7 and I12.
+    var acceptsLoss: Bool = false
     /// The newest partition map that Raft has committed.
     var decidedMap: ClusterMap?
     /// The last record of each partition that was acknowledged to a client.
@@ -51,7 +53,7 @@ struct Checker {
     mutating func recordCommit(
         _ partition: PartitionID, _ position: LogPosition, _ hash: UInt64, by machine: Int
     ) {
-        if let known = commits[partition]?[position], known != hash {
+        if let known = commits[partition]?[position], known != hash, !acceptsLoss {
             fail(
                 "I5: two records stand at p\(partition.rawValue) \(position.rawValue), last on m\(machine)"
             )
@@ -61,6 +63,7 @@ struct Checker {
 
     /// I2, I7: an acknowledged record never changes.
     mutating func acknowledge(_ partition: PartitionID, _ position: LogPosition, _ hash: UInt64) {
+        guard !acceptsLoss else { return }
         recordCommit(partition, position, hash, by: -1)
         if position > lastAcknowledged[partition]?.position ?? .zero {
             lastAcknowledged[partition] = (position, hash)
@@ -80,6 +83,7 @@ struct Checker {
     /// Checks I12 and counter linearizability: each increment gets a unique result, no result is stale, and
     /// no result exceeds the number of increments requested.
     mutating func checkResult(_ call: SimulatedCall, _ result: UInt64, lowerBound: UInt64) {
+        guard !acceptsLoss else { return }
         let name = "call \(call.sequence) of client \(call.client) on p\(call.partition.rawValue)"
         if result > requestedIncrements[call.partition] ?? 0 {
             fail("I12: \(name) counts \(result), more than were asked for")
@@ -160,7 +164,7 @@ extension Simulation {
             for member in partition.inSync {
                 var stored = machines[Self.machine(member.node)].disk.partitions[number]
                 stored.apply(through: stored.end.position)
-                guard stored.counterState.total == wanted else {
+                guard stored.counterState.total == wanted || checker.acceptsLoss else {
                     throw Violation(
                         "p\(number) counts \(stored.counterState.total) on m\(Self.machine(member.node)), "
                             + "the clients made \(wanted) changes")

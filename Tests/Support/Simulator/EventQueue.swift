@@ -21,6 +21,7 @@ struct EventQueue {
         case heal
         case `operator`
         case snapshotEnded(machine: Int, process: Int, PartitionID, ReplicaID)
+        case installed(machine: Int, process: Int, Installation)
         case clientTurn(Int)
         case clientTimeout(Int, attempt: UInt64)
         /// Client events in a whole-node simulation: a connection attempt reaches a machine, a connection
@@ -44,7 +45,8 @@ struct EventQueue {
             switch self {
             case .tick(let machine, _), .raftSynced(let machine, _, _), .journalSynced(let machine, _, _),
                 .identitySynced(let machine, _, _), .snapshotEnded(let machine, _, _, _),
-                .hostRound(let machine, _), .apply(let machine, _), .exitAfterTrap(let machine, _):
+                .hostRound(let machine, _), .apply(let machine, _), .exitAfterTrap(let machine, _),
+                .installed(let machine, _, _):
                 machine
             case .arrive(_, let line, _): line.to
             default: nil

@@ -2,6 +2,11 @@
 enum FaultKind: String, CaseIterable {
     case crash, wipe, image, rollback, pause, cut, reset, slowDisk, falseAlarm, election, trim, setBack
     case leave, drain, clockJump
+    case damagedStore, readError, damagedRow, damagedJournal, lowSpace, forcedPromotion
+
+    static let storageKinds: [FaultKind] = [
+        .damagedStore, .readError, .damagedRow, .damagedJournal, .lowSpace, .forcedPromotion,
+    ]
 
     func meanMicros(_ rates: FaultRates) -> UInt64 {
         switch self {
@@ -20,6 +25,12 @@ enum FaultKind: String, CaseIterable {
         case .leave: rates.leave
         case .drain: rates.drain
         case .clockJump: rates.clockJump
+        case .damagedStore: rates.damagedStore
+        case .readError: rates.readError
+        case .damagedRow: rates.damagedRow
+        case .damagedJournal: rates.damagedJournal
+        case .lowSpace: rates.lowSpace
+        case .forcedPromotion: rates.forcedPromotion
         }
     }
 }

@@ -12,6 +12,8 @@ struct SimulatedDisk {
     var incarnation = Incarnation(rawValue: 0)
     var raft = Raft.PersistentState()
     var partitions: [SimulatedPartition]
+    /// Whether the node cannot start until it has replaced its store (R32).
+    var isJournalDamaged: Bool = false
 
     /// Creates an empty disk. If `keepsRows` is true, it stores real actors instead of counters.
     init(store: StoreID, founder: Int?, partitions: Int, keepsRows: Bool) {
@@ -35,11 +37,33 @@ struct SimulatedPartition {
     /// The latest time of any record that was ever in the log.
     var time: UInt64 = 0
     var appliedPosition = LogPosition.zero
+    var damage: StoreDamage?
 
     var tail: LogTail {
         var tail = LogTail(base: base, epochs: baseEpochs)
         for record in records { tail.append(record) }
         return tail
+    }
+
+    /// The log as a real store recovers it: without contents, and without a hash that only the damaged state
+    /// store has.
+    var recoveredTail: LogTail {
+        var start = base
+        if damage != nil, records.isEmpty { start.hash = LogMark.unknownHash }
+        var tail = LogTail(base: start, epochs: baseEpochs)
+        for record in records {
+            tail.append(LogRecord(mark: record.mark, previousHash: record.previousHash, bytes: []))
+        }
+        return tail
+    }
+
+    /// The commit position that a starting process knows.
+    var recoveredCommit: LogPosition { damage == nil ? appliedPosition : base.position }
+
+    /// Returns whether this journal has all records that `copy` lacks.
+    func continues(_ copy: SimulatedPartition) -> Bool {
+        let position = max(base.position, copy.appliedPosition)
+        return hash(at: position) == copy.hash(at: position)
     }
 
     var end: LogMark { records.last?.mark ?? base }
@@ -80,7 +104,7 @@ struct SimulatedPartition {
 
     /// Applies committed records to the state store.
     mutating func apply(through position: LogPosition) {
-        while appliedPosition < position, let record = record(at: appliedPosition.next) {
+        while damage == nil, appliedPosition < position, let record = record(at: appliedPosition.next) {
             if rows == nil { counterState.apply(record) } else { rows?.apply(record) }
             appliedPosition = appliedPosition.next
         }
@@ -100,6 +124,7 @@ struct SimulatedPartition {
     mutating func install(_ snapshot: PartitionSnapshot) {
         (base, baseEpochs, records) = (snapshot.mark, snapshot.epochs, [])
         (counterState, rows, appliedPosition) = (snapshot.counterState, snapshot.rows, snapshot.mark.position)
+        damage = nil
         time = max(time, snapshot.time)
     }
 }

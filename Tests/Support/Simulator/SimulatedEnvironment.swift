@@ -40,6 +40,8 @@ struct SimulatedEnvironment: ReplicaEnvironment {
     }
 
     func reportDamage(_ partition: PartitionID, _ reason: String) {
+        simulation.addTrace("m\(index) p\(partition.rawValue) is damaged: \(reason)")
+        guard storedPartition(partition).damage == nil, simulation.settings.storage != .lossy else { return }
         simulation.checker.fail("m\(index) p\(partition.rawValue) is damaged: \(reason)")
     }
 
@@ -56,9 +58,20 @@ struct SimulatedEnvironment: ReplicaEnvironment {
         of partition: PartitionID, to replica: ReplicaID, in epoch: Epoch, epochs: [EpochStart]
     ) { simulation.sendSnapshot(replica, partition, epoch, epochs, index, process) }
 
-    // These are empty because `Simulation.install` decides on and installs each snapshot in a single step.
-    func installSnapshot(of partition: PartitionID) {}
-    func discardSnapshot(of partition: PartitionID) {}
+    func installSnapshot(of partition: PartitionID, oldCopy disposal: CopyDisposal) {
+        guard var installation = process.receivedSnapshot.take() else { return }
+        installation.disposal = disposal
+        ReplicaCopies(simulation, index, process).begin(installation)
+    }
+
+    func removeCopy(of partition: PartitionID, releasedIn epoch: Epoch, _ disposal: CopyDisposal) {
+        let empty = PartitionSnapshot(mark: .origin, epochs: [], counterState: SimulatedCounter(), time: 0)
+        let installation = Installation(
+            partition: partition, snapshot: empty, epoch: epoch, disposal: disposal)
+        ReplicaCopies(simulation, index, process).begin(installation)
+    }
+
+    func discardSnapshot(of partition: PartitionID) { process.receivedSnapshot = nil }
 
     // MARK: Control plane
 
@@ -68,7 +81,7 @@ struct SimulatedEnvironment: ReplicaEnvironment {
 
     func handOver(_ partition: PartitionID, to instance: NodeIncarnation, by command: Command) {
         simulation.addTrace(
-            "m\(index) hands p\(partition.rawValue) over to \(instance), whose log reaches further")
+            "m\(index) hands p\(partition.rawValue) over to \(instance)")
         simulation.propose([command], for: [], index, process)
     }
 
@@ -93,6 +106,9 @@ struct SimulatedEnvironment: ReplicaEnvironment {
     func serve(_ partition: PartitionID, in epoch: Epoch) {
         simulation.withChecker(at: index) { $0.recordServing(partition, epoch, by: index, process.number) }
         simulation.addTrace("m\(index) serves p\(partition.rawValue) in epoch \(epoch.rawValue)")
+        if storedPartition(partition).damage != nil {
+            simulation.checker.fail("D101: m\(index) serves the damaged p\(partition.rawValue)")
+        }
         process.hosts[partition]?.isServing = true
         process.node?.events.append(.serve(partition, epoch))
     }

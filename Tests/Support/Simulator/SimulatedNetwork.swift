@@ -12,6 +12,7 @@ enum Packet {
     case handovers([UInt8])
     case gossip([UInt8])
     case replication([UInt8], from: NodeIncarnation)
+    case release([UInt8], isResponse: Bool, from: NodeIncarnation)
     case snapshot(PartitionID, PartitionSnapshot, Epoch, from: NodeIncarnation)
     case call(SimulatedCall)
     case answer(SimulatedReply)

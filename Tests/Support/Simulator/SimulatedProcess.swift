@@ -11,6 +11,12 @@ final class SimulatedProcess {
     var controller: Controller
     var replication: ProcessReplicas?
     var earlyFrames = EarlyFrames()
+    var release: ReplicaRelease = ReplicaRelease()
+    var damage: DamageTracker = DamageTracker()
+    var catchUp: CatchUpAdmission?
+    var damagedAtStart: Set<PartitionID> = []
+    /// The snapshot that a replica is deciding on.
+    var receivedSnapshot: Installation?
     var hosts: [PartitionID: SimulatedHost] = [:]
     var instance: NodeIncarnation?
     /// The unsynced writes of the Raft log.
@@ -57,6 +63,7 @@ final class SimulatedMachine {
     var files: MachineFiles?
     /// The multiplier for sync latency.
     var latencyFactor: UInt64 = 1
+    var freeSpace: FreeSpace = .ample
     /// A saved copy of the disk, which the `rollback` fault restores.
     var image: SimulatedDisk?
     /// A saved copy of the disk, which the `setBack` fault restores if the incarnation has not changed since.

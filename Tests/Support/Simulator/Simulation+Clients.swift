@@ -37,8 +37,11 @@ extension Simulation {
             else { return }
             receiveGossip(bytes, line, process)
         case .replication(let bytes, let instance): replicate(bytes, from: instance, line.to, process)
+        case .release(let bytes, let isResponse, let sender):
+            try ReplicaCopies(self, line.to, process).receiveRelease(
+                bytes, isResponse: isResponse, from: sender)
         case .snapshot(let partition, let snapshot, let epoch, _):
-            if !install(snapshot, partition, epoch, line.to, process) {
+            if !ReplicaCopies(self, line.to, process).receive(snapshot, of: partition, in: epoch) {
                 events.schedule(event, at: now + 500)
             }
         case .call(let request): handleCall(request, line.to, process)
@@ -55,11 +58,15 @@ extension Simulation {
 
     func replicate(_ bytes: [UInt8], from sender: NodeIncarnation, _ index: Int, _ process: SimulatedProcess)
     {
-        let frame: ReplicationFrame
+        var frame: ReplicationFrame
         do { frame = try ReplicationFrame.decode(bytes) } catch {
             return checker.fail("m\(index) cannot read a frame of \(sender): \(error)")
         }
         guard process.replication != nil else { return process.earlyFrames.append(bytes, from: sender) }
+        if process.catchUp?.hasLearners == true {
+            frame = process.catchUp?.filter(frame, store: machines[index]) ?? frame
+            process.catchUp?.didPassRecordsToStore()
+        }
         process.replication?.receive(frame, from: sender, now: now)
     }
 

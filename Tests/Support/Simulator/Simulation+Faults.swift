@@ -45,6 +45,8 @@ extension Simulation {
             guard drain(index) else { return false }
         case .clockJump:
             guard setClock(index) else { return false }
+        case .damagedStore, .readError, .damagedRow, .damagedJournal, .lowSpace, .forcedPromotion:
+            guard StorageFaults(simulation: self).inject(kind, on: machine) else { return false }
         }
         count(kind)
         addTrace("fault: \(kind.rawValue) m\(index)")
@@ -117,7 +119,7 @@ extension Simulation {
     func isIntact(_ replica: ReplicaID) -> Bool {
         let machine = machines[Self.machine(replica.node)]
         return machine.disk.store == replica.store && machine.rejectionReason == nil
-            && !checker.isRolledBack(machine) && !machine.hasLostRecords
+            && !checker.isRolledBack(machine) && !machine.hasLostRecords && !machine.disk.isJournalDamaged
     }
 
     /// Returns whether every partition and the control plane would survive the loss of this disk. Each
@@ -195,6 +197,7 @@ extension Simulation {
         healNetwork()
         for machine in machines {
             machine.latencyFactor = 1
+            machine.freeSpace = .ample
             machine.process?.pausedUntil = now
             if machine.process == nil { events.schedule(.start(machine: machine.index), at: now + 1) }
         }

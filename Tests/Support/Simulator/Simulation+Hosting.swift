@@ -59,6 +59,7 @@ extension Simulation {
         ).encoded()
         let mark = LogMark(position: position, epoch: host.epoch, hash: hash)
         let record = LogRecord(mark: mark, previousHash: host.end.hash, bytes: bytes)
+        if settings.storage != nil { recordTrees[partition, default: RecordTree()].add(record) }
         process.hosts[partition]?.end = mark
         process.replication?.handle(.append([record]), of: partition, now: now)
     }
@@ -157,6 +158,7 @@ extension Simulation {
         _ process: SimulatedProcess
     ) {
         let stored = machines[index].disk.partitions[Int(partition.rawValue)]
+        if stored.damage != nil { checker.fail("D101: m\(index) copies the damaged p\(partition.rawValue)") }
         let mark = stored.record(at: stored.appliedPosition)?.mark ?? stored.base
         if let me = process.replication?.localInstance {
             let snapshot = PartitionSnapshot(
@@ -170,24 +172,6 @@ extension Simulation {
         }
         events.schedule(
             .snapshotEnded(machine: index, process: process.number, partition, replica), at: now + 100_000)
-    }
-
-    /// Installs a snapshot. Returns false if the journal is busy and the caller must retry.
-    func install(
-        _ snapshot: PartitionSnapshot, _ partition: PartitionID, _ epoch: Epoch, _ index: Int,
-        _ process: SimulatedProcess
-    ) -> Bool {
-        guard let replica = process.replication?.replicas[partition],
-            replica.wantsSnapshot(snapshot.mark, epoch: epoch)
-        else { return true }
-        guard process.journalWrites.isEmpty, !process.isJournalSyncing else { return false }
-        machines[index].disk.partitions[Int(partition.rawValue)].install(snapshot)
-        addTrace("m\(index) installs a snapshot of p\(partition.rawValue) up to \(snapshot.mark)")
-        process.replication?.snapshotInstalled(
-            snapshot.mark, epochs: snapshot.epochs, epoch: epoch, time: snapshot.time, of: partition, now: now
-        )
-        finishRound(index)
-        return true
     }
 
     private func sendReply(_ answer: SimulatedReply, from index: Int) {

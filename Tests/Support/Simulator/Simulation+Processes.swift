@@ -11,7 +11,8 @@ extension Simulation {
 
     var cluster: ClusterID { cluster(of: 0) }
     var formats: FormatVersions {
-        settings.measuresHealth ? FormatVersions(.v5) : FormatVersions(journal: 2, map: 1)
+        if settings.storage != nil { return FormatVersions(.v6) }
+        return settings.measuresHealth ? FormatVersions(.v5) : FormatVersions(journal: 2, map: 1)
     }
 
     func profile(_ machine: Int) -> NodeProfile {
@@ -52,7 +53,8 @@ extension Simulation {
 
     func start(_ index: Int) throws {
         let machine = machines[index]
-        guard machine.process == nil, let founder = machine.disk.bootstrapper else { return }
+        guard machine.process == nil, !machine.disk.isJournalDamaged, let founder = machine.disk.bootstrapper
+        else { return }
         let seed = draw(1...UInt64(UInt32.max))
         let id = ReplicaID(node: node(index, of: founder), store: machine.disk.store)
         let registration = Registration(
@@ -217,15 +219,23 @@ extension Simulation {
         let partitions = machines[index].disk.partitions
         let replicas = partitions.enumerated().map { number, stored in
             var replica = Replica(
-                partition: PartitionID(number), me: instance, log: stored.tail,
+                partition: PartitionID(number), me: instance,
+                log: settings.storage == nil ? stored.tail : stored.recoveredTail,
                 promised: max(stored.promisedEpoch, stored.end.epoch),
-                committed: machines[index].files?.appliedPositions[number] ?? stored.appliedPosition,
+                committed: machines[index].files?.appliedPositions[number] ?? stored.recoveredCommit,
                 settings: replicationSettings)
             replica.rules = settings.disabledRule?.replication ?? .all
             return replica
         }
         process.replication = ProcessReplicas(
             replicas, of: instance, times: partitions.map(\.time), timeOf: { $0.time })
+        if settings.storage != nil {
+            process.catchUp = CatchUpAdmission(
+                node: instance.node, logEnds: partitions.map(\.end.position), store: machines[index])
+            let damaged = partitions.indices.filter { partitions[$0].damage != nil }
+            process.damagedAtStart = Set(damaged.map { PartitionID($0) })
+            StorageFaults(simulation: self).reportDamage(on: machines[index])
+        }
         if wholeRun != nil { beginHost(instance, index, process) }
         configure(index, process)
         for (bytes, sender) in process.earlyFrames.take() { replicate(bytes, from: sender, index, process) }
@@ -243,6 +253,7 @@ extension Simulation {
         replication.logCheckTimeoutMicros = settings.faultyMicros + 5_000_000
         // Without random faults, no disk is rolled back, so the check may time out.
         if settings.faults == .none, settings.inSyncMin > 1 { replication.logCheckTimeoutMicros = 3_000_000 }
+        if settings.storage == .lossy { replication.logCheckTimeoutMicros = 500_000 }
         return replication
     }
 
@@ -272,6 +283,7 @@ extension Simulation {
 
     private func configure(_ index: Int, _ process: SimulatedProcess) {
         guard process.instance != nil, let map = process.client.map else { return }
+        process.catchUp?.applyMap(map, store: machines[index])
         process.replication?.applyMap(map, now: now)
         updateMembers(map, index, process)
         updateOwners(map, index, process)

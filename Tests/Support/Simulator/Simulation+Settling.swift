@@ -31,6 +31,7 @@ extension Simulation {
         guard replica.commitPosition == replica.log.end.position else { return "not everything is committed" }
         for member in partition.inSync {
             let stored = machines[Self.machine(member.node)].disk.partitions[Int(id.rawValue)]
+            guard stored.damage == nil else { return "\(member) is damaged" }
             guard stored.end == replica.log.end else { return "\(member) does not have everything" }
         }
         return nil

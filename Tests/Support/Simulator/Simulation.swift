@@ -25,6 +25,8 @@ package final class Simulation {
     /// The in-sync set removals that owners have requested. Each can still take effect until the partition's
     /// revision changes.
     var requestedRemovals: [PartitionID: Removals] = [:]
+    /// The records of each partition, in storage plans.
+    var recordTrees: [PartitionID: RecordTree] = [:]
     var report: SimulationReport
     var injectsFaults = true
     var stopsCalling = false
@@ -51,6 +53,7 @@ package final class Simulation {
             machines.append(SimulatedMachine(index: index, disk: emptyDisk()))
             machines[index].files = makeMachineFiles()
         }
+        checker.acceptsLoss = settings.storage == .lossy
         let ring = try bootstrap()
         if let plan = settings.whole {
             let error = plan.clockErrorMicros
@@ -218,6 +221,11 @@ package final class Simulation {
             guard let process = processOrDefer(machine, number, event) else { return }
             process.replication?.handle(.snapshotEnded(replica), of: partition, now: now)
             finishRound(machine)
+        case .installed(let machine, let number, let installation):
+            guard let process = processOrDefer(machine, number, event) else { return }
+            ReplicaCopies(self, machine, process).finish(installation)
+            finishRound(machine)
+            checkAcknowledged()
         case .start(let machine): try start(machine)
         case .fault(let kind, let number): inject(kind, number: number)
         case .scripted(let kind): try inject(kind)
@@ -227,6 +235,7 @@ package final class Simulation {
         case .heal: heal()
         case .operator:
             runOperator()
+            if settings.storage != nil { StorageFaults(simulation: self).tick() }
             events.schedule(.operator, at: now + Self.operatorMicros)
         case .hostRound(let machine, let number): runHostRound(machine, number, event)
         case .apply(let machine, let number): applyCommitted(machine, number, event)

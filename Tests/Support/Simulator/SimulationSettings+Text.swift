@@ -38,6 +38,7 @@ extension SimulationSettings {
         if let machines { words.append("--machines \(machines)") }
         if let copies { words.append("--copies \(copies)") }
         if measuresHealth { words.append(progressPeriod == nil ? "--slow-node" : "--broken-link") }
+        if storage != nil { words.append("--storage") }
         if inSyncMin > 1 { words.append("--in-sync-min \(inSyncMin)") }
         if let disabledRule { words.append("--without \(disabledRule.name)") }
         if let keptFaults {

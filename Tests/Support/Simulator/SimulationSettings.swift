@@ -31,6 +31,8 @@ package struct SimulationSettings: Hashable, Sendable {
     package var hasOperator = true
     /// The plan for real hosts and actors, or nil to simulate only counters.
     package var whole: WholePlan?
+    /// Set by `addStorageFaults()`.
+    package var storage: StoragePlan?
     /// The sequence numbers of the faults to inject, or nil to inject all faults. Shrinking uses this to skip
     /// faults.
     package var keptFaults: Set<Int>?
@@ -62,6 +64,13 @@ package struct FaultRates: Hashable, Sendable {
     package var drain: UInt64 = 5_000_000
     /// The mean interval between wall-clock jumps. Applies only to whole-node simulations.
     package var clockJump: UInt64 = 0
+    /// The faults of storage plans.
+    package var damagedStore: UInt64 = 0
+    package var readError: UInt64 = 0
+    package var damagedRow: UInt64 = 0
+    package var damagedJournal: UInt64 = 0
+    package var lowSpace: UInt64 = 0
+    package var forcedPromotion: UInt64 = 0
 
     package init() {}
 }
@@ -137,6 +146,8 @@ package struct SimulationReport: Hashable, Sendable {
     package var acknowledgedCount = 0
     package var commits = 0
     package var promotions = 0
+    package var removedCopyCount: Int = 0
+    package var setAsideCount: Int = 0
     /// The number of partition handovers that were started.
     package var handovers = 0
     /// The number of times the controller declared a node down.

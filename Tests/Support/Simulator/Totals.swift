@@ -5,6 +5,8 @@ package struct Totals: Sendable {
     package private(set) var events = 0
     package private(set) var acknowledgedCount = 0
     package private(set) var promotions = 0
+    package private(set) var removedCopyCount: Int = 0
+    package private(set) var setAsideCount: Int = 0
     package private(set) var handovers = 0
     package private(set) var nodeDownCount = 0
     package private(set) var effects = 0
@@ -25,6 +27,8 @@ package struct Totals: Sendable {
         events += report.events
         acknowledgedCount += report.acknowledgedCount
         promotions += report.promotions
+        removedCopyCount += report.removedCopyCount
+        setAsideCount += report.setAsideCount
         handovers += report.handovers
         nodeDownCount += report.nodeDownCount
         effects += report.effects

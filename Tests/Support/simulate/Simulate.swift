@@ -39,6 +39,7 @@ struct Simulate: ParsableCommand {
     var slowNode: Bool = false
     @Flag(help: "Replaces the faults with one lasting broken link, and checks for progress.")
     var brokenLink: Bool = false
+    @Flag(help: "Also damages state stores and journals, and fills disks.") var storage: Bool = false
     @Option(help: "The minimum number of in-sync replicas.") var inSyncMin: Int = 1
     @Flag(help: "Finds the fewest faults with which the seed still fails.") var shrink = false
     @Option(
@@ -77,6 +78,7 @@ struct Simulate: ParsableCommand {
         if seeds != nil, minutes != nil { throw ValidationError("either --seeds or --minutes") }
         if slowNode, whole { throw ValidationError("--slow-node cannot be combined with --whole") }
         if brokenLink, whole { throw ValidationError("--broken-link cannot be combined with --whole") }
+        if storage, whole { throw ValidationError("--storage cannot be combined with --whole") }
         if inSyncMin < 1 { throw ValidationError("--in-sync-min must be at least 1") }
         if shrink, seed == nil { throw ValidationError("--shrink needs a --seed that fails") }
         if let machines, !(1...9 ~= machines) { throw ValidationError("1 to 9 machines") }
@@ -153,6 +155,7 @@ struct Simulate: ParsableCommand {
         if let faultyMillis { settings.faultyMicros = faultyMillis * 1_000 }
         settings.keptFaults = keptFaults
         settings.inSyncMin = inSyncMin
+        if storage { settings.addStorageFaults() }
         if brokenLink { settings.breakOneLink() }
         if slowNode { settings.addSlowNode() }
         return settings

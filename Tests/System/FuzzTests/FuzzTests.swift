@@ -153,6 +153,7 @@ struct FuzzTests {
         "ApusBackup/Continuous/Generation": "BackupDocuments",
         "ApusBackup/Continuous/Heartbeat": "BackupDocuments",
         "ApusBackup/BackupManifest": "BackupDocuments",
+        "ApusStorage/PartitionStore/Formats/JournalSummary": "JournalSummary",
         "ApusStorage/PartitionStore/Formats/Witness": "Witness",
         "Apus/Evolution/EvolvingValue": "JSONObject",
         // The following files need no target of their own, because they read only verified rows and records.

@@ -21,7 +21,8 @@ import Testing
         // Check that the clusters did meaningful work.
         #expect(totals.acknowledgedCount > totals.runs * 20)
         // The simulated counters do not use wall clocks, so no clock jumps are injected.
-        #expect(Set(totals.faults.keys) == Set(SimulationSettings.faultNames).subtracting(["clockJump"]))
+        let omitted = ["clockJump"] + SimulationSettings.storageFaultNames
+        #expect(Set(totals.faults.keys) == Set(SimulationSettings.faultNames).subtracting(omitted))
     }
 
     @Test("The same seed produces the same run", arguments: [3, 17, 30, 51] as [UInt64])

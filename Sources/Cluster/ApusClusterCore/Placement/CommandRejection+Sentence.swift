@@ -38,7 +38,8 @@ extension CommandRejection: CustomStringConvertible {
         case .notOffline:
             """
             an in-sync replica is available or starting, so no data needs to be lost; promote its node \
-            (see `apus cluster partitions`)
+            (see `apus cluster partitions`); if that replica is damaged and is not being repaired, run `apus \
+            cluster recover`, or stop its node and repeat this command
             """
         case .dataLossNotAccepted:
             """
@@ -77,8 +78,9 @@ extension CommandRejection: CustomStringConvertible {
 
     private static let unknownDiskMessage =
         """
-        the cluster does not recognize this data directory: it is a copy, or its node was removed; start \
-        with an empty data directory and join again
+        the cluster does not recognize this data directory; keep it. If other nodes were restored from disk \
+        snapshots, it may have the newest data: stop all nodes and run `apus cluster recover` with all their \
+        directories. If it is a copy, or its node was removed, join again with another, empty data directory
         """
 
     private static func copiedDiskMessage(_ node: NodeID) -> String {

@@ -3,7 +3,7 @@ import ApusBase
 /// A node's release and format versions, as it reports them to every other member.
 ///
 ///     version u8 | release string | supported u8 | automatic u8 | marked u8 | requested u8 | [low disk u8]
-///     | [report] | [SQLite version string] | [differing partitions]
+///     | [report] | [SQLite version string | set-aside count varint] | [differing partitions]
 ///
 /// A later release may append fields, which this decoder skips.
 package struct FormatStatus: Hashable, Sendable {
@@ -50,6 +50,7 @@ package struct FormatStatus: Hashable, Sendable {
         report?.encode(into: &writer)
         if let report, let sqliteVersion {
             writer.string(sqliteVersion)
+            writer.varint(report.setAsideCount)
             if !report.differingPartitions.isEmpty { writer.values(report.differingPartitions) }
         }
         return writer.bytes
@@ -66,7 +67,10 @@ package struct FormatStatus: Hashable, Sendable {
         if status.supportedVersion >= .v6, reader.peek() != nil {
             status.report = try NodeReport(from: &reader)
         }
-        if status.supportedVersion >= .v7, reader.peek() != nil { status.sqliteVersion = try reader.string() }
+        if status.supportedVersion >= .v7, reader.peek() != nil {
+            status.sqliteVersion = try reader.string()
+            status.report?.setAsideCount = try reader.count("set-aside copies", limit: NodeReport.bytesMax)
+        }
         if status.supportedVersion >= .v7, reader.peek() != nil {
             status.report?.differingPartitions = try reader.values(
                 "differing partitions", limit: NodeReport.listedPartitionsMax)

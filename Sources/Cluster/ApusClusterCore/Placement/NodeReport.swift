@@ -23,6 +23,9 @@ package struct NodeReport: Hashable, Sendable {
     package var repairedCount: Int = 0
     /// The first of the partitions that `damagedCount` counts.
     package var damagedPartitions: [PartitionID] = []
+    /// The number of copies that the node has set aside (R212). `FormatStatus` encodes it, from format
+    /// version 7.
+    package var setAsideCount: Int = 0
     /// The first partitions that differ from another replica. `FormatStatus` encodes them from format 7.
     package var differingPartitions: [PartitionID] = []
 

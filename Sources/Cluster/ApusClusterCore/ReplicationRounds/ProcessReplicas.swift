@@ -54,10 +54,11 @@ package struct ProcessReplicas: Sendable {
     /// Passes each changed partition configuration in `map` to its replica.
     package mutating func applyMap(_ map: ClusterMap, now: UInt64) {
         for (number, state) in map.partitions.enumerated() {
-            let configuration = PartitionConfiguration(
+            var configuration = PartitionConfiguration(
                 epoch: state.epoch, revision: state.revision.rawValue, owner: state.owner,
                 inSync: state.inSync, learners: state.learners, leaving: map.leavingReplicas(state),
                 replaced: map.replacedReplicas(state), inSyncMin: map.inSyncMin)
+            configuration.dataLossGeneration = state.dataLossGeneration
             let partition = PartitionID(number)
             guard configurations[partition] != configuration else { continue }
             configurations[partition] = configuration

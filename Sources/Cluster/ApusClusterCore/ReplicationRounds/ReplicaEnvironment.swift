@@ -26,7 +26,9 @@ package protocol ReplicaEnvironment {
     func sendSnapshot(
         of partition: PartitionID, to replica: ReplicaID, in epoch: Epoch, epochs: [EpochStart])
     /// Installs the received snapshot, and reports `snapshotInstalled` or `snapshotFailed`.
-    func installSnapshot(of partition: PartitionID)
+    func installSnapshot(of partition: PartitionID, oldCopy disposal: CopyDisposal)
+    /// Installs an empty snapshot, and reports `snapshotInstalled` for `epoch`, or `snapshotFailed`.
+    func removeCopy(of partition: PartitionID, releasedIn epoch: Epoch, _ disposal: CopyDisposal)
     /// Discards the received snapshot.
     func discardSnapshot(of partition: PartitionID)
 

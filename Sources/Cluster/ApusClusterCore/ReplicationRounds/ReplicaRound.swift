@@ -61,7 +61,9 @@ package struct ReplicaRound: Sendable {
             // Skip the snapshot if a later event in this round ended this node's ownership.
             guard let epoch = action.ownedEpoch else { return }
             environment.sendSnapshot(of: partition, to: replica, in: epoch, epochs: action.epochs)
-        case .installSnapshot: environment.installSnapshot(of: partition)
+        case .installSnapshot(_, let disposal): environment.installSnapshot(of: partition, oldCopy: disposal)
+        case .removeCopy(let epoch, let disposal):
+            environment.removeCopy(of: partition, releasedIn: epoch, disposal)
         case .discardSnapshot: environment.discardSnapshot(of: partition)
         case .readConfirmed(let read): environment.completeRead(read, of: partition, isConfirmed: true)
         case .readLost(let read): environment.completeRead(read, of: partition, isConfirmed: false)

@@ -55,6 +55,7 @@ extension ClusterDocument {
     mutating func reportDamage(_ map: ClusterMap, reports: [NodeID: NodeReport]) {
         let repairedCount: Int = reports.values.reduce(0) { $0 + $1.repairedCount }
         if repairedCount > 0 { replicasRepaired = repairedCount }
+        reportSetAsideCopies(reports)
         let affected: [NodeID: NodeReport] = reports.filter { $0.value.damagedCount > 0 }
         guard !affected.isEmpty else { return }
         replicasDamaged = affected.values.reduce(0) { $0 + $1.damagedCount }
@@ -64,8 +65,19 @@ extension ClusterDocument {
         let names: String = affected.keys.sorted().map { "node \($0.rawValue)" }.joined(separator: ", ")
         let advice: String = """
             data is damaged on \(names); a partition is rebuilt if it has an intact replica; otherwise start \
-            the nodes that are down, then restart the damaged node, and as a last resort stop all nodes and \
-            run `apus cluster recover`
+            the nodes that are down, and as a last resort stop all nodes and run `apus cluster recover`
+            """
+        message = message.map { "\(advice); \($0)" } ?? advice
+    }
+
+    private mutating func reportSetAsideCopies(_ reports: [NodeID: NodeReport]) {
+        let affected: [NodeID: NodeReport] = reports.filter { $0.value.setAsideCount > 0 }
+        guard !affected.isEmpty else { return }
+        replicasSetAside = affected.values.reduce(0) { $0 + $1.setAsideCount }
+        let names: String = affected.keys.sorted().map { "node \($0.rawValue)" }.joined(separator: ", ")
+        let advice: String = """
+            the cluster may lack acknowledged data that was set aside on \(names); read each folder in the \
+            data directory's set-aside/ with `apus salvage`, then remove it
             """
         message = message.map { "\(advice); \($0)" } ?? advice
     }

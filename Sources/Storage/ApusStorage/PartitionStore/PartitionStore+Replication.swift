@@ -53,13 +53,17 @@ extension PartitionStore {
         return journalWriter.enqueue(entries, batch: batch)
     }
 
+    /// Describes the damage in the journal that was tolerated since the last call, if any (D211).
+    package func takeJournalDamage() -> String? { journalWriter.toleratedDamage.withLock { $0.take() } }
+
     /// Reads durable records from the journal for a lagging replica. It can be called from any thread.
     /// - Parameters:
     ///   - partition: the partition to read.
     ///   - position: the position before the first requested record.
     ///   - bytesMax: the size limit. The first record is returned even if it is larger.
     ///   - reply: called once, on the journal thread between two commits. It receives the records in order,
-    ///     an empty array at the end of the log, or nil if the records were deleted or the store is closed.
+    ///     an empty array at the end of the log, or nil if the records were deleted or are unreadable, or the
+    ///     store is closed.
     /// - Precondition: `StoreConfiguration.isReplicated` or `indexesJournal` is set.
     package func readLog(
         of partition: PartitionID, after position: LogPosition, bytesMax: Int,

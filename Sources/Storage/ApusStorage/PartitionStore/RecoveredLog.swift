@@ -8,7 +8,8 @@ package struct RecoveredLog: Hashable, Sendable {
     package var tail: LogTail
     /// The highest epoch that was adopted or appears in a record (R18).
     package var promisedEpoch: Epoch
-    /// The last position in the state store. All records up to it are committed.
+    /// The last position in the state store or, if that is damaged, before the journal's records. All
+    /// records up to it are committed.
     package var appliedPosition: LogPosition
 
     /// Builds the log from the journal's `records`, which must be contiguous and start no later than the

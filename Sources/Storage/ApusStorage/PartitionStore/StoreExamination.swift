@@ -144,8 +144,9 @@ package struct StoreExamination: Sendable {
         _ identity: StoreIdentity, _ installing: [Int]
     ) throws(StoreError) {
         let lane = directory + "/lanes/0/"
-        for name in RecoveredJournal.fileNames where StoreFile.exists(lane + name) {
-            if name != "witness" { journalBytes += Self.fileSize(lane + name) }
+        for name in RecoveredJournal.fileNames + [JournalSummary.fileName] where StoreFile.exists(lane + name)
+        {
+            if name.hasPrefix("journal") { journalBytes += Self.fileSize(lane + name) }
             try copy(lane + name, to: scratchDirectory + "/" + name)
         }
         var configuration = StoreConfiguration(directory: scratchDirectory)

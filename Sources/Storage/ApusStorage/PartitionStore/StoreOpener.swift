@@ -30,6 +30,8 @@ struct StoreOpener {
         let (identity, isNew) = try loadOrCreateIdentity()
         let incoming = IncomingSnapshots(directory: directory + "/incoming", parts: partitionsPath)
         try incoming.removeIncompleteFiles()
+        let spareBytes = DiskGauge(configuration).bytesAboveReserve(backlogBytes: 0)
+        incoming.oldCopies.removeExpiredCopies(spareBytes: spareBytes)
         Ballast(configuration: configuration).adjust()
         try StagedBackup(directory: directory).remove()
         let tables = StateStoreSet(

@@ -66,6 +66,9 @@ package enum ClusterText {
         if let count = cluster.replicasDamaged {
             parts.append(style(.red, "\(count) damaged \(count == 1 ? "replica" : "replicas")"))
         }
+        if let count = cluster.replicasSetAside {
+            parts.append(style(.red, "\(count) \(count == 1 ? "replica" : "replicas") set aside"))
+        }
         if let count = cluster.partitionsLowOnDisk, count > 0 {
             parts.append(style(.red, "\(count) rejecting new data"))
         }

@@ -143,7 +143,8 @@ import Testing
         #expect(try FormatStatus.decode(status.encoded()) == status)
         let withoutVersion = status.encoded()
         status.sqliteVersion = "3.9"
-        #expect(status.encoded() == withoutVersion + [3, 51, 46, 57])
+        status.report?.setAsideCount = 2
+        #expect(status.encoded() == withoutVersion + [3, 51, 46, 57, 2])
         #expect(try FormatStatus.decode(status.encoded()) == status)
     }
 }

@@ -43,7 +43,14 @@ final class RecordingEnvironment: ReplicaEnvironment {
         of partition: PartitionID, to replica: ReplicaID, in epoch: Epoch, epochs: [EpochStart]
     ) { recordCall("snapshot in \(epoch.rawValue)", partition) }
 
-    func installSnapshot(of partition: PartitionID) { recordCall("install", partition) }
+    func installSnapshot(of partition: PartitionID, oldCopy disposal: CopyDisposal) {
+        recordCall("install", partition)
+    }
+
+    func removeCopy(of partition: PartitionID, releasedIn epoch: Epoch, _ disposal: CopyDisposal) {
+        recordCall("remove", partition)
+    }
+
     func discardSnapshot(of partition: PartitionID) { recordCall("discard", partition) }
 
     func propose(_ commands: [Command], for requests: [MembershipRequest]) {

@@ -54,8 +54,9 @@ import Testing
     @Test("Records dropped during an installation are requested again (R6)")
     func recordsDroppedDuringInstallationAreRequestedAgain() {
         var replica = follower()
-        let ready = replica.handle(.snapshotReady(Self.mark(10), epoch: Self.epoch), now: 1)
-        #expect(ready == [.installSnapshot(Self.mark(10))])
+        let ready = replica.handle(
+            .snapshotReady(Self.mark(10), epochs: Self.starts, epoch: Self.epoch), now: 1)
+        #expect(ready == [.installSnapshot(Self.mark(10), .keepBriefly)])
         // Records that arrive during the installation must be ignored, because the snapshot replaces the log.
         let meanwhile = replica.handle(Self.append(after: 3, count: 2), now: 1)
         #expect(meanwhile.isEmpty)
@@ -72,7 +73,7 @@ import Testing
     @Test("A failed installation leaves the log unchanged")
     func failedInstallationLeavesLogUnchanged() {
         var replica = follower()
-        _ = replica.handle(.snapshotReady(Self.mark(10), epoch: Self.epoch), now: 1)
+        _ = replica.handle(.snapshotReady(Self.mark(10), epochs: Self.starts, epoch: Self.epoch), now: 1)
         #expect(replica.handle(.snapshotFailed, now: 1).isEmpty)
         #expect(containsWrite(replica.handle(Self.append(after: 3, count: 2), now: 1)))
         #expect(replica.log.end == Self.mark(5))
@@ -82,7 +83,10 @@ import Testing
     func outdatedSnapshotIsNotInstalled() {
         var replica = follower()
         for (mark, epoch) in [(Self.mark(3), Self.epoch), (Self.mark(10), Epoch(rawValue: 2))] {
-            #expect(replica.handle(.snapshotReady(mark, epoch: epoch), now: 1) == [.discardSnapshot])
+            #expect(
+                replica.handle(.snapshotReady(mark, epochs: Self.starts, epoch: epoch), now: 1) == [
+                    .discardSnapshot
+                ])
             #expect(!replica.isInstalling)
         }
         #expect(containsWrite(replica.handle(Self.append(after: 3, count: 2), now: 1)))
@@ -98,7 +102,9 @@ import Testing
             epoch: Self.epoch, probe: 0, previous: previous, committed: .zero, records: [])
         _ = replica.handle(.received(.append(contradiction), from: Self.instance(1)), now: 1)
         #expect(replica.isDamaged)
-        #expect(replica.handle(.snapshotReady(Self.mark(2), epoch: Self.epoch), now: 1).count == 1)
+        #expect(
+            replica.handle(.snapshotReady(Self.mark(2), epochs: Self.starts, epoch: Self.epoch), now: 1).count
+                == 1)
         let installed = replica.handle(
             .snapshotInstalled(Self.mark(2), epochs: Self.starts, epoch: Self.epoch), now: 1)
         #expect(installed.contains(.committed(LogPosition(rawValue: 2))))
@@ -106,6 +112,24 @@ import Testing
         let next = replica.handle(Self.append(after: 2, count: 2, committed: 4), now: 1)
         #expect(containsWrite(next))
         #expect(next.contains(.committed(LogPosition(rawValue: 4))))
+    }
+
+    @Test("A replica that is damaged after each repair requests its snapshots ever later (D210)")
+    func repeatedRepairsBackOff() {
+        var replica = follower()
+        let report = ReplicaEffect.send(.damaged(epoch: Self.epoch), to: Self.instance(1).node)
+        var repairSeconds: [UInt64] = []
+        for second in Array(0..<UInt64(40)) + Array(10_000..<10_003) {
+            let events: [ReplicaEvent] = [
+                .stateStoreDamaged("a test"), .tick, Self.append(after: 3, count: 0),
+            ]
+            let now = second * 1_000_000
+            guard events.flatMap({ replica.handle($0, now: now) }).contains(report) else { continue }
+            repairSeconds.append(second)
+            _ = replica.handle(
+                .snapshotInstalled(Self.mark(3), epochs: Self.starts, epoch: Self.epoch), now: now)
+        }
+        #expect(repairSeconds == [0, 1, 3, 7, 15, 31, 10_000, 10_001])
     }
 
     private func grant(_ epoch: UInt64) -> ReplicaEvent {
@@ -122,7 +146,7 @@ import Testing
     @Test("A forced grant during an installation starts after the snapshot")
     func forcedGrantDuringInstallationStartsAfterSnapshot() {
         var replica = follower()
-        _ = replica.handle(.snapshotReady(Self.mark(10), epoch: Self.epoch), now: 1)
+        _ = replica.handle(.snapshotReady(Self.mark(10), epochs: Self.starts, epoch: Self.epoch), now: 1)
         let granted =
             replica.handle(grant(2), now: 1) + replica.handle(.persisted(ticket: .max), now: 1)
         #expect(epochStartMark(granted) == nil, "its log is about to be replaced")
@@ -137,7 +161,7 @@ import Testing
     @Test("A forced grant starts after the old log if installation fails")
     func forcedGrantStartsAfterOldLogIfInstallationFails() {
         var replica = follower()
-        _ = replica.handle(.snapshotReady(Self.mark(10), epoch: Self.epoch), now: 1)
+        _ = replica.handle(.snapshotReady(Self.mark(10), epochs: Self.starts, epoch: Self.epoch), now: 1)
         _ = replica.handle(grant(2), now: 1)
         let failed =
             replica.handle(.snapshotFailed, now: 1) + replica.handle(.persisted(ticket: .max), now: 1)
@@ -160,7 +184,10 @@ import Testing
         let verdicts = events.map(mayDelete)
         #expect(verdicts == [false, true, false, true])
         #expect(!replica.mayDelete(releasedIn: Epoch(rawValue: 2)))
-        _ = replica.handle(.deletionStarted, now: 1)
+        #expect(replica.handle(.released(Self.epoch), now: 1).isEmpty, "the owner has not described its log")
+        _ = replica.handle(.received(replica.logDescription, from: owner), now: 1)
+        #expect(
+            replica.handle(.released(Self.epoch), now: 1) == [.removeCopy(releasedIn: Self.epoch, .delete)])
         let effects = replica.handle(Self.append(after: 3, count: 1), now: 1)
         #expect(effects.isEmpty)
     }

@@ -152,7 +152,7 @@ extension StateStore {
 
     // MARK: Differences between replicas
 
-    var differenceMarkerPath: String { directory + "/disputed" }
+    var differenceMarkerPath: String { directory + "/" + OldCopies.disputeMarker }
 
     /// Records whether the contents differ from those of another replica.
     func setDiffers(_ differs: Bool) throws(StoreError) {

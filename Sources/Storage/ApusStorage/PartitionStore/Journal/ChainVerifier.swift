@@ -18,15 +18,17 @@ struct ChainVerifier {
     }
 
     private var chains: [Chain]
+    /// The last row's header, or nil if that row is damaged or does not exist.
     private var lastRow: BatchHeader?
+    private(set) var lastSequence: UInt64 = 0
+    private(set) var lastHash: UInt64 = 0
+    private var isLastHashKnown: Bool = false
     private var firstSequence: UInt64?
 
     /// Creates a verifier. `applied` has the last record applied to each partition's state store, indexed by
     /// partition number.
     init(applied: [LogEnd]) { chains = applied.map { Chain(appliedEnd: $0) } }
 
-    var lastSequence: UInt64 { lastRow?.sequence ?? 0 }
-    var lastHash: UInt64 { lastRow?.hash ?? 0 }
     var oldestSequence: UInt64 { firstSequence ?? 1 }
 
     /// Returns a partition's last record in the journal, or its last applied record if the journal has none.
@@ -41,17 +43,55 @@ struct ChainVerifier {
         guard header.sequence == key else {
             throw corruptionError("row \(key) has the sequence number \(header.sequence)")
         }
-        if let lastRow {
-            guard header.sequence == lastRow.sequence + 1 else {
-                throw corruptionError("row \(lastRow.sequence + 1) is missing")
-            }
-            guard header.previousHash == lastRow.hash else {
-                throw corruptionError("row \(header.sequence) does not contain the hash of the previous row")
-            }
-        } else {
-            firstSequence = header.sequence
+        try advance(to: key)
+        if isLastHashKnown, header.previousHash != lastHash {
+            throw corruptionError("row \(header.sequence) does not contain the hash of the previous row")
         }
         lastRow = header
+        lastHash = header.hash
+        isLastHashKnown = true
+    }
+
+    mutating func skipDamagedRow(key: UInt64) throws(StoreError) {
+        try advance(to: key)
+        lastRow = nil
+        isLastHashKnown = false
+    }
+
+    /// Checks the last row against its summary. If that row is damaged, the next row or the witness does so.
+    mutating func verify(_ summary: JournalSummary) throws(StoreError) {
+        if isLastHashKnown, summary.hash != lastHash {
+            throw corruptionError("it does not match its summary")
+        }
+        lastHash = summary.hash
+        isLastHashKnown = true
+    }
+
+    private mutating func advance(to sequence: UInt64) throws(StoreError) {
+        if firstSequence == nil {
+            firstSequence = sequence
+        } else if sequence != lastSequence &+ 1 {
+            throw corruptionError("row \(lastSequence &+ 1) is missing")
+        }
+        lastSequence = sequence
+    }
+
+    /// Returns where the partition's entries so far leave its log, or nil if it has none.
+    func endPosition(of partition: Int) -> LogPosition? { chains[partition].end }
+
+    /// Treats the partition's entries so far as deleted.
+    mutating func forget(_ partition: Int) {
+        chains[partition] = Chain(appliedEnd: chains[partition].appliedEnd)
+    }
+
+    /// Returns the position and the hash that precede the partition's retained records, without relying on
+    /// its state store.
+    func start(of partition: Int) -> (position: LogPosition, hash: UInt64) {
+        let chain = chains[partition]
+        guard let first = chain.records.first else {
+            return (chain.end ?? .zero, chain.hash ?? LogMark.unknownHash)
+        }
+        return (LogPosition(rawValue: first.position.rawValue - 1), chain.previousHash)
     }
 
     /// Checks that a record continues its partition's hash chain, and appends it to the chain.

@@ -21,6 +21,22 @@ extension JournalRows {
         return found
     }
 
+    /// Reads the partition's records after the last one that is deleted or unreadable. Throws if a usable
+    /// state store has not checkpointed an unreadable record.
+    func remainingRecords(of partition: PartitionID) throws(StoreError) -> [LogRecord] {
+        var found: [LogRecord] = []
+        for span in index.spans(partition) {
+            do {
+                found += try records(of: partition, in: span)
+            } catch {
+                let isCheckpointed = applier.withSyncedPositions { $0(partition) >= span.last }
+                guard isCheckpointed || applier.storeSet.damage.contains(partition) else { throw error }
+                found = []
+            }
+        }
+        return found
+    }
+
     /// Returns a partition's records in one row, excluding those truncated by that row or a later one.
     private func records(
         of partition: PartitionID, in span: LogIndex.Span

@@ -8,12 +8,13 @@ struct JournalRows {
     /// one node.
     private static let rowCacheBytesMax = 48 << 20
     private static let rowCacheIdleTimeout = Duration.seconds(1)
+    private static let damageResponseInterval: Duration = .seconds(10)
     /// Keeps a row of rewritten records well below SQLite's size limit.
     private static let rewriteBytesMax: Int = 512 << 20
 
     let journal: JournalDatabase
     private let witness: WitnessFile
-    private let applier: Applier
+    let applier: Applier
     private let pins: JournalPins
     private let configuration: StoreConfiguration
     private var builder: BatchBuilder
@@ -27,6 +28,10 @@ struct JournalRows {
     private var isTrimming = false
     private var nextWitnessSync: Duration
     private var nextSyncRequest = Duration.zero
+    private var summaryFile: SummaryFile
+    private var nextDamageResponse: Duration = .zero
+    /// The damage that recovery has tolerated, if any.
+    let initialDamage: String?
 
     init(
         recovered: RecoveredJournal, witness: WitnessFile, applier: Applier, pins: JournalPins,
@@ -38,6 +43,8 @@ struct JournalRows {
         sequence = recovered.sequence
         hash = recovered.hash
         oldestSequence = recovered.oldestSequence
+        summaryFile = SummaryFile(path: recovered.summaryPath, neededThrough: recovered.lastDamagedRow)
+        initialDamage = recovered.lastDamagedRow.map { "row \($0) has a wrong checksum" }
         self.witness = witness
         self.applier = applier
         self.pins = pins
@@ -46,6 +53,7 @@ struct JournalRows {
             partitionCount: applier.storeSet.count, bytesMax: configuration.batchBytesMax,
             entriesMax: configuration.batchRecordsMax)
         nextWitnessSync = configuration.clock() + configuration.witnessInterval
+        if initialDamage != nil { checkpointAllPartitions() }
     }
 
     /// Commits as many entries from `start` as fit in one row.
@@ -83,6 +91,7 @@ struct JournalRows {
         if mustPrepare { try journal.preallocateWAL() }
         let mustSync = witness.isUnsynced && configuration.clock() >= nextWitnessSync
         if mustSync { try syncWitness() }
+        if !witness.isUnsynced, isSummaryOutdated, now >= summaryFile.nextWriteAt { writeSummary() }
         rowCache.performMaintenance(after: Self.rowCacheIdleTimeout, now: now)
         // Do not report an incomplete checkpoint as work done, because the caller would retry it in a busy
         // loop.
@@ -92,13 +101,50 @@ struct JournalRows {
 
     /// The delay after which an idle thread should call `performMaintenance()`, or nil if nothing is due.
     var maintenanceInterval: Duration? {
-        if witness.isUnsynced { return configuration.witnessInterval }
+        if witness.isUnsynced || isSummaryOutdated { return configuration.witnessInterval }
         return rowCache.isEmpty ? nil : Self.rowCacheIdleTimeout
     }
 
     mutating func syncWitness() throws(StoreError) {
         try witness.sync()
         nextWitnessSync = configuration.clock() + configuration.witnessInterval
+    }
+
+    private var keepsSummary: Bool {
+        guard configuration.isReplicated, let version = applier.storeSet.markedVersion else { return false }
+        return version >= .v7
+    }
+
+    private var isSummaryOutdated: Bool {
+        configuration.isReplicated && summaryFile.sequence < sequence && keepsSummary
+    }
+
+    mutating func writeSummary() {
+        guard isSummaryOutdated else { return }
+        let summary = JournalSummary(sequence: sequence, hash: hash, entries: index.summary)
+        summaryFile.write(summary, oldestSequence: oldestSequence, now: now)
+    }
+
+    /// Lets a replicated store continue after a failed read, and returns a description of the damage (D211).
+    /// The applier has the unapplied records in memory, and the reader can use a snapshot instead.
+    mutating func tolerate(_ error: StoreError) throws(StoreError) -> String {
+        guard configuration.isReplicated else { throw error }
+        if case .io(_, _, let reason) = error { return reason }
+        guard case .damaged(_, let detail) = error else { throw error }
+        // Make the next start independent of the row. Readers may run into it again and again.
+        guard now >= nextDamageResponse else { return detail }
+        nextDamageResponse = now + Self.damageResponseInterval
+        checkpointAllPartitions()
+        summaryFile.protect(through: sequence)
+        writeSummary()
+        // SQLite would drop all commits after a damaged frame of the write-ahead log.
+        try journal.truncateWAL()
+        return detail
+    }
+
+    /// The state stores have the only readable copy of a damaged row's records, so they must be synced.
+    private func checkpointAllPartitions() {
+        applier.requestCheckpoint((0..<applier.storeSet.count).map { PartitionID($0) })
     }
 
     /// Selects old rows to delete with the next commit. Returns the sequence number of the last such row, or

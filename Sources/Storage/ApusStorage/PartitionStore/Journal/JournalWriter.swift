@@ -28,6 +28,9 @@ final class JournalWriter: Sendable {
         var position: LogPosition
         var bytesMax: Int
         var reply: @Sendable ([LogRecord]?) -> Void
+        /// Whether the result starts after the last deleted or unreadable record, provided that a checkpoint
+        /// includes that record or the state store is damaged.
+        var skipsLostRecords: Bool = false
     }
 
     fileprivate struct RetainedRead: Sendable {
@@ -50,6 +53,7 @@ final class JournalWriter: Sendable {
     private let threadState: Mutex<ThreadState?>
     private let applier: Applier
     private let failureLatch: FailureLatch
+    let toleratedDamage: Mutex<String?>
     private let isPollingEnabled: Bool
     private let wakeSignal = WakeSignal()
     private let exitSemaphore = DispatchSemaphore(value: 0)
@@ -59,6 +63,7 @@ final class JournalWriter: Sendable {
         failureLatch: FailureLatch, polls: Bool
     ) {
         self.isPollingEnabled = polls
+        toleratedDamage = Mutex(writer.initialDamage)
         threadState = Mutex(ThreadState(writer: writer))
         workQueue = Mutex(WorkQueue(endPositions: ends))
         self.applier = applier
@@ -241,7 +246,7 @@ final class JournalWriter: Sendable {
         }
         // Serve only one read per step, so that a queue of reads does not delay the next commit.
         if let read {
-            try serveRead(read, work.writer)
+            try serveRead(read, &work.writer)
             return .worked
         }
         if !work.dequeuedEntries.isEmpty {
@@ -269,14 +274,19 @@ final class JournalWriter: Sendable {
         try work.writer.performMaintenance()
     }
 
-    private func serveRead(_ read: ReadRequest, _ writer: JournalRows) throws(StoreError) {
+    private func serveRead(_ read: ReadRequest, _ writer: inout JournalRows) throws(StoreError) {
         do throws(StoreError) {
-            read.reply(
-                try writer.records(of: read.partition, after: read.position, bytesMax: read.bytesMax))
+            if read.skipsLostRecords {
+                read.reply(try writer.remainingRecords(of: read.partition))
+            } else {
+                read.reply(
+                    try writer.records(of: read.partition, after: read.position, bytesMax: read.bytesMax))
+            }
         } catch {
-            // Reply before rethrowing, because the error stops the store and every read must get a reply.
-            read.reply(nil)
-            throw error
+            // Every read must get a reply, even if the error stops the store.
+            defer { read.reply(nil) }
+            let detail = try writer.tolerate(error)
+            toleratedDamage.withLock { $0 = detail }
         }
     }
 
@@ -293,6 +303,7 @@ final class JournalWriter: Sendable {
         try threadState.withLock { (work) throws(StoreError) in
             defer { work = nil }
             try work?.writer.syncWitness()
+            if failureLatch.error == nil { work?.writer.writeSummary() }
         }
     }
 

@@ -123,6 +123,21 @@ struct LogIndex {
         slots[Int(partition.rawValue)].epochStarts.map(\.start)
     }
 
+    /// The entries that restate the end, the epochs and the promised epoch of every log.
+    var summary: [ControlEntry] {
+        var entries: [ControlEntry] = []
+        for (number, slot) in slots.enumerated() {
+            var kinds: [ControlEntry.Kind] = [.truncate(after: slot.end), .adopt(slot.promisedEpoch)]
+            kinds += slot.epochStarts.map { .epochStart($0.start) }
+            entries += kinds.map { ControlEntry(partition: PartitionID(number), kind: $0) }
+        }
+        return entries
+    }
+
+    func spans(_ partition: PartitionID) -> [Span] { slots[Int(partition.rawValue)].spans }
+
+    mutating func forget(_ partition: PartitionID) { slots[Int(partition.rawValue)] = Slot() }
+
     /// Returns the spans that contain the records after `position`, or nil if some have been deleted.
     func spans(_ partition: PartitionID, after position: LogPosition) -> ArraySlice<Span>? {
         let slot = slots[Int(partition.rawValue)]

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusReplicationCore
 
 /// The verified contents of the journal, read when the data directory is opened.
 struct RecoveredJournal {
@@ -19,6 +20,9 @@ struct RecoveredJournal {
     let logs: [RecoveredLog]
     /// The partitions whose state store is missing, or too old to be updated from the journal (D102).
     let outdatedPartitions: [Int]
+    let summaryPath: String
+    /// The last of the damaged rows, whose records were all applied (D211).
+    let lastDamagedRow: UInt64?
 
     /// Opens the journal in `directory`. Throws if it is corrupt or SQLite's recovery would drop synced
     /// commits.
@@ -51,17 +55,23 @@ struct RecoveredJournal {
     ) throws(StoreError) -> RecoveredJournal {
         let witness = try readWitness(directory + "/witness")
         let database = try open(directory: directory, configuration: configuration)
-        var reading = JournalScanState(
+        let summaryPath = directory + "/" + JournalSummary.fileName
+        let empty = JournalScanState(
             applied: applied, runBytesMax: min(512 << 10, configuration.journalBytesMax / 32),
             keepsSpans: configuration.isReplicated || configuration.indexesJournal)
-        try database.forEachRow { (key, row) throws(StoreError) in
-            do {
-                try reading.add(row, key: key)
-            } catch let error as StoreError {
-                throw error
-            } catch {
-                throw .unreadableRow(row, sequence: key, error)
-            }
+        var reading = empty
+        do {
+            try reading.read(database)
+        } catch {
+            // Only the state stores can show that the records of a damaged row are not needed.
+            guard case .damaged = error, configuration.isReplicated, skipped.isEmpty,
+                let bytes = try StoreFile.read(summaryPath), let summary = try? JournalSummary.decode(bytes)
+            else { throw error }
+            reading = empty
+            try reading.read(database, relyingOn: summary)
+            guard reading.lastDamagedRow != nil, reading.verifier.lastSequence >= summary.sequence,
+                reading.verifier.outdatedPartitions.isEmpty
+            else { throw error }
         }
         let verifier = reading.verifier
         let outdated: [Int] = verifier.outdatedPartitions.filter { !skipped.contains($0) }
@@ -77,8 +87,9 @@ struct RecoveredJournal {
             oldestSequence: verifier.oldestSequence, retention: reading.retention,
             logEnds: applied.indices.map { verifier.end(of: $0) }, unappliedRecords: reading.unappliedRecords,
             index: reading.index,
-            logs: configuration.isReplicated ? reading.logs(applied: applied, emptying: unusable) : [],
-            outdatedPartitions: outdated)
+            logs: configuration.isReplicated
+                ? reading.logs(applied: applied, withoutStateStore: unusable) : [],
+            outdatedPartitions: outdated, summaryPath: summaryPath, lastDamagedRow: reading.lastDamagedRow)
     }
 
     /// The state accumulated while reading the rows in order.
@@ -87,6 +98,7 @@ struct RecoveredJournal {
         var retention: Retention
         var unappliedRecords: [[SealedRecord]]
         var index: LogIndex
+        var lastDamagedRow: UInt64?
 
         init(applied: [LogEnd], runBytesMax: Int, keepsSpans: Bool) {
             verifier = ChainVerifier(applied: applied)
@@ -95,7 +107,93 @@ struct RecoveredJournal {
             index = LogIndex(partitionCount: applied.count, keepsSpans: keepsSpans)
         }
 
-        mutating func add(_ row: [UInt8], key: UInt64) throws {
+        mutating func read(
+            _ database: JournalDatabase, relyingOn summary: JournalSummary? = nil
+        ) throws(StoreError) {
+            let logs = summary?.logs() ?? [:]
+            try database.forEachRow { (key, row) throws(StoreError) in
+                do {
+                    if let summary, key <= summary.sequence {
+                        try addSummarized(row, key: key, logs: logs)
+                        if key == summary.sequence { try add(summary) }
+                    } else {
+                        try add(row, key: key)
+                    }
+                } catch let error as StoreError {
+                    throw error
+                } catch {
+                    throw .unreadableRow(row, sequence: key, error)
+                }
+            }
+        }
+
+        /// Adds a row that the summary covers. Any truncation may be lost, so `logs` selects the records
+        /// instead.
+        private mutating func addSummarized(
+            _ row: [UInt8], key: UInt64, logs: [PartitionID: LogOutline]
+        ) throws {
+            var marks: [DurableMark] = []
+            if BatchHeader.isIntact(row) {
+                let header = try BatchHeader.decode(row)
+                try verifier.verifyRow(header, key: key)
+                try RowEntries.forEach(row, header) { entry in
+                    guard case .record(let record, let hash, let bytes) = entry else { return }
+                    let mark = LogMark(position: record.position, epoch: record.epoch, hash: hash)
+                    guard mark.position > .zero, logs[record.partition]?.contains(mark) == true else {
+                        return
+                    }
+                    let previous = LogPosition(rawValue: mark.position.rawValue - 1)
+                    try moveEnd(of: record.partition, to: previous, key: key)
+                    try add(record, hash: hash, row[bytes], key: key)
+                    marks.append(DurableMark(partition: record.partition, position: record.position))
+                }
+            } else {
+                try verifier.skipDamagedRow(key: key)
+                lastDamagedRow = key
+            }
+            let isFirst = key == verifier.oldestSequence
+            retention.add(
+                sequence: key, bytes: row.count, marks: marks, others: isFirst ? Array(logs.keys) : [])
+        }
+
+        /// Attributes the summary's entries to the first row, so that the next deletion of rows carries them
+        /// forward. The journal then no longer needs the summary once the damaged rows are gone.
+        private mutating func add(_ summary: JournalSummary) throws(StoreError) {
+            try verifier.verify(summary)
+            for entry in summary.entries {
+                if let end = entry.end {
+                    try moveEnd(of: entry.partition, to: end, key: verifier.oldestSequence)
+                } else {
+                    try add(entry, key: verifier.oldestSequence)
+                }
+            }
+        }
+
+        /// Makes the log end at `position`. If that leaves a gap, the earlier records count as deleted.
+        private mutating func moveEnd(
+            of partition: PartitionID, to position: LogPosition, key: UInt64
+        ) throws(StoreError) {
+            let number = Int(partition.rawValue)
+            if number < unappliedRecords.count, let end = verifier.endPosition(of: number), end < position {
+                verifier.forget(number)
+                index.forget(partition)
+                unappliedRecords[number] = []
+            }
+            try add(ControlEntry(partition: partition, kind: .truncate(after: position)), key: key)
+        }
+
+        private mutating func add(
+            _ record: JournalRecord.Header, hash: UInt64, _ bytes: ArraySlice<UInt8>, key: UInt64
+        ) throws(StoreError) {
+            let isUnapplied = try verifier.verifyRecord(record, hash: hash)
+            index.add(record.partition, record.position, record.epoch, sequence: key)
+            guard isUnapplied else { return }
+            unappliedRecords[Int(record.partition.rawValue)].append(
+                SealedRecord(
+                    partition: record.partition, position: record.position, hash: hash, bytes: Array(bytes)))
+        }
+
+        private mutating func add(_ row: [UInt8], key: UInt64) throws {
             let header = try BatchHeader.decode(row)
             try verifier.verifyRow(header, key: key)
             // Collect the row's log positions for `Retention.add`, which keeps only the last position of each
@@ -106,14 +204,8 @@ struct RecoveredJournal {
             try RowEntries.forEach(row, header) { entry in
                 switch entry {
                 case .record(let record, let hash, let bytes):
-                    let isUnapplied = try verifier.verifyRecord(record, hash: hash)
+                    try add(record, hash: hash, row[bytes], key: key)
                     marks.append(DurableMark(partition: record.partition, position: record.position))
-                    index.add(record.partition, record.position, record.epoch, sequence: key)
-                    guard isUnapplied else { return }
-                    unappliedRecords[Int(record.partition.rawValue)].append(
-                        SealedRecord(
-                            partition: record.partition, position: record.position, hash: hash,
-                            bytes: Array(row[bytes])))
                 case .control(let control):
                     try add(control, key: key)
                     if let position = control.end {
@@ -146,20 +238,22 @@ struct RecoveredJournal {
             index.add(control, sequence: key)
         }
 
-        func logs(applied: [LogEnd], emptying unusable: Set<Int>) -> [RecoveredLog] {
+        func logs(applied: [LogEnd], withoutStateStore unusable: Set<Int>) -> [RecoveredLog] {
             applied.indices.map { number in
                 let partition = PartitionID(number)
-                guard !unusable.contains(number) else {
-                    return RecoveredLog(
-                        applied: .empty, records: [], previousHash: 0, epochs: [],
-                        promised: index.promisedEpoch(partition))
-                }
                 let (records, previousHash) = verifier.records(of: number)
                 return RecoveredLog(
-                    applied: applied[number], records: records, previousHash: previousHash,
-                    epochs: index.epochs(partition),
+                    applied: unusable.contains(number) ? lastDeletedRecord(of: number) : applied[number],
+                    records: records, previousHash: previousHash, epochs: index.epochs(partition),
                     promised: index.promisedEpoch(partition))
             }
+        }
+
+        /// The journal deletes only applied records, so this record is committed.
+        private func lastDeletedRecord(of number: Int) -> LogEnd {
+            let (position, hash) = verifier.start(of: number)
+            let start = index.epochs(PartitionID(number)).last { $0.firstPosition <= position }
+            return LogEnd(epoch: start?.epoch ?? Epoch(rawValue: 0), position: position, hash: hash, time: 0)
         }
     }
 

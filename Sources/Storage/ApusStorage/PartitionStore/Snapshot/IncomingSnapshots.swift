@@ -26,10 +26,12 @@ final class IncomingSnapshots: Sendable {
     }
     private let state = Mutex(State())
     let rejected: RejectedImports = RejectedImports()
+    let oldCopies: OldCopies
 
     init(directory: String, parts: String) {
         self.directory = directory
         self.partitionsDirectory = parts
+        oldCopies = OldCopies(directory: StoreFile.parent(of: directory))
     }
 
     // MARK: Imports in progress
@@ -132,6 +134,7 @@ final class IncomingSnapshots: Sendable {
     /// The replacement is durable after `syncMoves`.
     func moveIntoPlace(_ partition: PartitionID, image: UInt64) throws(StoreError) {
         let home: String = home(of: partition)
+        try oldCopies.takeStateStore(of: partition, image: image)
         if StoreFile.exists(home) {
             // Durably delete the old write-ahead log before the rename, or SQLite would apply it to the new
             // file.
@@ -171,6 +174,8 @@ final class IncomingSnapshots: Sendable {
         guard found.contains(where: { !$0.hasSuffix(".new") }) else { return }
         var decided: [(PartitionID, LogReset)] = []
         try openJournal().forEachRow { (key, row) throws(StoreError) in
+            // `RecoveredJournal` decides whether the node can start without a damaged row.
+            guard BatchHeader.isIntact(row) else { return }
             do {
                 try RowEntries.forEach(row, try BatchHeader.decode(row)) { entry in
                     guard case .control(let control) = entry, case .reset(let reset) = control.kind else {
@@ -192,6 +197,7 @@ final class IncomingSnapshots: Sendable {
 
     /// Deletes all remaining files. Call it after the journal is verified.
     func removeLeftovers() throws(StoreError) {
+        try oldCopies.removeLeftovers()
         for name in try StoreFile.fileNames(in: directory) { try StoreFile.remove(directory + "/" + name) }
     }
 }

@@ -90,14 +90,25 @@ extension PartitionStore {
             queue: snapshots.queue)
     }
 
-    /// Deletes a partition's log and state store atomically, by installing an empty snapshot.
+    package var oldCopies: OldCopies { snapshots.incoming.oldCopies }
+
+    /// Deletes the expired old copies in the background, and reports each set-aside copy once.
+    package func reviewOldCopies(onSetAside: @escaping @Sendable (_ path: String) -> Void) {
+        let spareBytes = applier.disk.bytesAboveReserve(backlogBytes: backlogBytes)
+        snapshots.queue.async { [oldCopies] in
+            oldCopies.removeExpiredCopies(spareBytes: spareBytes)
+            for path in oldCopies.findSetAsideCopies() { onSetAside(path) }
+        }
+    }
+
+    /// Removes a partition's log and state store atomically, by installing an empty snapshot.
     ///
-    /// `reply` is called on a store thread. Do not append to the partition before that call.
-    /// - Returns: `false` if the partition is unknown, is importing a snapshot, or has a `JournalPin` (for
-    ///   example during a backup). In that case, nothing is deleted and `reply` is not called.
-    package func deleteReplica(
-        of partition: PartitionID, reply: @escaping @Sendable (Result<Void, SnapshotError>) -> Void
-    ) -> Bool {
+    /// Do not append to the partition before `reply` is called. It receives `.busy` if the partition is
+    /// importing a snapshot or has a `JournalPin`, for example during a backup.
+    package func removeReplica(
+        of partition: PartitionID, _ disposal: CopyDisposal,
+        reply: @escaping @Sendable (Result<Void, SnapshotError>) -> Void
+    ) {
         let bytes = applier.template
         let header = SnapshotHeader(
             id: snapshots.makeSnapshotID(), partition: partition, epoch: Epoch(rawValue: 0), mark: .origin,
@@ -105,16 +116,18 @@ extension PartitionStore {
             epochs: [], tableFormat: stateStoreFormat, byteCount: bytes.count, chunkBytes: bytes.count)
         guard snapshots.pins.oldestPinned[partition] == nil,
             let writer = try? importSnapshot(header, replacingDamaged: true)
-        else { return false }
+        else {
+            reply(.failure(.busy))
+            return
+        }
         var hash = SnapshotHash(header)
         hash.add(bytes)
         writer.write(SnapshotChunk(index: 0, hash: hash.value, bytes: bytes)) { result in
             if case .failure(let error) = result {
                 reply(.failure(error))
             } else {
-                writer.install(reply: reply)
+                writer.install(oldCopy: disposal, reply: reply)
             }
         }
-        return true
     }
 }

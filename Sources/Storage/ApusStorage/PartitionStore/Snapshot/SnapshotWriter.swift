@@ -60,7 +60,10 @@ package final class SnapshotWriter: Sendable {
     /// - Parameter reply: Called once on a store thread when the installation is durable. It receives
     ///   `.ended` immediately if the snapshot is incomplete, cancelled or already installed. If the store
     ///   fails, `onFailure` reports the error, and `reply` is called when the store closes.
-    package func install(reply: @escaping @Sendable (Result<Void, SnapshotError>) -> Void) {
+    package func install(
+        oldCopy disposal: CopyDisposal = .delete,
+        reply: @escaping @Sendable (Result<Void, SnapshotError>) -> Void
+    ) {
         let isComplete = phase.withLock { phase in
             guard phase == .complete else { return false }
             phase = .ended
@@ -68,6 +71,37 @@ package final class SnapshotWriter: Sendable {
         }
         guard isComplete else { return reply(.failure(.ended)) }
         incoming.wait(for: header.partition, reply)
+        switch incoming.oldCopies.disposal(of: header.partition, requested: disposal) {
+        case .delete: commit()
+        case .keepBriefly:
+            queue.async { [self] in
+                incoming.oldCopies.prepare(header.partition, image: imageID)
+                commit()
+            }
+        case .setAside:
+            var request = JournalWriter.ReadRequest(
+                partition: header.partition, position: .zero, bytesMax: .max
+            ) {
+                [self] records in queue.async { self.setAside(records) }
+            }
+            request.skipsLostRecords = true
+            journalWriter.read(request)
+        }
+    }
+
+    /// Commits the snapshot only if the old copy can be kept.
+    private func setAside(_ records: [LogRecord]?) {
+        do throws(StoreError) {
+            guard let records else { throw .damaged(what: "the journal", detail: "a row is unreadable") }
+            try incoming.oldCopies.prepare(header.partition, image: imageID, records: records)
+            commit()
+        } catch {
+            incoming.remove(header.partition, image: imageID)
+            incoming.end(header.partition, .failure(.store(error)))
+        }
+    }
+
+    private func commit() {
         // Keep only the most recent epochs, because the journal retains at most `epochsMax`.
         let epochs = Array(header.epochs.suffix(LogIndex.epochsMax))
         let reset = LogReset(mark: header.mark, epochs: epochs, image: imageID)

@@ -1,36 +1,33 @@
 import ApusBase
-import ApusClusterCore
 import ApusReplicationCore
-import ApusStorage
 
 /// Drops the appends for this node's learners that would fill its disk (D112). The owner treats them as lost,
 /// and keeps probing. In-sync replicas are never affected.
-struct CatchUpAdmission {
+package struct CatchUpAdmission: Sendable {
     private enum Role { case inSync, returningLearner, newLearner }
 
-    private let store: PartitionStore
+    private let node: NodeID
     /// The partitions whose records were all in the journal when the node started.
     private let journalOnly: Set<PartitionID>
     /// This node's role in each of its partitions. Nil before the first map.
     private var roles: [PartitionID: Role]?
-    private(set) var hasLearners: Bool = false
+    package private(set) var hasLearners: Bool = false
     /// The size of the admitted records that have not been passed to the store yet.
     private var admittedBytes: Int = 0
 
-    init(_ store: PartitionStore) {
-        self.store = store
-        let partitions: [PartitionID] = (0..<store.identity.ring.partitionCount).map { PartitionID($0) }
-        let unapplied: [PartitionID] = partitions.filter { store.appliedPosition(of: $0) == .zero }
-        journalOnly = Set(unapplied.filter { store.logEnd(of: $0).position > .zero })
+    /// Creates the value for a node that starts with these log ends, which are indexed by partition.
+    package init(node: NodeID, logEnds: [LogPosition], store: some ReplicaSpace) {
+        self.node = node
+        let nonEmpty: [PartitionID] = logEnds.indices.filter { logEnds[$0] > .zero }.map { PartitionID($0) }
+        journalOnly = Set(nonEmpty.filter { store.appliedPosition(of: $0) == .zero })
     }
 
-    mutating func applyMap(_ map: ClusterMap) {
-        let node = store.identity.node
+    package mutating func applyMap(_ map: ClusterMap, store: some ReplicaSpace) {
         var current: [PartitionID: Role] = [:]
         for (number, state) in map.partitions.enumerated() where state.includes(node) {
             let partition = PartitionID(number)
             if state.learners.contains(where: { $0.node == node }) {
-                current[partition] = learnerRole(in: partition)
+                current[partition] = learnerRole(in: partition, store)
             } else {
                 current[partition] = .inSync
             }
@@ -39,7 +36,7 @@ struct CatchUpAdmission {
         hasLearners = current.values.contains { $0 != .inSync }
     }
 
-    private func learnerRole(in partition: PartitionID) -> Role {
+    private func learnerRole(in partition: PartitionID, _ store: some ReplicaSpace) -> Role {
         guard let roles else { return .returningLearner }
         if let previous = roles[partition] { return previous == .inSync ? .returningLearner : previous }
         // A returning node is absent from the partition until the planner adds it again, so the maps do not
@@ -49,7 +46,7 @@ struct CatchUpAdmission {
     }
 
     /// Returns the frame without the appends that do not fit.
-    mutating func filter(_ frame: ReplicationFrame) -> ReplicationFrame {
+    package mutating func filter(_ frame: ReplicationFrame, store: some ReplicaSpace) -> ReplicationFrame {
         let rejected = store.partitionsLackingSpace()
         let admitted = frame.groups.filter { group in
             guard case .append(let append) = group.message, let role = roles?[group.partition],
@@ -67,5 +64,5 @@ struct CatchUpAdmission {
         return ReplicationFrame(admitted)
     }
 
-    mutating func didPassRecordsToStore() { admittedBytes = 0 }
+    package mutating func didPassRecordsToStore() { admittedBytes = 0 }
 }

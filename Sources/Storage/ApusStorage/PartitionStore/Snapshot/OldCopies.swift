@@ -1,0 +1,201 @@
+import ApusBase
+import ApusReplicationCore
+import Foundation
+import Synchronization
+
+/// Keeps the copies of partitions that a snapshot has replaced, or that have moved to other nodes (R212).
+///
+/// Each copy is a folder with the layout of a single node's data directory, so `apus salvage` can read it:
+///
+/// 1. Before the journal commits the snapshot, `prepare` creates the folder with the suffix `.new`.
+/// 2. After that commit, `takeStateStore` moves the files into it and removes the suffix. Recovery repeats
+///    this step after a crash, and deletes the folders of snapshots that were not committed.
+///
+/// Copies in `set-aside` are synced and never deleted. Copies in `replaced` have no journal, and expire.
+package final class OldCopies: Sendable {
+    /// The name of a file beside a state store whose contents differ from another replica's.
+    static let disputeMarker: String = "disputed"
+    private static let lifetime: TimeInterval = 86_400
+    /// The expiring copies use at most this fraction of the free space above the reserve.
+    private static let freeSpaceDivisor: Int = 10
+    private static let pendingSuffix: String = ".new"
+
+    private let directory: String
+    private let knownPaths: Mutex<[String]> = Mutex([])
+    private var setAsideFolder: String { directory + "/set-aside" }
+    private var replacedFolder: String { directory + "/replaced" }
+
+    init(directory: String) { self.directory = directory }
+
+    /// The set-aside copies as of the last review.
+    package var setAsidePaths: [String] { knownPaths.withLock { $0 } }
+
+    /// Adjusts the replica's decision to the files that exist.
+    func disposal(of partition: PartitionID, requested: CopyDisposal) -> CopyDisposal {
+        let home = home(of: partition, in: directory)
+        if StoreFile.exists(home + "/" + Self.disputeMarker) { return .setAside }
+        if requested == .keepBriefly, !StoreFile.exists(home + "/state.db") { return .delete }
+        return requested
+    }
+
+    // MARK: Keeping a copy
+
+    /// Prepares an expiring copy. On failure, as on a full disk, the state store is deleted instead.
+    func prepare(_ partition: PartitionID, image: UInt64) {
+        try? createFolder(in: replacedFolder, partition, image: image, isDurable: false)
+    }
+
+    /// Prepares a set-aside copy, which includes the partition's records from the journal.
+    func prepare(_ partition: PartitionID, image: UInt64, records: [LogRecord]) throws(StoreError) {
+        let root = path(in: setAsideFolder, partition, image: image) + Self.pendingSuffix
+        do {
+            try createFolder(in: setAsideFolder, partition, image: image, isDurable: true)
+            for folder in ["/lanes", "/lanes/0"] { try StoreFile.createDirectory(root + folder) }
+            try writeJournal(records, of: partition, in: root + "/lanes/0")
+        } catch {
+            try? FileManager.default.removeItem(atPath: root)
+            throw error
+        }
+    }
+
+    /// Sets aside a state store of a replaced store, together with that store's journal.
+    package func setAside(_ copy: FormerCopy) throws(StoreError) {
+        let image = UInt64.random(in: 1 ... .max)
+        let root = path(in: setAsideFolder, copy.partition, image: image)
+        let pending = root + Self.pendingSuffix
+        try createFolder(in: setAsideFolder, copy.partition, image: image, isDurable: true)
+        for folder in ["/lanes", "/lanes/0"] { try StoreFile.createDirectory(pending + folder) }
+        for name in try StoreFile.fileNames(in: copy.root + "/lanes/0") {
+            let file = "/lanes/0/" + name
+            guard link(copy.root + file, pending + file) == 0 else {
+                throw StoreFile.errnoError("linking", copy.root + file)
+            }
+        }
+        try StoreFile.syncDirectory(pending + "/lanes/0")
+        let source = home(of: copy.partition, in: copy.root)
+        if StoreFile.exists(source) {
+            try StoreFile.rename(source, to: home(of: copy.partition, in: pending))
+        }
+        try StoreFile.syncDirectory(pending + "/parts")
+        try StoreFile.rename(pending, to: root)
+        try StoreFile.syncDirectory(setAsideFolder)
+    }
+
+    private func createFolder(
+        in parent: String, _ partition: PartitionID, image: UInt64, isDurable: Bool
+    ) throws(StoreError) {
+        let root = path(in: parent, partition, image: image) + Self.pendingSuffix
+        for folder in [parent, root, root + "/parts"] {
+            try StoreFile.createDirectory(folder, syncName: isDurable)
+        }
+        var identity = try IdentityFile.decode(StoreFile.read(StoreOpener.identityPath(in: directory)) ?? [])
+        identity.role = .alone
+        try StoreFile.replace(
+            StoreOpener.identityPath(in: root), with: IdentityFile.encode(identity), syncName: isDurable)
+        try StoreFile.createDirectory(home(of: partition, in: root), syncName: isDurable)
+    }
+
+    private func writeJournal(
+        _ records: [LogRecord], of partition: PartitionID, in folder: String
+    ) throws(StoreError) {
+        try JournalDatabase.create(path: folder + "/journal.db")
+        let journal = try JournalDatabase(path: folder + "/journal.db", pagesMax: nil, logStep: 0)
+        var builder = BatchBuilder(
+            partitionCount: Int(partition.rawValue) + 1, bytesMax: 1 << 20, entriesMax: .max)
+        var last = Witness(sequence: 0, hash: 0)
+        var remaining = records[...]
+        while !remaining.isEmpty {
+            builder.removeAll()
+            remaining = remaining.drop { builder.add(.record(SealedRecord($0, in: partition))) }
+            let header = builder.seal(sequence: last.sequence + 1, oldest: 1, previousHash: last.hash)
+            try journal.append(builder.row, sequence: header.sequence, deletingThrough: nil)
+            last = Witness(sequence: header.sequence, hash: header.hash)
+        }
+        try journal.truncateWAL()
+        try StoreFile.replace(folder + "/witness", with: last.encoded())
+    }
+
+    /// Moves the closed state store into the folder that was prepared for this snapshot, if there is one.
+    func takeStateStore(of partition: PartitionID, image: UInt64) throws(StoreError) {
+        try? moveStateStore(to: replacedFolder, partition, image: image, isDurable: false)
+        try moveStateStore(to: setAsideFolder, partition, image: image, isDurable: true)
+    }
+
+    private func moveStateStore(
+        to parent: String, _ partition: PartitionID, image: UInt64, isDurable: Bool
+    ) throws(StoreError) {
+        let root = path(in: parent, partition, image: image)
+        let source = home(of: partition, in: directory)
+        let target = home(of: partition, in: root + Self.pendingSuffix)
+        guard StoreFile.exists(target) else { return }
+        // The files need no sync, because the copy's journal has the records since their last checkpoint.
+        for name in try StoreFile.fileNames(in: source).sorted() {
+            try StoreFile.rename(source + "/" + name, to: target + "/" + name)
+        }
+        if isDurable { try StoreFile.syncDirectory(target) }
+        try StoreFile.rename(root + Self.pendingSuffix, to: root)
+        if isDurable { try StoreFile.syncDirectory(parent) }
+    }
+
+    // MARK: Housekeeping
+
+    /// Deletes the folders of uncommitted snapshots. Call it at the end of recovery.
+    func removeLeftovers() throws(StoreError) {
+        let all = paths(in: setAsideFolder) + paths(in: replacedFolder)
+        for path in all where path.hasSuffix(Self.pendingSuffix) {
+            if stateFiles(in: path).isEmpty {
+                try? FileManager.default.removeItem(atPath: path)
+            } else {
+                // The move had begun, but the journal that would complete it was lost.
+                try StoreFile.rename(path, to: String(path.dropLast(Self.pendingSuffix.count)))
+            }
+        }
+    }
+
+    /// Updates `setAsidePaths`, and returns the paths that are new.
+    func findSetAsideCopies() -> [String] {
+        let current = paths(in: setAsideFolder).filter { !$0.hasSuffix(Self.pendingSuffix) }
+        let previous = Set(knownPaths.withLock { exchange(&$0, with: current) })
+        return current.filter { !previous.contains($0) }
+    }
+
+    /// Deletes the copies in `replaced` that are too old or do not fit. Older copies have priority, because
+    /// a later copy of a partition descends from the snapshot that replaced the earlier one.
+    func removeExpiredCopies(spareBytes: Int, now: Date = Date()) {
+        let complete = paths(in: replacedFolder).filter { !$0.hasSuffix(Self.pendingSuffix) }
+        let copies = complete.map { (path: $0, date: modificationDate(of: $0) ?? now) }
+        var budget = spareBytes / Self.freeSpaceDivisor
+        for copy in copies.sorted(by: { $0.date < $1.date }) {
+            let byteCount = stateFiles(in: copy.path).reduce(0) { $0 + size(of: $1) }
+            if byteCount <= budget, now < copy.date + Self.lifetime {
+                budget -= byteCount
+            } else {
+                try? FileManager.default.removeItem(atPath: copy.path)
+            }
+        }
+    }
+
+    private func stateFiles(in root: String) -> [String] { paths(in: root + "/parts").flatMap(paths) }
+
+    private func size(of path: String) -> Int {
+        var status = stat()
+        return stat(path, &status) == 0 ? Int(status.st_size) : 0
+    }
+
+    private func modificationDate(of path: String) -> Date? {
+        try? FileManager.default.attributesOfItem(atPath: path)[.modificationDate] as? Date
+    }
+
+    private func paths(in folder: String) -> [String] {
+        let names = (try? StoreFile.fileNames(in: folder)) ?? []
+        return names.sorted().map { folder + "/" + $0 }
+    }
+
+    private func path(in parent: String, _ partition: PartitionID, image: UInt64) -> String {
+        parent + "/" + StateStore.name(of: partition) + "." + image.hexadecimal(digits: 16)
+    }
+
+    private func home(of partition: PartitionID, in root: String) -> String {
+        root + "/parts/" + StateStore.name(of: partition)
+    }
+}

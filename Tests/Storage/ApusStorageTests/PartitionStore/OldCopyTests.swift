@@ -1,0 +1,106 @@
+import ApusBase
+import ApusReplicationCore
+import Foundation
+import Testing
+
+@testable import ApusStorage
+
+@Suite("Copies that are replaced or removed (R212)") struct OldCopyTests {
+    private let scratch = Scratch()
+
+    /// Returns a stopped replica's log, of which three records are applied and one is only in the journal.
+    private func makeReplica() throws -> LogMaker {
+        let replica = try TestReplica(.replica(scratch.subpath("data")))
+        replica.fill(3)
+        replica.replica.append([(replica.partition, .append([replica.log.create("last").logRecord]))])
+        try replica.store.close()
+        return replica.log
+    }
+
+    private func remove(_ disposal: CopyDisposal) throws -> OldCopies {
+        let replica = try TestReplica(.replica(scratch.subpath("data")))
+        try awaitResult { replica.store.removeReplica(of: replica.partition, disposal, reply: $0) }
+        try replica.store.close()
+        return replica.store.oldCopies
+    }
+
+    private func actorCount(in directory: String, _ log: LogMaker) throws -> Int {
+        let store = try PartitionStore.open(.test(directory))
+        return try store.actors(in: log.partition, kind: nil, limit: 9, after: nil).count
+    }
+
+    @Test("After a crash at any step, the records are either in place or set aside")
+    func setAsideIsAtomic() throws {
+        let log = try makeReplica()
+        var outcomes: Set<Int> = []
+        for stepCount in 0..<9 {
+            var configuration = StoreConfiguration.replica(scratch.copy("data", to: "crash"))
+            configuration.isStepped = true
+            let store = try PartitionStore.open(configuration)
+            store.removeReplica(of: log.partition, .setAside) { _ in }
+            for _ in 0..<stepCount {
+                _ = store.stepSnapshots() || store.stepJournal() || store.stepApplier(isRound: false)
+            }
+            store.abandon()
+            let restarted = try PartitionStore.open(configuration)
+            let copies = restarted.oldCopies.findSetAsideCopies()
+            outcomes.insert(copies.count)
+            #expect(restarted.logEnd(of: log.partition) == (copies.isEmpty ? log.end : .empty))
+            #expect(try StoreFile.fileNames(in: configuration.directory + "/set-aside").count == copies.count)
+            for copy in copies { #expect(try actorCount(in: copy, log) == 4) }
+            try restarted.close()
+        }
+        #expect(outcomes == [0, 1])
+    }
+
+    @Test("A copy whose contents are disputed is set aside, and never expires")
+    func disputedCopyIsSetAside() throws {
+        let log = try makeReplica()
+        try StoreFile.replace(scratch.subpath("data") + "/parts/0001/" + OldCopies.disputeMarker, with: [])
+        let copies = try remove(.delete)
+        copies.removeExpiredCopies(spareBytes: 0, now: .distantFuture)
+        #expect(try actorCount(in: #require(copies.findSetAsideCopies().first), log) == 4)
+        #expect(copies.findSetAsideCopies().isEmpty, "each copy is reported once")
+    }
+
+    @Test("A state store of a replaced store is set aside with its journal")
+    func formerCopyIsSetAside() throws {
+        let log = try makeReplica()
+        let folder = scratch.subpath("damaged")
+        try StoreFile.createDirectory(folder)
+        scratch.copy("data", to: "damaged/\(StoreID(high: 1, low: 2))")
+        let former = try #require(FormerCopy.all(in: folder, partitionCount: 4).first)
+        #expect(former.lastRecord?.hash == log.end.hash)
+        let copies = OldCopies(directory: scratch.subpath("data"))
+        try copies.setAside(former)
+        try FileManager.default.removeItem(atPath: folder)
+        #expect(try actorCount(in: #require(copies.findSetAsideCopies().first), log) == 4)
+    }
+
+    @Test("A replaced copy stays until it is a day old or its space is needed", arguments: [false, true])
+    func replacedCopyExpires(isDiskLow: Bool) throws {
+        _ = try makeReplica()
+        let copies = try remove(.keepBriefly)
+        let folder = scratch.subpath("data") + "/replaced/"
+        copies.removeExpiredCopies(spareBytes: 1 << 30, now: Date() + 80_000)
+        let name = try #require(StoreFile.fileNames(in: folder).first)
+        #expect(StoreFile.exists(folder + name + "/parts/0001/state.db"))
+        #expect(copies.findSetAsideCopies().isEmpty)
+        if isDiskLow {
+            copies.removeExpiredCopies(spareBytes: 4_096)
+        } else {
+            copies.removeExpiredCopies(spareBytes: 1 << 30, now: Date() + 90_000)
+        }
+        #expect(try StoreFile.fileNames(in: folder).isEmpty)
+    }
+
+    @Test("A replica whose state store is damaged recovers its log from the journal (R211)")
+    func damagedReplicaKeepsItsLog() throws {
+        let log = try makeReplica()
+        try StoreFile.replace(scratch.subpath("data") + "/parts/0001/state.db", with: [])
+        let store = try PartitionStore.open(.replica(scratch.subpath("data")))
+        #expect(store.damage.contains(log.partition))
+        #expect(store.recoveredLog(of: log.partition).tail.end.hash == log.end.hash)
+        #expect(store.recoveredLog(of: log.partition).appliedPosition == .zero)
+    }
+}
