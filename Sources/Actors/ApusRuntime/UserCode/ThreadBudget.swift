@@ -7,7 +7,7 @@ final class ThreadBudget: Sendable {
     /// The budget if the system's limit is high.
     static let threadsMax: Int = 1_024
 
-    private let limit: Int
+    let limit: Int
     private let usedCount: Atomic<Int> = Atomic(0)
 
     /// Creates a budget that leaves half of the system's limit to the node's other threads and to libraries.
