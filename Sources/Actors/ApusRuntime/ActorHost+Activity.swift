@@ -60,8 +60,9 @@ extension Shard {
             min(activity.nextDeadline ?? .max, partitions.sweeps.nextDueTime)
             <= time.clock.reading().wall.rawValue
         let isStarting = partitions.pendingStartCount.load(ordering: .relaxed) > 0
+        let isLoading = partitions.values.contains { $0.loader.isBusy }
         activity.isBusy =
-            busy != nil || isDue || isStarting || partitions.hasUnprocessedWork
+            busy != nil || isLoading || isDue || isStarting || partitions.hasUnprocessedWork
             || partitions.values.contains { $0.dispatcher.isBusy || $0.sweeper.isStepping }
         activity.runningStep = actors.lazy.flatMap(\.run.runningSteps).first?
             .describe(isTurn: false)

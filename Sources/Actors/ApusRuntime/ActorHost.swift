@@ -187,8 +187,12 @@ package final class ActorHost: ActorService {
 
     package var kinds: [String] { definitions.keys.sorted() }
 
-    /// An error if any shard is blocked. The node is then unhealthy even if it accepts connections.
+    /// An error if a shard or a read is blocked. The node is then unhealthy even if it accepts connections.
     package var healthProblem: ActorError? {
+        let now = shards[0].executor.runningClock.micros
+        if shards.contains(where: { $0.partitions.pendingReads.isStalled(at: now) }) {
+            return ActorError(.nodeStandstill, "a read from the data directory is blocked; check the disk")
+        }
         guard
             let blockedShard = shards.first(where: { $0.executor.blockedSince.load(ordering: .relaxed) > 0 })
         else {

@@ -64,6 +64,8 @@ package protocol HostStore: AnyObject, Sendable {
     ) throws(StoreError) -> [StoredActor]
     /// Returns the search index of a partition. Callable from any thread.
     func index(of partition: PartitionID) throws(StoreError) -> any PartitionIndex
+    /// Returns a prefetcher, or nil if reads never wait for a disk.
+    func makePrefetcher() -> (any Prefetcher)?
     /// Ships the last records to the continuous backup, if any, within a time limit. `close` also does this.
     func finishBackup()
     func close() throws(StoreError)
@@ -100,6 +102,7 @@ extension StoredItem {
 
 extension HostStore {
     package func finishBackup() {}
+    package func makePrefetcher() -> (any Prefetcher)? { nil }
     package func readablePosition(of partition: PartitionID) -> LogPosition { appliedPosition(of: partition) }
 
     /// Reads the history of an actor's run.

@@ -9,6 +9,7 @@ package protocol StoreOnDisk: HostStore {
 extension StoreOnDisk {
     package var identity: StoreIdentity { base.identity }
     package func isLowOnDisk(_ partition: PartitionID) -> Bool { base.isLowOnDisk }
+    package func makePrefetcher() -> (any Prefetcher)? { base.isStepped ? nil : DiskPrefetcher(self) }
 
     package func appliedPosition(of partition: PartitionID) -> LogPosition {
         base.appliedPosition(of: partition)

@@ -1,5 +1,6 @@
 #include "verify.h"
 #include "checksum.h"
+#include "reads.h"
 #include <pthread.h>
 #include <sqlite3.h>
 #include <stdlib.h>
@@ -135,7 +136,7 @@ static int verify_range(sqlite3_file *file, const unsigned char *bytes, int coun
         if (start >= offset && start + page_bytes <= offset + count) {
             page = bytes + (start - offset);
         } else {
-            int code = calls(file)->xRead(real(file), whole, page_bytes, start);
+            int code = apus_read_file(real(file), whole, page_bytes, start);
             if (code != SQLITE_OK) return code == SQLITE_IOERR_SHORT_READ ? SQLITE_IOERR_DATA : code;
         }
         page_trailer trailer = trailer_of(page);
@@ -162,7 +163,7 @@ static void check_frame(sqlite3_file *file, unsigned char *frame, sqlite3_int64 
 }
 
 static int read_verified(sqlite3_file *file, void *into, int count, sqlite3_int64 offset) {
-    int code = calls(file)->xRead(real(file), into, count, offset);
+    int code = apus_read_file(real(file), into, count, offset);
     if (code != SQLITE_OK && code != SQLITE_IOERR_SHORT_READ) return code;
     if (!has_checksums(file)) inspect_header(file, into, count, offset);
     if (is_log(file) && offset == 0 && count == log_header_bytes) {
@@ -298,6 +299,7 @@ static sqlite3_vfs verifying;
 
 static void install(void) {
     if (!below()) return;
+    apus_reads_install();
     verifying = *below();
     verifying.zName = "apus-verify";
     verifying.pNext = NULL;

@@ -118,7 +118,14 @@ struct BlobService {
     private func read(
         _ use: BlobRequest, of id: ActorID, at address: ActorAddress, _ done: @escaping Completion
     ) {
-        let finish = { done(catchingErrors(at: address) { try storedReply(to: use, of: id, at: address) }) }
+        let offset: Int? = if case .read(_, let offset, _) = use { offset } else { nil }
+        let finish = {
+            partition.loader.whenCached(.blob(use.readID ?? "", of: id, offset: offset)) {
+                // The end of an epoch fails the open requests and calls.
+                guard !partition.hasEnded else { return }
+                done(catchingErrors(at: address) { try storedReply(to: use, of: id, at: address) })
+            }
+        }
         guard let actor = partition.actors[address],
             actor.parts.blobs.hasUnappliedChange(of: use.readID, actor)
         else { return finish() }
@@ -129,24 +136,17 @@ struct BlobService {
     private func storedReply(
         to use: BlobRequest, of actor: ActorID, at address: ActorAddress
     ) throws -> Payload {
-        func item(_ id: [UInt8], _ space: ItemSpace) throws -> [UInt8]? {
-            try shard.store.item(id, of: actor, in: partition.id, space: space)
-        }
         if case .list(let after) = use { return try list(after: after, of: actor, at: address) }
         let id = use.readID ?? ""
-        // Look up the blob as pending first and as published second. The opposite order would miss a blob
-        // that is published between the two reads.
-        let stored =
-            try item(BlobRecord.Prefix.pending.itemID(id), .blob)
-            ?? item(BlobRecord.Prefix.published.itemID(id), .blob)
-        guard let record = try stored.map({ try BlobRecord.decode($0) }), record.stage != .uploading else {
+        let storage = StoredItems(store: shard.store, actor: actor, partition: partition.id)
+        guard let record = try storage.blobRecord(id), record.stage != .uploading else {
             throw ActorError.noBlob(id)
         }
         guard case .read(_, let offset, let isBinary) = use else {
             return Payload(encoding: record.reference(in: address))
         }
         guard offset < record.size else { return isBinary ? Payload([]) : Payload(base64: []) }
-        guard var bytes = try item(record.chunkID(at: offset), .blobChunk) else {
+        guard var bytes = try storage.item(record.chunkID(at: offset), in: .blobChunk) else {
             throw ActorError.noBlob(id)
         }
         bytes.removeFirst(min(bytes.count, offset % BlobRecord.chunkBytes))
@@ -189,5 +189,16 @@ extension BlobRequest {
         case .get(let id), .read(let id, _, _): id
         default: nil
         }
+    }
+}
+
+extension StoredItems {
+    func blobRecord(_ id: String) throws -> BlobRecord? {
+        // Look up the blob as pending first and as published second. The opposite order would miss a blob
+        // that is published between the two reads.
+        let stored =
+            try item(BlobRecord.Prefix.pending.itemID(id), in: .blob)
+            ?? item(BlobRecord.Prefix.published.itemID(id), in: .blob)
+        return try stored.map { try BlobRecord.decode($0) }
     }
 }

@@ -59,7 +59,9 @@ final class InheritedClaims {
             // Wake each actor in a separate work item, because its code may trap.
             partition.shard.post {
                 guard partition.isServing, !partition.shard.isStopping else { return }
-                partition.claims.wakeActor(of: claim)
+                partition.loader.whenCached(.wake(claim.record.actor)) {
+                    if partition.isServing { partition.claims.wakeActor(of: claim) }
+                }
             }
         }
         schedule(in: partition)

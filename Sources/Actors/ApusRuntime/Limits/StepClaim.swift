@@ -26,6 +26,8 @@ final class StepClaim {
     /// The step or wait that uses the claim; nil until the current execution of the run has reached it.
     var ticket: RunCore.Ticket? { didSet { index?.update(self) } }
     var offerTimeout: OfferTimeout = OfferTimeout(startingAt: Timestamp(rawValue: 0))
+    /// Whether a delivery waits for the actor's data to be read from the disk.
+    private var awaitsPrefetch: Bool = false
     /// Whether the claim was loaded from an earlier epoch and the run has not yet replayed up to its step.
     var isInherited: Bool = false
     /// The step's group within its limits. A loaded claim has the default group until replay reaches its
@@ -58,5 +60,21 @@ final class StepClaim {
         self.record = record
         self.sequence = sequence
         self.partition = partition
+    }
+
+    /// Postpones a delivery if waking the actor needs the disk. The wait does not count toward the offer's
+    /// timeout (D232).
+    /// - Returns: false if the caller must deliver the claim now.
+    func postponeIfUncached() -> Bool {
+        if awaitsPrefetch { return true }
+        guard partition.actors[record.actor] == nil else { return false }
+        guard partition.loader.mustWait(for: .wake(record.actor)) else { return false }
+        awaitsPrefetch = true
+        partition.loader.wait(for: .wake(record.actor)) { [self] in
+            awaitsPrefetch = false
+            offerTimeout = OfferTimeout(startingAt: partition.shard.reading.wall)
+            partition.claims.deliverSoon(self)
+        }
+        return true
     }
 }

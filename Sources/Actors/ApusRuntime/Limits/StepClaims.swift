@@ -389,6 +389,7 @@ final class StepClaims {
     /// reached the step yet, a later delivery tries again, until the run stops or the offer times out.
     private func deliver(_ claim: StepClaim) {
         guard isDeliverable(claim) else { return }
+        if claim.postponeIfUncached() { return }
         wakeActor(of: claim)
         // Waking runs user code, which may have used or removed the claim.
         guard isDeliverable(claim) else { return }

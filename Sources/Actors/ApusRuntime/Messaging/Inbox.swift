@@ -27,6 +27,10 @@ final class Inbox {
         case busy(LiveActor)
         /// The target's run must first see the state that the previous turn left (W130).
         case unchecked(LiveActor)
+        /// The target's data must first be read from the disk.
+        case uncached(Footprint)
+        /// An earlier call of the sender is in the target's wait queue.
+        case behindCall
         /// A temporary error occurred, and the sender must retry.
         case failed
     }
@@ -83,6 +87,12 @@ final class Inbox {
                     }
                 case .held: isHeld = true
                 case .failed: return done(.unavailable)
+                case .uncached(let footprint):
+                    partition.loader.wait(for: footprint) { partition.inbox.receive(batch, done) }
+                    return
+                case .behindCall:
+                    shard.executor.postToNextRound { partition.inbox.receive(batch, done) }
+                    return
                 case .unchecked(let actor):
                     actor.run.afterConditionCheck { actor.partition.inbox.receive(batch, done) }
                     return
@@ -121,6 +131,11 @@ final class Inbox {
                 partition.limiter.receive(message, at: place)
             }
             return .performed
+        }
+        if partition.dispatcher.hasCall(before: message) { return .behindCall }
+        let footprint = Footprint.activation(message.target)
+        if partition.actors.occupant(of: message.target) == nil, partition.loader.mustWait(for: footprint) {
+            return partition.loader.isFull ? .failed : .uncached(footprint)
         }
         do {
             return message.isResponse

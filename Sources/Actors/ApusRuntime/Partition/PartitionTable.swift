@@ -21,6 +21,7 @@ final class PartitionTable {
     /// The number of partitions that are not serving yet plus the number of overdue actors not yet woken. Any
     /// thread may read it.
     let pendingStartCount = Atomic<Int>(0)
+    let pendingReads: PendingReads = PendingReads()
     var onServing: (PartitionID) -> Void = { _ in }
     /// Requests a backfill of the missing search attributes of a partition's stored actors.
     var requestBackfill: (PartitionID) -> Void = { _ in }

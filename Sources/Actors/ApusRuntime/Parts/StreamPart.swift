@@ -61,7 +61,7 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
 
     func stream(named name: String) -> StreamLog? { sharedState.withLock { $0.registry.streams[name] } }
 
-    private static func fetch(from storage: (any ActorStorage)?) -> StreamLog.Fetch {
+    static func fetch(from storage: (any ActorStorage)?) -> StreamLog.Fetch {
         { from, through in
             try storage?.items(from: from, through: through, in: .stream).map { ($0.id, $0.body) } ?? []
         }

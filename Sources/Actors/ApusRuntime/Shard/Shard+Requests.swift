@@ -21,8 +21,10 @@ extension Shard {
         let slot = partition.actors.slot(at: address)
         if !hasWaited { partition.countRequest(to: slot) }
         if !hasWaited, partition.dispatcher.enqueueIfBlocked(request) { return }
-        if let actor = slot?.actor, mustWait(request, for: actor) {
-            return actor.slot.queue.block(request)
+        if let actor = slot?.actor {
+            if mustWait(request, for: actor) { return actor.slot.queue.block(request) }
+        } else if partition.loader.blockIfUncached(request, in: slot) {
+            return
         }
         caller = .request(request)
         defer { caller = nil }
@@ -40,6 +42,8 @@ extension Shard {
         guard let partition = partitions[request.partition] else { return request.reject(unservedBy: store) }
         request.begin(in: partition)
         guard hasWaited || !partition.dispatcher.enqueueIfBlocked(request) else { return }
+        let slot = partition.actors.slot(at: request.request.target)
+        if slot?.actor == nil, partition.loader.blockIfUncached(request, in: slot) { return }
         partition.subscriptions.start(request)
     }
 
@@ -132,7 +136,8 @@ extension Shard {
         if creates { try checkBacklog(for: request) }
         let address = request.request.target
         let actor: LiveActor
-        switch try loaded.map(ActorDirectory.LookupResult.actor) ?? partition.actors.find(address) {
+        let known = loaded.map(ActorDirectory.LookupResult.actor)
+        switch try known ?? partition.actors.find(address, isAbsent: request.isTargetAbsent) {
         case .actor(let found): actor = found
         case .none(let tombstone):
             if let answer = tombstone?.storedResponse(to: request.request) { return request.reply(answer) }
@@ -176,7 +181,7 @@ extension Shard {
         let address = request.request.target
         _ = try kind(address)
         try checkBacklog(for: request)
-        switch try partition.actors.find(address) {
+        switch try partition.actors.find(address, isAbsent: request.isTargetAbsent) {
         case .actor(let found):
             if found.lifecycle.isLeaving { return found.slot.queue.block(request) }
             try found.replyToCreation(request, mustBeNew: mustBeNew)

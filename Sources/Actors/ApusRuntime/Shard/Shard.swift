@@ -184,7 +184,7 @@ final class Shard: @unchecked Sendable {
                 } else if let timer = ComponentTimer(rawValue: key.actor.rawValue) {
                     timer.fire(in: partition)
                 } else {
-                    partition.actors.wake(key.actor)
+                    partition.loader.wake(key.actor)
                 }
             }
         }

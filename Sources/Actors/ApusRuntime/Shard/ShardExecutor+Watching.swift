@@ -118,7 +118,8 @@ extension ShardExecutor {
             else { return nil }
             detachedThreads[number] = DetachedThread(
                 thread: thread, userCode: currentCall.userCode, isTurn: currentCall.isTurn,
-                place: currentCall.description, detachedAt: now)
+                place: currentCall.description, detachedAt: now,
+                earlierReadMicros: DetachedThread.readMicros(of: thread))
             if let marker = thread.pointee.marker {
                 let mark = currentCall.userCode.exitMark
                 _ = apus_marker_replace(
@@ -163,7 +164,7 @@ extension ShardExecutor {
         var slow: [DetachedThread] = []
         detachedThreads.withLock { detachedThreads in
             for (number, detached) in detachedThreads where !detached.hasReturned {
-                let held = now - min(now, detached.detachedAt)
+                let held = detached.heldMicros(at: now)
                 if apus_thread_has_trapped(detached.thread) {
                     // The signal handler has suspended the thread permanently.
                     detachedThreads[number] = nil

@@ -348,6 +348,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     func runThread(_ spare: SpareThread) {
         guard let thread = apus_thread_register() else { return }
         apus_thread_keep_reserve(thread)
+        thread.pointee.read_clock = ReadClock.current.address
         exits?.attach(thread)
         while spareThreads.waitForOwnership(spare) {
             thread.pointee.shard = UnsafeRawPointer(identity)

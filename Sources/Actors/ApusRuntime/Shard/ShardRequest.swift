@@ -16,6 +16,8 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     let isStoredCall: Bool
     /// Whether the stored call has no caller that could retry it after `outbox.full` or `queue.full`.
     var isOneWay: Bool = false
+    /// Whether `ActorLoader` has just found no row at the target's address, which saves a second lookup.
+    var isTargetAbsent: Bool = false
     private var replyHandler: (@Sendable (Result<ActorReply, ActorError>) -> Void)?
     /// The partition that is processing the request. Set by `begin(in:)`, and cleared after the reply.
     private(set) var ownedPartition: OwnedPartition?

@@ -83,9 +83,11 @@ final class ActorDirectory {
     // MARK: Loading
 
     /// Returns the actor, and loads it if necessary. The actor may be in a turn, including its creation.
-    func find(_ address: ActorAddress) throws -> LookupResult {
+    /// - Parameter isAbsent: Whether the caller knows that the state store has no row at the address.
+    func find(_ address: ActorAddress, isAbsent: Bool = false) throws -> LookupResult {
         if let actor = occupant(of: address) { return .actor(actor) }
         guard partition.isServing else { throw ActorError.notOwner }
+        if isAbsent { return .none(nil) }
         guard let stored = try shard.store.actor(at: address, in: partition.id) else { return .none(nil) }
         if stored.isTombstone { return .none(try tombstone(stored)) }
         return .actor(try activate(stored))
@@ -102,7 +104,7 @@ final class ActorDirectory {
     /// Loads an actor whose timer has fired, or deletes its expired tombstone.
     func wake(_ id: ActorID) {
         partition.markWoken(id)
-        guard !shard.isStopping else { return }
+        guard !shard.isStopping, self[id] == nil else { return }
         do {
             guard let stored = try shard.store.actor(id, in: partition.id),
                 occupant(of: stored.address) == nil
@@ -232,6 +234,8 @@ final class ActorDirectory {
         slot.actor = actor
         if let vacant = slots.updateValue(slot, forKey: slot.address) {
             slot.queue.takeRequests(from: vacant.queue)
+            // Requests that waited for a prefetch must precede those that find the actor in memory.
+            partition.dispatcher.unblock(slot)
         }
         shard.liveActors.insert(slot)
     }

@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 
@@ -29,6 +30,13 @@ final class Dispatcher {
         }
         if partition.actors.makeSlot(at: address).queue.append(request) { drain(address) }
         return true
+    }
+
+    /// Whether a message would overtake an earlier call of its sender that is about to start.
+    func hasCall(before message: ActorMessage) -> Bool {
+        isBusy
+            && partition.actors.slot(at: message.target)?.queue.hasReadyOneWayCall(from: message.sender)
+                == true
     }
 
     /// Retries the requests that were queued because the actor was busy.

@@ -15,7 +15,8 @@ final class WaitQueue {
         var timeout: UInt64?
     }
 
-    /// Requests that arrived while the actor was busy. They are all older than those in `readyRequests`.
+    /// Requests that arrived while the actor was busy or its data was not cached. They are all older than
+    /// those in `readyRequests`.
     private var blockedRequests: [ShardRequest] = []
     /// Requests that start as soon as the partition is served.
     private var readyRequests = Deque<ShardRequest>()
@@ -77,6 +78,10 @@ final class WaitQueue {
     func next() -> ShardRequest? {
         isDraining = !readyRequests.isEmpty
         return readyRequests.popFirst()
+    }
+
+    func hasReadyOneWayCall(from sender: ActorAddress) -> Bool {
+        readyRequests.contains { $0.isOneWay && $0.sender == sender }
     }
 
     func failUnstarted(_ error: ActorError) {

@@ -1,3 +1,4 @@
+import ApusStorage
 import CApusTraps
 import Synchronization
 
@@ -12,12 +13,25 @@ struct DetachedThread: @unchecked Sendable {
     let place: String
     /// When the thread was detached, in microseconds of `RunningClock`.
     let detachedAt: UInt64
+    /// The thread's `ReadClock` at that time.
+    let earlierReadMicros: UInt64
     /// Whether the code was abandoned. If it returns after all, its result is ignored.
     private(set) var wasAbandoned = false
     /// Whether the turn has returned, and the thread is only waiting to regain the executor.
     var hasReturned: Bool = false
     var memoryGrowth: MemoryGrowth = MemoryGrowth()
     var deadlockCheck = SuspectedDeadlock()
+
+    static func readMicros(of thread: UnsafeMutablePointer<apus_actor_thread>) -> UInt64 {
+        thread.pointee.read_clock.map { ReadClock(address: $0).micros } ?? 0
+    }
+
+    /// Returns how long the code has held the thread, without its waits for stored data (D232).
+    func heldMicros(at now: UInt64) -> UInt64 {
+        let excusedUntil =
+            detachedAt + max(Self.readMicros(of: thread), earlierReadMicros) - earlierReadMicros
+        return now - min(now, excusedUntil)
+    }
 
     /// Abandons the code, whose thread loses its priority if it computes, and never runs other code (D57).
     mutating func abandon() {

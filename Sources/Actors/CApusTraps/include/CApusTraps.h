@@ -34,6 +34,8 @@ struct apus_actor_thread {
     const char *name;
     /// Whether the trapped code was isolated to a Swift actor, which then never runs another job.
     bool holds_swift_actor;
+    /// The address of the `ReadClock` of a shard's thread; NULL for other threads.
+    const void *read_clock;
 };
 
 /// Sets whether `apus_traps_install` may install signal handlers. Installed handlers are not removed.

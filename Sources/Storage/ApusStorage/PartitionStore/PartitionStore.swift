@@ -21,7 +21,7 @@ package final class PartitionStore: Sendable {
     let snapshots: SnapshotResources
     let failureLatch: FailureLatch
     let lock: DirectoryLock
-    let isStepped: Bool
+    package let isStepped: Bool
     /// Whether `open` created an empty deployment, instead of opening or restoring one.
     package let isNew: Bool
     let lifecycle: Mutex<Lifecycle>
@@ -269,7 +269,7 @@ package final class PartitionStore: Sendable {
         } ?? []
     }
 
-    private func read<Result: Sendable>(
+    func read<Result: Sendable>(
         _ partition: PartitionID, _ body: (StateFile) throws(StoreError) -> Result?
     ) throws(StoreError) -> Result? {
         defer { applier.storeSet.closeIdle() }

@@ -112,6 +112,8 @@ package final class Statement {
 
     package func integer(at column: Int32) -> Int64 { sqlite3_column_int64(handle, column) }
 
+    func byteCount(at column: Int32) -> Int { Int(sqlite3_column_bytes(handle, column)) }
+
     package func isNull(at column: Int32) -> Bool { sqlite3_column_type(handle, column) == SQLITE_NULL }
 
     /// A copy of the column's bytes; empty for NULL.

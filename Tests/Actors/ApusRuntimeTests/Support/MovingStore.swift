@@ -27,6 +27,8 @@ final class MovingStore: HostStore {
         var holdsApplying = false
         var holdsServing = false
         var isReadable = true
+        var prefetcher: (any Prefetcher)?
+        var onActorRead: (@Sendable (ActorAddress) -> Void)?
         var confirmation = Confirmation.yes
         var pendingConfirmations: [@Sendable (Bool) -> Void] = []
         /// The number of records appended after their epoch had ended.
@@ -52,6 +54,14 @@ final class MovingStore: HostStore {
             return live.partitions.keys.sorted()
         }
         for partition in partitions { commit(partition) }
+    }
+
+    /// Simulates a page cache from the next epoch on. `onRead` receives each actor that the host reads.
+    func setPrefetcher(_ prefetcher: any Prefetcher, onRead: @escaping @Sendable (ActorAddress) -> Void) {
+        lockedState.withLock { live in
+            live.prefetcher = prefetcher
+            live.onActorRead = onRead
+        }
     }
 
     func setReadable(_ isReadable: Bool) { lockedState.withLock { $0.isReadable = isReadable } }
@@ -213,10 +223,13 @@ final class MovingStore: HostStore {
     }
     func requestApply(_ partitions: [PartitionID]) { lockedState.withLock { $0.applyRequests += partitions } }
     func actor(at address: ActorAddress, in partition: PartitionID) -> StoredActor? {
-        base.actor(at: address, in: partition)
+        lockedState.withLock { $0.onActorRead }?(address)
+        return base.actor(at: address, in: partition)
     }
     func actor(_ id: ActorID, in partition: PartitionID) throws(StoreError) -> StoredActor? {
-        try readableStore().actor(id, in: partition)
+        let stored = try readableStore().actor(id, in: partition)
+        if let stored { lockedState.withLock { $0.onActorRead }?(stored.address) }
+        return stored
     }
     func items(
         of actor: ActorID, in partition: PartitionID, space: ItemSpace
@@ -229,6 +242,7 @@ final class MovingStore: HostStore {
     func actors(in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?) -> [StoredActor] {
         base.actors(in: partition, kind: kind, limit: limit, after: after)
     }
+    func makePrefetcher() -> (any Prefetcher)? { lockedState.withLock { $0.prefetcher } }
     func close() {}
 
     private func readableStore() throws(StoreError) -> MemoryStore {

@@ -106,7 +106,7 @@ extension DatabaseConnection {
             { context in
                 guard let connection = DatabaseConnection.fromContext(context) else { return 0 }
                 if connection.isCancelled?() == true { return 1 }
-                return connection.deadline.map(RunningClock.shared.hasReached) == true ? 1 : 0
+                return connection.deadline?.isReached == true ? 1 : 0
             }, context)
         sqlite3_limit(handle, SQLITE_LIMIT_LENGTH, Int32(clamping: limits.valueBytesMax))
     }

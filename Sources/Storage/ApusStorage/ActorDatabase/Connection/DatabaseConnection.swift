@@ -20,8 +20,8 @@ final class DatabaseConnection {
     var failure: DatabaseError?
     /// Whether a statement created a temporary object, which must not outlive the transaction.
     var hasTemporaryObjects = false
-    /// When the running statement times out, in microseconds of `RunningClock`.
-    var deadline: UInt64?
+    /// When the running statement times out.
+    var deadline: StatementDeadline?
     var isCancelled: (@Sendable () -> Bool)?
     /// Whether a `ScriptSession` is running.
     var isInScript = false

@@ -44,7 +44,7 @@ struct StatementRun {
     consuming func perform(_ row: (SQLRow) -> Void) throws(DatabaseError) -> StatementResult {
         if let problem = sql.bindingError { throw error(.value, problem) }
         let connection = connection
-        connection.deadline = connection.limits.statementTimeout.map(RunningClock.shared.deadline)
+        connection.deadline = connection.limits.statementTimeout.map(StatementDeadline.init)
         connection.budget.pointee.is_exceeded = 0
         let outerBudget = apus_memory_budget_swap(connection.budget)
         defer {

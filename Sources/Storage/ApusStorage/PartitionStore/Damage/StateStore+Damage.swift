@@ -14,7 +14,7 @@ extension StateStore {
 
     /// Takes the state store out of service if `error` reports damage, and returns the error for the caller.
     func isolate(_ error: StoreError, _ contents: inout Contents) -> StoreError {
-        guard case .damaged(_, let detail) = error else { return error }
+        guard case .damaged(_, let detail) = error, !CachedReads.hasMissed else { return error }
         sharedUsage.damage.add(partition, reason: detail)
         assessDamage(&contents)
         closeAfterFailure(&contents)

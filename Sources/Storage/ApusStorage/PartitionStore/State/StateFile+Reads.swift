@@ -6,8 +6,9 @@ extension StateFile {
     /// row.
     private static let headColumns = "id, kind, key, created, wake, run, NULL, NULL"
 
-    private static let selectActorSQL = "SELECT \(columns) FROM actor WHERE kind = ?1 AND key = ?2"
-    private static let selectItemsSQL =
+    static let selectActorSQL = "SELECT \(columns) FROM actor WHERE kind = ?1 AND key = ?2"
+    static let selectActorByIDSQL: String = "SELECT \(columns) FROM actor WHERE id = ?1"
+    static let selectItemsSQL =
         "SELECT id, body FROM item WHERE actor = ?1 AND space = ?2 AND id >= ?3 ORDER BY id"
 
     /// Precompiles the two statements that load an actor, so that no request waits for their compilation.
@@ -29,7 +30,7 @@ extension StateFile {
 
     func actor(_ id: ActorID) throws(StoreError) -> StoredActor? {
         let row = try mappingErrors { () throws(SQLiteError) in
-            let row = try connection.statement("SELECT \(Self.columns) FROM actor WHERE id = ?1")
+            let row = try connection.statement(Self.selectActorByIDSQL)
             try row.bind(Int64(bitPattern: id.rawValue), at: 1)
             return row
         }

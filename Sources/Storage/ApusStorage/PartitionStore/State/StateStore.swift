@@ -316,7 +316,7 @@ final class StateStore: Sendable {
     func access<Result: Sendable>(
         _ body: (inout Contents) throws(StoreError) -> Result
     ) throws(StoreError) -> Result {
-        try contents.withLock { (contents) throws(StoreError) in
+        try contents.withDiskLock { (contents) throws(StoreError) in
             if let reason = sharedUsage.damage.reason(for: partition) {
                 throw .partitionDamaged(partition, detail: reason)
             }
@@ -417,6 +417,7 @@ final class StateStore: Sendable {
         guard !contents.isShutDown else { throw .closed }
         guard contents.isPresent else { return nil }
         if contents.file == nil {
+            try CachedReads.checkMayWait()
             contents.lock = nil
             try requireFile()
             let file = try StateFile(path: path, what: errorSubject)

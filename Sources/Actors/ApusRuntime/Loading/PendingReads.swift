@@ -1,0 +1,24 @@
+import Synchronization
+
+/// The prefetches that a shard waits for. A disk that stops responding does not block the shard, so the
+/// node's health check detects it here.
+final class PendingReads: Sendable {
+    /// How long a prefetch may take, including its wait for a reader, before the node is unhealthy.
+    static let stalledMicros: UInt64 = 30_000_000
+
+    /// The start times, in microseconds of `RunningClock`, oldest first.
+    private let startTimes: Mutex<[UInt64]> = Mutex([])
+
+    func add(startedAt time: UInt64) { startTimes.withLock { $0.append(time) } }
+
+    func remove(startedAt time: UInt64) {
+        startTimes.withLock { times in
+            if let index = times.firstIndex(of: time) { times.remove(at: index) }
+        }
+    }
+
+    func isStalled(at now: UInt64) -> Bool {
+        guard let oldest = startTimes.withLock({ $0.first }) else { return false }
+        return now > oldest + Self.stalledMicros
+    }
+}
