@@ -102,6 +102,8 @@ package struct HostSettings: Sendable {
     package var latencyObserver: LatencyMetric.Observer?
     /// Receives the decisions that committed turns have recorded with `Turn.audit`.
     package var audit: (@Sendable (_ decision: String, _ person: String, ActorAddress) -> Void)?
+    /// Whether all stored data counts as uncached, so that every load uses a reader. Only tests set this.
+    package var simulatesColdCache: Bool = false
     /// The enforced invariants. Only tests change this.
     package var rules = HostRules.all
 

@@ -31,6 +31,7 @@ final class ActorLoader {
     private let partitionID: PartitionID
     /// Nil for a store whose reads never wait.
     private let prefetcher: (any Prefetcher)?
+    private let simulatesColdCache: Bool
     private var phase: Phase = .idle
     /// The waiters that have a caller. They alternate with `wakes`, so a burst of timers delays a request by
     /// only one load.
@@ -44,6 +45,7 @@ final class ActorLoader {
         self.partition = partition
         partitionID = partition.id
         prefetcher = partition.shard.store.makePrefetcher()
+        simulatesColdCache = partition.shard.settings.simulatesColdCache && prefetcher != nil
     }
 
     var isBusy: Bool {
@@ -160,6 +162,7 @@ final class ActorLoader {
         switch phase {
         case .prefetching: .uncached
         case .resuming(let cached) where cached.includes(footprint): .cached
+        case _ where simulatesColdCache: .uncached
         case .idle, .resuming: prefetcher?.residency(of: footprint, in: partitionID) ?? .cached
         }
     }

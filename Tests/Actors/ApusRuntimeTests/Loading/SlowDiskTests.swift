@@ -20,7 +20,7 @@ struct SlowDiskTests {
         struct Actions: Declarations {
             let ping = Query<Int> { _ in 1 }
             let scan = Action<NoInput, NoOutput> { (turn, _) -> Void in
-                _ = try turn.database.execute("UPDATE entry SET body = substr(body, 2)")
+                _ = try turn.db.execute("UPDATE entry SET body = substr(body, 2)")
             }
         }
         var options: ActorOptions { ActorOptions(turnTimeout: .seconds(1)) }

@@ -176,6 +176,8 @@ final class Deployment {
 
     private func launch(_ slot: Slot, _ client: ServiceClient) async throws -> Process {
         var settings = HostSettings(shards: 2, idleOverride: idleTimeout, stepStopTimeout: .zero)
+        // Load through readers after two of every three launches.
+        settings.simulatesColdCache = registry == nil && !launchCount.isMultiple(of: 3)
         if splitsDatabaseChanges { settings.stagedPagesPerRecord = 1 }
         // Keep only the first waiting step in memory, so that short queues exercise paging.
         settings.residentWaitersMax = 1
