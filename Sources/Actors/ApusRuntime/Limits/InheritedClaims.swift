@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusBase
 import DequeModule
 

@@ -25,6 +25,7 @@ typedef struct {
 /// A database has checksums if its header has either value above, so one flipped bit cannot disable them.
 /// Other databases pass through unchanged. The VFS has no shared memory, so it needs
 /// `locking_mode=EXCLUSIVE`. Do not use `synchronous=FULL`, with which SQLite may write a page in two parts.
+/// `reads.h` controls whether its reads wait for the disk.
 const char *apus_verify_vfs(void);
 
 /// Writes the trailer of a 4 KiB page. Page numbers start at 1.
