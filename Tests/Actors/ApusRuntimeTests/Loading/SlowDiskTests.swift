@@ -2,6 +2,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 import Foundation
+import Synchronization
 import TestSupport
 import Testing
 import WorkflowTrials

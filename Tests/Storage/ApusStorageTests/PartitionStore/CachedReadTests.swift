@@ -25,7 +25,6 @@ import Testing
     func missesAreHarmless() throws {
         let node = try ModeledStore(scratch.subpath("data"))
         var random = SplitMix64(seed: 1)
-        var misses = 0
         for round in 0..<120 {
             try node.write("k\(random.next() % 30)", in: 0, bytes: Int.random(in: 1...60_000, using: &random))
             if round.isMultiple(of: 3) { evict(from: Int(random.next() % 50) * 4_096) }
@@ -34,13 +33,11 @@ import Testing
                 let result = CachedReads.attempt {
                     Result { try node.store.actor(at: address("A", key), in: partition)?.state }
                 }
-                if result == nil { misses += 1 }
                 guard let result else { continue }
                 let isRight = try result.get() == node.model[0][key]
                 #expect(isRight, "round \(round)")
             }
         }
-        print("MISSES", misses)
         node.expectNoWrongRead("after misses")
         #expect(node.store.damage.isEmpty)
     }
