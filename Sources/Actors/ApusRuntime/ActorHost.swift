@@ -189,8 +189,7 @@ package final class ActorHost: ActorService {
 
     /// An error if a shard or a read is blocked. The node is then unhealthy even if it accepts connections.
     package var healthProblem: ActorError? {
-        let now = shards[0].executor.runningClock.micros
-        if shards.contains(where: { $0.partitions.pendingReads.isStalled(at: now) }) {
+        if shards.contains(where: { $0.partitions.pendingReads.isStalled(on: $0.executor) }) {
             return ActorError(.nodeStandstill, "a read from the data directory is blocked; check the disk")
         }
         guard

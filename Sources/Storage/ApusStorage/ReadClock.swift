@@ -12,4 +12,6 @@ package struct ReadClock {
 
     /// The total time in microseconds, including a wait in progress.
     package var micros: UInt64 { apus_read_clock_micros(address) }
+    /// The duration of the wait in progress, in microseconds; 0 if there is none.
+    package var pendingMicros: UInt64 { apus_read_clock_pending_micros(address) }
 }

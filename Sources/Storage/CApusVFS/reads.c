@@ -27,9 +27,15 @@ bool apus_cached_reads_reject_wait(void) {
 
 bool apus_cached_reads_have_missed(void) { return mode == missed; }
 
-/// The thread's total wait in nanoseconds. During a wait, the start time is subtracted, which makes the value
-/// negative. One word thus gives other threads a consistent reading.
-static __thread int64_t waited_nanos;
+typedef struct {
+    /// The total of all waits. During a wait, its start time is subtracted, which makes the value negative.
+    /// One word thus gives other threads a consistent reading.
+    int64_t total_nanos;
+    /// The start time of the wait in progress, or 0.
+    int64_t start_nanos;
+} read_clock;
+
+static __thread read_clock own_clock;
 
 static int64_t now_nanos(void) {
     struct timespec time;
@@ -37,20 +43,28 @@ static int64_t now_nanos(void) {
     return (int64_t)time.tv_sec * 1000000000 + time.tv_nsec;
 }
 
-const void *apus_read_clock_current(void) { return &waited_nanos; }
+const void *apus_read_clock_current(void) { return &own_clock; }
 
 void apus_read_clock_start(void) {
-    __atomic_store_n(&waited_nanos, waited_nanos - now_nanos(), __ATOMIC_RELAXED);
+    int64_t now = now_nanos();
+    __atomic_store_n(&own_clock.total_nanos, own_clock.total_nanos - now, __ATOMIC_RELAXED);
+    __atomic_store_n(&own_clock.start_nanos, now, __ATOMIC_RELAXED);
 }
 
 void apus_read_clock_stop(void) {
-    __atomic_store_n(&waited_nanos, waited_nanos + now_nanos(), __ATOMIC_RELAXED);
+    __atomic_store_n(&own_clock.total_nanos, own_clock.total_nanos + now_nanos(), __ATOMIC_RELAXED);
+    __atomic_store_n(&own_clock.start_nanos, 0, __ATOMIC_RELAXED);
 }
 
 uint64_t apus_read_clock_micros(const void *clock) {
-    int64_t nanos = __atomic_load_n((const int64_t *)clock, __ATOMIC_RELAXED);
+    int64_t nanos = __atomic_load_n(&((const read_clock *)clock)->total_nanos, __ATOMIC_RELAXED);
     if (nanos < 0) nanos += now_nanos();
     return (uint64_t)nanos / 1000;
+}
+
+uint64_t apus_read_clock_pending_micros(const void *clock) {
+    int64_t start = __atomic_load_n(&((const read_clock *)clock)->start_nanos, __ATOMIC_RELAXED);
+    return start == 0 ? 0 : (uint64_t)(now_nanos() - start) / 1000;
 }
 
 typedef ssize_t (*pread_call)(int descriptor, void *into, size_t count, off_t offset);

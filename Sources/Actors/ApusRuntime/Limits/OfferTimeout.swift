@@ -17,5 +17,7 @@ struct OfferTimeout {
         start = now
     }
 
+    mutating func extend(byMicros micros: UInt64) { start = Timestamp(rawValue: start.rawValue + micros) }
+
     func hasExpired(at now: Timestamp) -> Bool { now >= start + Self.duration }
 }

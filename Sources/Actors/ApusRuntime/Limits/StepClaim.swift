@@ -70,9 +70,10 @@ final class StepClaim {
         guard partition.actors[record.actor] == nil else { return false }
         guard partition.loader.mustWait(for: .wake(record.actor)) else { return false }
         awaitsPrefetch = true
+        let start = partition.shard.reading.monotonic
         partition.loader.wait(for: .wake(record.actor)) { [self] in
             awaitsPrefetch = false
-            offerTimeout = OfferTimeout(startingAt: partition.shard.reading.wall)
+            offerTimeout.extend(byMicros: partition.shard.reading.monotonic - start)
             partition.claims.deliverSoon(self)
         }
         return true

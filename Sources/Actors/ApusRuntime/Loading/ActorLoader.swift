@@ -100,7 +100,7 @@ final class ActorLoader {
         // `Inbox` has waited for the target of a stored call. Another wait would let later messages overtake.
         guard !request.isStoredCall else { return false }
         if let slot, slot.queue.hasBlockedRequests {
-            slot.queue.block(request)
+            block(request, behind: slot.queue)
             return true
         }
         guard let footprint = footprint(of: request) else { return false }
@@ -142,6 +142,15 @@ final class ActorLoader {
         }
     }
 
+    private func block(_ request: ShardRequest, behind queue: WaitQueue) {
+        if queue.blockedCount < partition.shard.settings.waitersMax {
+            queue.block(request)
+        } else {
+            request.reply(.failure(.overloaded))
+        }
+        queue.expire(at: partition.shard.reading.monotonic)
+    }
+
     private func block(_ request: ShardRequest, until footprint: Footprint) {
         guard !isFull else {
             request.reply(.failure(.overloaded))
@@ -159,7 +168,7 @@ final class ActorLoader {
 
     // MARK: Prefetching
 
-    private func residency(of footprint: Footprint) -> Residency {
+    func residency(of footprint: Footprint) -> Residency {
         switch phase {
         case .prefetching: .uncached
         case .resuming(let cached) where cached.includes(footprint): .cached

@@ -36,7 +36,8 @@ final class DiskPrefetcher: Prefetcher {
     private func read(_ footprint: Footprint, in partition: PartitionID) throws -> Residency {
         switch footprint {
         case .summary(let address):
-            guard try base.prefetchActor(at: address, in: partition) != nil else { return .absent }
+            guard let actor = try base.prefetchActor(at: address, in: partition) else { return .absent }
+            if actor.largeSpaces.contains(.stateEdit) { try base.prefetchItems(of: actor.id, in: partition, space: .stateEdit) }
         case .activation(let address):
             guard let actor = try base.prefetchActor(at: address, in: partition) else { return .absent }
             try readLargeSpaces(of: actor, in: partition)
@@ -65,7 +66,7 @@ final class DiskPrefetcher: Prefetcher {
             switch space {
             case .history where run?.status.hasEnded == true: break
             case .message where hasPagedMailbox: break
-            case .history, .message, .event, .schedule, .connection, .actionTurn:
+            case .stateEdit, .history, .message, .event, .schedule, .connection, .actionTurn:
                 try base.prefetchItems(of: actor.id, in: partition, space: space)
             case .deduplication:
                 let bytesMax = run?.status == .destroyed ? .max : Self.deduplicationBytesMax

@@ -1,3 +1,4 @@
+import ApusStorage
 import Synchronization
 
 /// The prefetches that a shard waits for. A disk that stops responding does not block the shard, so the
@@ -17,8 +18,10 @@ final class PendingReads: Sendable {
         }
     }
 
-    func isStalled(at now: UInt64) -> Bool {
+    /// Whether a prefetch, or a read by the shard's user code, has exceeded `stalledMicros`.
+    func isStalled(on executor: ShardExecutor) -> Bool {
+        if executor.pendingReadMicros > Self.stalledMicros { return true }
         guard let oldest = startTimes.withLock({ $0.first }) else { return false }
-        return now > oldest + Self.stalledMicros
+        return executor.runningClock.micros > oldest + Self.stalledMicros
     }
 }

@@ -134,13 +134,15 @@ final class Inbox {
         }
         if partition.dispatcher.hasCall(before: message) { return .behindCall }
         let footprint = Footprint.activation(message.target)
-        if partition.actors.occupant(of: message.target) == nil, partition.loader.mustWait(for: footprint) {
+        let isAwake = partition.actors.occupant(of: message.target) != nil
+        let residency = isAwake ? .cached : partition.loader.residency(of: footprint)
+        if residency == .uncached {
             return partition.loader.isFull ? .failed : .uncached(footprint)
         }
         do {
             return message.isResponse
                 ? try receiveResponse(message, place)
-                : try receiveRequest(message, place)
+                : try receiveRequest(message, place, isAbsent: residency == .absent)
         } catch let error as ActorError {
             if error == .storeUnavailable || error == .heldAfterExit { return .failed }
             // If `onCreate` failed because the outbox is full, leave the message with its sender for
@@ -185,7 +187,7 @@ final class Inbox {
 
     // MARK: Requests
 
-    private func receiveRequest(_ message: ActorMessage, _ place: InboxPosition) throws -> DeliveryOutcome {
+    private func receiveRequest(_ message: ActorMessage, _ place: InboxPosition, isAbsent: Bool) throws -> DeliveryOutcome {
         let address = message.target
         let kind = try shard.kind(address)
         if waitsForBacklog(message, place) { return .held }
@@ -211,7 +213,7 @@ final class Inbox {
         case .send, .answer, .returned: break
         }
         let actor: LiveActor
-        switch try partition.actors.find(address) {
+        switch try partition.actors.find(address, isAbsent: isAbsent) {
         case .actor(let found): actor = found
         case .none(let tombstone):
             if message.destroysTarget || tombstone?.hasReceived(message) == true {

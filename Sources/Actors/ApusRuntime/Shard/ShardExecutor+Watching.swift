@@ -79,6 +79,9 @@ extension ShardExecutor {
         return true
     }
 
+    /// The longest time for which user code has waited for its current read, in microseconds.
+    var pendingReadMicros: UInt64 { detachedThreads.withLock { $0.values.map(\.pendingReadMicros).max() ?? 0 } }
+
     private var owningThread: UnsafeMutablePointer<apus_actor_thread>? {
         UnsafeMutablePointer(bitPattern: ownerThread.load(ordering: .acquiring))
     }
@@ -164,7 +167,7 @@ extension ShardExecutor {
         var slow: [DetachedThread] = []
         detachedThreads.withLock { detachedThreads in
             for (number, detached) in detachedThreads where !detached.hasReturned {
-                let held = detached.heldMicros(at: now)
+                let held = now - min(now, detached.detachedAt)
                 if apus_thread_has_trapped(detached.thread) {
                     // The signal handler has suspended the thread permanently.
                     detachedThreads[number] = nil
@@ -175,7 +178,7 @@ extension ShardExecutor {
                     lost.append((detached, .trapped(trap)))
                 } else if !detached.wasAbandoned,
                     let limit = detached.userCode.blockingTimeLimit(isTurn: detached.isTurn),
-                    held > UInt64(clamping: limit.wholeMicroseconds)
+                    detached.heldMicros(at: now) > UInt64(clamping: limit.wholeMicroseconds)
                 {
                     let isVictim = detachedThreads[number]?.deadlockCheck.examine(
                         detached.thread, initialTrapCount: initialTrapCount, now: now)

@@ -38,6 +38,7 @@ final class WaitQueue {
 
     var hasBlockedRequests: Bool { !blockedRequests.isEmpty }
     var senderCount: Int { senders?.count ?? 0 }
+    var blockedCount: Int { blockedRequests.count }
     var readyCount: Int { readyRequests.count }
     /// Whether any request is waiting, in which case the slot must be kept even if the actor is not in
     /// memory.

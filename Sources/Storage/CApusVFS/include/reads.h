@@ -21,6 +21,8 @@ void apus_read_clock_start(void);
 void apus_read_clock_stop(void);
 /// Returns the total time of a clock, including a wait in progress. Any thread may call this.
 uint64_t apus_read_clock_micros(const void *clock);
+/// Returns the time of the wait in progress, or 0 if there is none.
+uint64_t apus_read_clock_pending_micros(const void *clock);
 
 /// Prepares SQLite for restricted reads. Call it once.
 void apus_reads_install(void);

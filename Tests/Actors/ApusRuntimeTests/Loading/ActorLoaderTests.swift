@@ -176,11 +176,12 @@ struct ActorLoaderTests {
         let write = ActorRequest.Operation.action("write", input: Payload("2"))
         try cold.node.submit("2", write, key: cold.keys[1], kind: "diary", timeLeftMillis: 500)
         try cold.write(3, to: 2)
+        try cold.write(4, to: 1)
         cold.runUntilIdle()
         cold.advance(seconds: 1)
         cold.completeAllReads()
         let late = ActorError.deadlineExceeded
-        #expect(cold.node.replies.all == ["3: node.overloaded", "2: \(late.group).\(late.code)"])
+        #expect(cold.node.replies.all == ["3: node.overloaded", "4: node.overloaded", "2: \(late.group).\(late.code)"])
         for actor in 0..<3 { #expect(try cold.storedState(of: actor).written.isEmpty) }
     }
 

@@ -75,10 +75,9 @@ struct SlowDiskTests {
         async let scan: Void = call("scan", of: "reading", on: host)
         let executor = host.shards[0].executor
         #expect(await eventually { executor.detachedThreads.withLock { !$0.isEmpty } })
-        try await Task.sleep(for: .milliseconds(1_500))
         try await call("ping", of: "awake", on: host)
         #expect(!store.isAvailable(Self.partition))
-        #expect(executor.detachedThreads.withLock { !$0.isEmpty })
+        #expect(await eventually { executor.pendingReadMicros > 1_200_000 })
         gate.signal()
         try await load
         try await scan

@@ -21,6 +21,8 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
     private let finishSignal = DispatchSemaphore(value: 0)
     private var pages: CapturedPages?
     private var threadID: Int64?
+    /// How long the worker has waited for stored pages, which extends its deadline (D232).
+    private var readMicros: UInt64 = 0
     private var outcome: Result<DatabaseDocuments.Result, DatabaseError>?
 
     init(of pages: CapturedPages) { self.pages = pages }
@@ -49,7 +51,7 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
         worker.start()
         let deadline = RunningClock.shared.deadline(after: time + Self.gracePeriod)
         while finishSignal.wait(timeout: .now() + 0.05) == .timedOut,
-            !RunningClock.shared.hasReached(deadline)
+            !RunningClock.shared.hasReached(deadline + lock.withLock { readMicros })
         {}
         let result = lock.withLock {
             pages = nil
@@ -81,6 +83,7 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
     private func withPages<Value>(_ body: (CapturedPages) throws -> Value) throws -> Value {
         try lock.withLock {
             guard let pages else { throw DatabaseError(.ended, "the query was abandoned") }
+            defer { readMicros = ReadClock.current.micros }
             return try body(pages)
         }
     }

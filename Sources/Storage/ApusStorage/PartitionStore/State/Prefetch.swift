@@ -16,6 +16,8 @@ private struct Prefetch {
     /// The amount of each space that is read with an actor.
     private static let firstItemsMax: Int = 32
     private static let firstBytesMax: Int = 16 << 10
+    /// The amount of a large space after which other threads get the state store's lock.
+    private static let bytesPerLock: Int = 64 << 10
 
     let file: StateFile
 
@@ -32,16 +34,21 @@ private struct Prefetch {
         return try actor(in: row)
     }
 
+    /// Returns the identifier at which to continue, or nil after the last item of the space.
     func items(
-        of actor: ActorID, in space: ItemSpace, from first: [UInt8] = [], bytesMax: Int = .max
-    ) throws(SQLiteError) {
+        of actor: ActorID, in space: ItemSpace, from first: [UInt8], budget: inout Int
+    ) throws(SQLiteError) -> [UInt8]? {
         let rows = try file.connection.statement(StateFile.selectItemsSQL)
         defer { rows.reset() }
         try rows.bind(Int64(bitPattern: actor.rawValue), at: 1)
         try rows.bind(Int64(space.rawValue), at: 2)
         try rows.bind(copying: first, at: 3)
-        var bytes = 0
-        while bytes < bytesMax, try rows.step() { bytes += rows.byteCount(at: 0) + rows.byteCount(at: 1) }
+        let budgetAtEnd = max(0, budget - Self.bytesPerLock)
+        while try rows.step() {
+            budget -= rows.byteCount(at: 0) + rows.byteCount(at: 1)
+            if budget <= budgetAtEnd { return rows.blob(at: 0) + [0] }
+        }
+        return nil
     }
 
     private func actor(in row: Statement) throws(SQLiteError) -> PrefetchedActor? {
@@ -54,7 +61,6 @@ private struct Prefetch {
         // A search reads the neighbors' rows with which it compares its key. Searches for both ends of the
         // actor's range compare with the same neighbors as any search within the range.
         if !actor.usedSpaces.isEmpty { _ = try firstItems(of: &actor, fromSpace: Int64(UInt8.max)) }
-        if actor.largeSpaces.contains(.stateEdit) { try items(of: id, in: .stateEdit) }
         let header = try file.pageItems(from: PageItems.countID, through: PageItems.id(of: 1), of: id)
         if !header.isEmpty {
             _ = try file.pageItems(from: StagingMarker.id, through: StagingMarker.id, of: id)
@@ -93,7 +99,7 @@ private struct Prefetch {
 }
 
 extension PartitionStore {
-    /// Caches an actor's row and state, the header of its database, and the first items of each space.
+    /// Caches an actor's row, the header of its database, and the first items of each space.
     package func prefetchActor(
         at address: ActorAddress, in partition: PartitionID
     ) throws(StoreError) -> PrefetchedActor? {
@@ -111,8 +117,12 @@ extension PartitionStore {
         of actor: ActorID, in partition: PartitionID, space: ItemSpace, from first: [UInt8] = [],
         bytesMax: Int = .max
     ) throws(StoreError) {
-        try prefetch(in: partition) { (rows) throws(SQLiteError) in
-            try rows.items(of: actor, in: space, from: first, bytesMax: bytesMax)
+        var budget = bytesMax
+        var next: [UInt8]? = first
+        while let start = next, budget > 0 {
+            next = try prefetch(in: partition) { (rows) throws(SQLiteError) in
+                try rows.items(of: actor, in: space, from: start, budget: &budget)
+            }
         }
     }
 
