@@ -169,6 +169,7 @@ package final class MemberNode: Sendable {
         storage.raiseOpenStoreLimit(
             spareFiles: OpenFiles.raiseLimit() - settings.configuration.gateway.connectionsMax,
             memoryBytes: host.memoryBytesMax ?? host.memory.limitBytes)
+        storage.emptiesLogsOnClose = settings.configuration.ownsProcess
         storage.keepsBallast = settings.configuration.ownsProcess
         storage.diskReserveBytes = settings.configuration.diskReserveBytes
         return try PartitionStore.open(storage, holding: directory.lock)

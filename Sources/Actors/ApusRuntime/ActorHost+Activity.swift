@@ -64,6 +64,7 @@ extension Shard {
         activity.isBusy =
             busy != nil || isLoading || isDue || isStarting || partitions.hasUnprocessedWork
             || partitions.values.contains { $0.dispatcher.isBusy || $0.sweeper.isStepping }
+        if partitions.backgroundReads.isBusy { activity.isBusy = true }
         activity.runningStep = actors.lazy.flatMap(\.run.runningSteps).first?
             .describe(isTurn: false)
         activity.runningAttemptCount = actors.reduce(0) { $0 + $1.run.runningAttemptCount }

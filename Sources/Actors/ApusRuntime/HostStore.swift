@@ -62,6 +62,12 @@ package protocol HostStore: AnyObject, Sendable {
     func actorHeaders(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor]
+    /// Like `actor`, but omits the state and the input.
+    func actorHeader(_ id: ActorID, in partition: PartitionID) throws(StoreError) -> StoredActor?
+    /// Returns the next entries of a list, or nil if the store has no complete list. Callable from any thread.
+    func entries(
+        of list: SweepList, in partition: PartitionID, after last: SweepEntry?, limit: Int
+    ) throws(StoreError) -> [SweepEntry]?
     /// Returns the search index of a partition. Callable from any thread.
     func index(of partition: PartitionID) throws(StoreError) -> any PartitionIndex
     /// Returns a prefetcher, or nil if reads never wait for a disk.
@@ -121,6 +127,15 @@ extension HostStore {
     package var formatVersion: FormatVersion { .current }
     package var lostPartitions: [PartitionID] { [] }
     package func isLowOnDisk(_ partition: PartitionID) -> Bool { false }
+
+    package func actorHeader(_ id: ActorID, in partition: PartitionID) throws(StoreError) -> StoredActor? {
+        try actor(id, in: partition)
+    }
+
+    /// In-memory stores have no lists.
+    package func entries(
+        of list: SweepList, in partition: PartitionID, after last: SweepEntry?, limit: Int
+    ) throws(StoreError) -> [SweepEntry]? { nil }
 
     /// Reads all items after `from` and truncates the result, which is adequate for in-memory stores.
     package func items(

@@ -52,6 +52,14 @@ extension StoreOnDisk {
     ) throws(StoreError) -> [StoredActor] {
         try base.actors(in: partition, kind: kind, limit: limit, after: after)
     }
+    package func actorHeader(_ id: ActorID, in partition: PartitionID) throws(StoreError) -> StoredActor? {
+        try base.actorHeader(id, in: partition)
+    }
+    package func entries(
+        of list: SweepList, in partition: PartitionID, after last: SweepEntry?, limit: Int
+    ) throws(StoreError) -> [SweepEntry]? {
+        try base.entries(of: list, in: partition, after: last, limit: limit)
+    }
     package func index(of partition: PartitionID) throws(StoreError) -> any PartitionIndex {
         if let index = try base.index(of: partition) { return index }
         return try ScannedIndex(self, partition)

@@ -1,6 +1,7 @@
 import ApusActorCore
 import ApusBase
 import ApusProtocol
+import ApusStorage
 
 @testable import ApusRuntime
 

@@ -81,6 +81,8 @@ final class OwnedPartition: @unchecked Sendable {
     private(set) var hasServed = false
     /// Whether the stored inbox or outbox is unreadable. If so, messaging stops to prevent duplicates.
     private(set) var isMessagingDamaged = false
+    /// Whether a reader is still fetching the data that `catchUp` loads.
+    private var isReadingAhead: Bool = false
     /// Actors that were due at the takeover and have not been woken.
     private var overdueActors: Set<ActorID> = []
 
@@ -242,6 +244,23 @@ final class OwnedPartition: @unchecked Sendable {
 
     // MARK: Start and end of the epoch
 
+    /// Fetches the data of a takeover while the epoch's first record is being committed, so that the shard
+    /// does not wait for the disk once for each partition. A single node does this when it opens its store.
+    func readAhead() {
+        guard startPosition > .zero, shard.settings.steppedSeed == nil,
+            let store = shard.store as? any StoreOnDisk, store.identity.role == .member
+        else { return }
+        isReadingAhead = true
+        ReaderPool.shared.run { [shard, id, epoch] in
+            store.base.readAheadForTakeover(of: id)
+            shard.executor.post {
+                guard let partition = shard.partitions[id], partition.epoch == epoch else { return }
+                partition.isReadingAhead = false
+                partition.catchUp()
+            }
+        }
+    }
+
     func serve() {
         guard phase == .leading else { return }
         phase = .catchingUp
@@ -259,6 +278,7 @@ final class OwnedPartition: @unchecked Sendable {
     func catchUp() {
         guard phase == .catchingUp else { return }
         guard shard.store.readablePosition(of: id) >= startPosition else { return requestApply() }
+        guard !isReadingAhead else { return }
         // Check that the store is readable, and retry after a transient error. Timers and messages are loaded
         // only once per epoch, so a failed load would lose them.
         do {

@@ -29,6 +29,7 @@ final class PartitionTable {
     var readFailureThrottle = LogThrottle(every: .seconds(10))
     var lowDiskThrottle = LogThrottle(every: .seconds(60))
     let sweeps = SweepTimers()
+    let backgroundReads: BackgroundReads = BackgroundReads()
 
     init(on executor: ShardExecutor) { self.executor = executor }
 
@@ -57,6 +58,7 @@ final class PartitionTable {
                 while byID.count <= Int(id.rawValue) { byID.append(nil) }
                 remove(id)
                 byID[Int(id.rawValue)] = OwnedPartition(id: id, end: end, epoch: epoch, shard: shard)
+                self[id]?.readAhead()
             case .serve(let id, let epoch):
                 if let partition = self[id], partition.epoch == epoch { partition.serve() }
             case .committed(let id, let position):

@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusProtocol
+import ApusStorage
 
 /// Records when an actor was last used, and whether it is exempt from its kind's retention policy.
 ///

@@ -5,7 +5,7 @@ import ApusStorage
 import ApusWorkflowCore
 
 /// Computes when the hibernated actors of one kind in one partition expire.
-struct ExpiryRule {
+struct ExpiryRule: Sendable {
     let kind: any ActorKindDefinition
     /// When usage tracking began for this kind. No actor's retention period starts earlier.
     let trackingStart: UInt64
@@ -13,6 +13,16 @@ struct ExpiryRule {
     let store: any HostStore
 
     private var policy: RetentionPolicy { kind.retention }
+
+    /// The lists of all actors that the policy can delete, each with the period that follows an entry's time.
+    var lists: [(list: SweepList, period: Duration)] {
+        RunRecord.expiringStatuses.compactMap { status in
+            if policy.start == .endOfRun, let period = policy.period(after: status) {
+                return (.endOfRun(kind: kind.name, status), period)
+            }
+            return period(for: status).map { (.lastUse(kind: kind.name, status), $0) }
+        }
+    }
 
     /// Returns when the actor expires, in microseconds since 1970, or nil if it cannot expire in its current
     /// state.
@@ -22,18 +32,9 @@ struct ExpiryRule {
     func expiry(
         of actor: StoredActor, exactUntil horizon: UInt64 = .max, keptForEvents: () -> Void
     ) throws -> UInt64? {
-        guard let run = try actor.runRecord(), let period = period(for: run, WakeTime(stored: actor.wakeAt))
-        else { return nil }
-        func end(after time: UInt64) -> UInt64 { (Timestamp(rawValue: time) + period).rawValue }
-        var expiry = end(after: max(trackingStart, actor.createdAt, run.statusChangedAt))
+        guard let expiry = try endOfPeriod(of: actor, exactUntil: horizon) else { return nil }
         guard expiry <= horizon else { return expiry }
-        for item in try store.items(of: actor.id, in: partition, space: .retention) {
-            guard item.id == RetentionItem.lastUseID else { return nil }
-            guard policy.fixedExpiry(of: run) == nil else { continue }
-            expiry = max(expiry, end(after: try RetentionItem.decode(item.body)))
-        }
-        guard expiry <= horizon else { return expiry }
-        guard try !hasPendingWork(actor, run) else { return nil }
+        guard let run = try actor.runRecord(), try !hasPendingWork(actor, run) else { return nil }
         let storage = StoredMailbox(StoredItems(store: store, actor: actor.id, partition: partition))
         var release: UInt64? = 0
         try storage.forEachMessage { message in
@@ -47,17 +48,24 @@ struct ExpiryRule {
         return max(expiry, release)
     }
 
-    private func period(for run: RunRecord, _ wake: WakeTime) -> Duration? {
-        guard run.parking == nil, run.pendingCommand == nil, !wake.isNow, wake != .nextStart else {
-            return nil
+    /// Like `expiry`, but ignores pending work and unread messages.
+    func endOfPeriod(of actor: StoredActor, exactUntil horizon: UInt64) throws -> UInt64? {
+        guard let run = try actor.runRecord(), run.canExpire(wakingAt: WakeTime(stored: actor.wakeAt)),
+            let period = period(for: run.status)
+        else { return nil }
+        func end(after time: UInt64) -> UInt64 { (Timestamp(rawValue: time) + period).rawValue }
+        var expiry = end(after: max(trackingStart, actor.createdAt, run.statusChangedAt))
+        guard expiry <= horizon else { return expiry }
+        for item in try store.items(of: actor.id, in: partition, space: .retention) {
+            guard item.id == RetentionItem.lastUseID else { return nil }
+            guard policy.fixedExpiry(of: run) == nil else { continue }
+            expiry = max(expiry, end(after: try RetentionItem.decode(item.body)))
         }
-        switch run.status {
-        case .completed, .failed, .cancelled: return policy.period(after: run.status) ?? policy.idle
-        // A run with children never expires, because destroying its actor would cancel them.
-        case .waiting where wake == .never && run.children.isEmpty && run.startingChildren.isEmpty:
-            return policy.idle
-        default: return nil
-        }
+        return expiry
+    }
+
+    private func period(for status: StoredRunStatus) -> Duration? {
+        policy.period(after: status) ?? policy.idle
     }
 
     private func hasPendingWork(_ actor: StoredActor, _ run: RunRecord) throws -> Bool {

@@ -24,9 +24,8 @@ final class ExpirySweep {
     /// Rule changes that are deferred until the first actor exists, so that an empty partition needs no file.
     private var pendingRuleChanges: [TurnOperation] = []
     private var upcomingExpiries = TimerCore<ActorID>()
-    /// The kinds that remain to be scanned. The last element is being scanned now.
-    private var kindsToScan: [String] = []
-    private var cursor: ActorAddress?
+    /// The scan in progress.
+    private var scan: ExpiryScan?
     private var nextScan: UInt64?
     /// The earliest retry time of each actor whose destruction was postponed, for example because `onDestroy`
     /// failed.
@@ -40,7 +39,7 @@ final class ExpirySweep {
 
     /// When `step` next has work, in microseconds since 1970.
     var nextDueTime: UInt64? {
-        kindsToScan.isEmpty ? [nextScan, upcomingExpiries.nextDeadline()].compactMap { $0 }.min() : 0
+        scan == nil ? [nextScan, upcomingExpiries.nextDeadline()].compactMap { $0 }.min() : 0
     }
 
     private var now: Timestamp { partition.now(shard.reading) }
@@ -123,7 +122,7 @@ final class ExpirySweep {
     func scheduleExpiry(_ id: ActorID) {
         upcomingExpiries.cancel(id)
         do {
-            guard let actor = try shard.store.actor(id, in: partition.id),
+            guard let actor = try shard.store.actorHeader(id, in: partition.id),
                 let time = try expiry(of: actor, exactUntil: (now + Self.horizon).rawValue)
             else { return }
             schedule(id, at: time)
@@ -131,55 +130,92 @@ final class ExpirySweep {
     }
 
     private func schedule(_ id: ActorID, at time: UInt64) {
-        if time <= (now + Self.horizon).rawValue, upcomingExpiries.count < Self.upcomingMax {
+        // An overdue actor needs no room, because the next step removes it.
+        let hasRoom: Bool = upcomingExpiries.count < Self.upcomingMax || time <= now.rawValue
+        if hasRoom, time <= (now + Self.horizon).rawValue {
             upcomingExpiries.schedule(id, at: time)
         } else {
-            scheduleScan(by: max(time, (now + Self.delayMax).rawValue))
+            scheduleRescan(for: time)
         }
+    }
+
+    private func scheduleRescan(for expiry: UInt64) {
+        scheduleScan(by: max(expiry, (now + Self.delayMax).rawValue))
     }
 
     private func scheduleScan(by time: UInt64) { nextScan = min(nextScan ?? time, time) }
 
     /// Collects one batch of due expiries or, if none are due, scans the next page of actors.
-    /// - Returns: The expired actors, which the caller must pass to `expire`.
-    func step() -> [ActorID] {
+    /// - Parameter completion: Receives the due actors, which it must pass to `expire`.
+    func step(completion: @escaping ([ActorID]) -> Void) {
         var due: [ActorID] = []
         while due.count < Self.actorsPerStep, let id = upcomingExpiries.popDue(now.rawValue) {
             due.append(id)
         }
-        guard due.isEmpty else { return due }
-        if kindsToScan.isEmpty {
-            guard let time = nextScan, time <= now.rawValue else { return [] }
-            nextScan = nil
-            retryTimes = retryTimes.filter { $0.value > time }
-            guard let rules else {
-                start()
-                return []
-            }
-            kindsToScan = rules.keys.sorted(by: >)
+        if due.isEmpty {
+            if scan == nil { beginScanIfDue() }
+            continueScan { completion([]) }
+        } else {
+            readAhead(due) { completion(due) }
         }
-        guard let kind = kindsToScan.last else { return [] }
-        var actors: [StoredActor] = []
-        do {
-            actors = try shard.store.actorHeaders(
-                in: partition.id, kind: kind, limit: Self.actorsPerStep, after: cursor)
-        } catch { retryLater(after: error) }
-        cursor = actors.count < Self.actorsPerStep ? nil : actors.last?.address
-        if cursor == nil { kindsToScan.removeLast() }
-        return actors.filter(scheduleUnlessOverdue).map(\.id)
     }
 
-    /// Schedules the actor's expiry, or returns true if it has already expired.
-    private func scheduleUnlessOverdue(_ actor: StoredActor) -> Bool {
-        guard partition.actors[actor.id] == nil else { return false }
-        do {
-            guard let time = try expiry(of: actor, exactUntil: (now + Self.horizon).rawValue) else {
-                return false
+    private func beginScanIfDue() {
+        guard let time = nextScan, time <= now.rawValue else { return }
+        nextScan = nil
+        retryTimes = retryTimes.filter { $0.value > time }
+        guard let rules else {
+            start()
+            return
+        }
+        scan = ExpiryScan(rules.sorted { $0.key < $1.key }.map(\.value), until: (now + Self.horizon).rawValue)
+    }
+
+    private func continueScan(completion: @escaping () -> Void) {
+        guard let scan else {
+            completion()
+            return
+        }
+        shard.partitions.backgroundReads.perform(on: shard) {
+            var rest: ExpiryScan = scan
+            let page: ExpiryScan.Page = rest.nextPage()
+            return (page, rest)
+        } completion: { [partition] page, rest in
+            if !partition.hasEnded { partition.sweeper.expirySweep.receive(page, rest: rest) }
+            completion()
+        }
+    }
+
+    private func receive(_ page: ExpiryScan.Page, rest: ExpiryScan) {
+        scan = rest.isFinished ? nil : rest
+        if let failure = page.failure { retryLater(after: failure) }
+        for candidate in page.candidates {
+            guard candidate.time <= rest.horizon else {
+                // This time also stands for the later actors in the candidate's list.
+                scheduleRescan(for: candidate.time)
+                continue
             }
-            guard time > now.rawValue else { return true }
-            schedule(actor.id, at: time)
-        } catch { retryLater(after: error) }
-        return false
+            // An actor in memory is scheduled when it hibernates, with newer data than the page has.
+            guard partition.actors[candidate.actor] == nil, !upcomingExpiries.contains(candidate.actor) else {
+                continue
+            }
+            schedule(candidate.actor, at: candidate.time)
+        }
+        if upcomingExpiries.count >= Self.upcomingMax { scan?.limitHorizon(to: now.rawValue) }
+    }
+
+    /// Fills the page cache with the data that `expire` reads on the shard, where errors are reported.
+    private func readAhead(_ actors: [ActorID], completion: @escaping () -> Void) {
+        shard.partitions.backgroundReads.perform(on: shard) {
+            [rules, store = shard.store, id = partition.id] in
+            for actor in actors {
+                guard let header = try? store.actorHeader(actor, in: id) else { continue }
+                let expiry: UInt64? = try? rules?[header.address.kind.name]?.expiry(of: header) {}
+                if expiry != nil { _ = try? store.actor(actor, in: id) }
+            }
+        } completion: {
+            completion()
+        }
     }
 
     /// Destroys an actor if it is still expired. This runs the actor's code.
@@ -187,19 +223,20 @@ final class ExpirySweep {
         guard !shard.isStopping else { return }
         guard partition.isServing else { return schedule(id, at: now.rawValue) }
         do {
-            guard let stored = try shard.store.actor(id, in: partition.id),
-                let time = try expiry(of: stored)
+            guard let header = try shard.store.actorHeader(id, in: partition.id),
+                let time = try expiry(of: header, exactUntil: (now + Self.horizon).rawValue)
             else { return }
             guard time <= now.rawValue else { return schedule(id, at: time) }
             retryTimes[id] = nil
-            if let actor = partition.actors[stored.address] {
+            if let actor = partition.actors[header.address] {
                 if actor.id == id { actor.whenOutsideTurn { actor.deactivation.expireWhileInUse() } }
                 return
             }
             // Postpone the expiry while any request waits for the actor or its run.
-            guard partition.actors.slot(at: stored.address) == nil else {
+            guard partition.actors.slot(at: header.address) == nil else {
                 return schedule(id, at: (now + Self.delayMax).rawValue)
             }
+            guard let stored = try shard.store.actor(id, in: partition.id) else { return }
             let actor = try partition.actors.activate(stored)
             actor.whenOutsideTurn { actor.deactivation.expire() }
         } catch { retryLater(after: error) }

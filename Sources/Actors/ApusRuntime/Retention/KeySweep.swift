@@ -7,19 +7,22 @@ import Logging
 /// Deletes the expired idempotency keys and client sessions of a partition's hibernated actors, without
 /// waking them. Active actors do this in `DeduplicationPart`.
 final class KeySweep {
+    /// An actor, and the ID of its first unread item.
+    private typealias Position = (id: ActorID, from: [UInt8])
+
     /// The delay before the first sweep. It is short, so that a node that restarts often still sweeps.
     private static let firstDelay = Duration.hours(1)
     private static let interval = Duration.hours(6)
-    private static let actorsPerStep = 64
     private static let itemsPerStep = 512
 
     private unowned let partition: OwnedPartition
     private let shard: Shard
     /// When `step` next has work, in microseconds since 1970.
     private(set) var nextDueTime: UInt64
-    private var cursor: ActorAddress?
-    /// A stack of the current page's remaining actors, each with the ID of its first unread item.
-    private var pendingSweep: [(id: ActorID, from: [UInt8])] = []
+    /// The sweep in progress.
+    private var scan: ItemScan?
+    /// A stack of the current page's remaining actors.
+    private var pendingSweep: [Position] = []
 
     init(_ partition: OwnedPartition) {
         self.partition = partition
@@ -27,10 +30,49 @@ final class KeySweep {
         nextDueTime = (shard.reading.wall + Self.firstDelay).rawValue
     }
 
-    /// Sweeps the next batch of deduplication entries.
+    /// Finds the next actors to sweep, and fills the page cache with the entries that `step` reads next.
+    func readIfDue(completion: @escaping () -> Void) {
+        guard nextDueTime <= shard.reading.wall.rawValue else {
+            completion()
+            return
+        }
+        let scan: ItemScan = scan ?? ItemScan(of: .deduplication, in: partition.id, store: shard.store)
+        shard.partitions.backgroundReads.perform(on: shard) { [pendingSweep] in
+            var rest: ItemScan = scan
+            let next = Result { try Self.readAhead(pendingSweep, &rest) }
+            return (next, rest)
+        } completion: { [self, partition] next, rest in
+            self.scan = rest
+            do { pendingSweep = try next.get() } catch {
+                partition.logReadFailure(error, tryingTo: "delete expired keys in")
+            }
+            completion()
+        }
+    }
+
+    /// Returns `pending` or, if that is empty, the next page of actors.
+    private static func readAhead(_ pending: [Position], _ scan: inout ItemScan) throws -> [Position] {
+        var pending: [Position] = pending
+        if pending.isEmpty {
+            for id in try scan.nextPage().reversed() {
+                // Skip tombstones, which have their own expiry timer.
+                let header: StoredActor? = try scan.store.actorHeader(id, in: scan.partition)
+                if header?.isTombstone == false { pending.append((id, [])) }
+            }
+        }
+        var count: Int = 0
+        for (id, first) in pending.reversed() where count < itemsPerStep {
+            // `step` repeats the read, and reports any error.
+            let items: [StoredItem]? = try? scan.store.items(
+                from: first, limit: itemsPerStep, of: id, in: scan.partition, space: .deduplication)
+            count += items?.count ?? 0
+        }
+        return pending
+    }
+
+    /// Sweeps the next batch of deduplication entries, if a sweep is in progress.
     func step() {
         do {
-            if pendingSweep.isEmpty { try readActors() }
             var items = 0
             while items < Self.itemsPerStep, let (id, from) = pendingSweep.popLast() {
                 items += try sweep(id, from: from)
@@ -38,17 +80,9 @@ final class KeySweep {
         } catch {
             shard.logger.error("cannot delete expired keys in partition \(partition.id.rawValue): \(error)")
         }
-        if cursor == nil, pendingSweep.isEmpty { nextDueTime = (shard.reading.wall + Self.interval).rawValue }
-    }
-
-    private func readActors() throws(StoreError) {
-        let last = exchange(&cursor, with: nil)
-        guard partition.position > .zero else { return }
-        let actors = try shard.store.actorHeaders(
-            in: partition.id, kind: nil, limit: Self.actorsPerStep, after: last)
-        if actors.count == Self.actorsPerStep { cursor = actors.last?.address }
-        // Skip tombstones, which have their own expiry timer.
-        pendingSweep = actors.reversed().filter { !$0.isTombstone }.map { ($0.id, []) }
+        guard scan?.isFinished == true, pendingSweep.isEmpty else { return }
+        scan = nil
+        nextDueTime = (shard.reading.wall + Self.interval).rawValue
     }
 
     /// Sweeps one page of an actor's entries.

@@ -7,7 +7,7 @@ final class Sweeper {
     private unowned let partition: OwnedPartition
     let expirySweep: ExpirySweep
     private let keySweep: KeySweep
-    /// Whether a batch of deletions is waiting for its commit.
+    /// Whether a batch is being read, or its deletions are waiting for their commit.
     private(set) var isStepping = false
 
     init(_ partition: OwnedPartition) {
@@ -30,21 +30,35 @@ final class Sweeper {
         armTimer()
     }
 
+    /// When the next batch is due, in microseconds since 1970.
+    fileprivate var nextDueTime: UInt64 { min(expirySweep.nextDueTime ?? .max, keySweep.nextDueTime) }
+
     private func armTimer() {
         guard !isStepping, partition.isServing else { return }
-        partition.shard.partitions.sweeps.schedule(
-            partition.id, at: min(expirySweep.nextDueTime ?? .max, keySweep.nextDueTime), on: partition.shard)
+        partition.shard.partitions.sweeps.schedule(partition.id, at: nextDueTime, on: partition.shard)
     }
 
     fileprivate func step() {
         let partition = partition
         let shard = partition.shard
-        let position = partition.position
         guard !isStepping, partition.isServing, !shard.isStopping else { return }
-        let expired = expirySweep.step()
-        if keySweep.nextDueTime <= shard.reading.wall.rawValue { keySweep.step() }
-        guard !expired.isEmpty || partition.position > position else { return armTimer() }
         isStepping = true
+        keySweep.readIfDue {
+            guard !partition.hasEnded else { return }
+            partition.sweeper.expirySweep.step { partition.sweeper.delete(expired: $0) }
+        }
+    }
+
+    private func delete(expired: [ActorID]) {
+        let partition = partition
+        let shard = partition.shard
+        let position = partition.position
+        guard !partition.hasEnded else { return }
+        if partition.isServing, !shard.isStopping { keySweep.step() }
+        guard !expired.isEmpty || partition.position > position else {
+            endStep()
+            return
+        }
         // Use a separate job for each actor, so that a trap in one does not skip the others.
         for id in expired { shard.post { partition.sweeper.expirySweep.expire(id) } }
         shard.post { shard.whenCommitted(partition, .call { partition.sweeper.endStep() }) }
@@ -53,6 +67,21 @@ final class Sweeper {
     private func endStep() {
         isStepping = false
         armTimer()
+    }
+}
+
+extension ActorHost {
+    /// Whether any partition has a sweep that is due or in progress.
+    package func isSweeping() async -> Bool {
+        for shard in shards {
+            let isSweeping: Bool = await shard.executor.run {
+                shard.partitions.values.contains {
+                    $0.sweeper.isStepping || $0.sweeper.nextDueTime <= shard.reading.wall.rawValue
+                }
+            }
+            if isSweeping { return true }
+        }
+        return false
     }
 }
 

@@ -1,11 +1,12 @@
 import ApusActorCore
 import ApusBase
+import ApusStorage
 import DequeModule
 
 /// Corrects the due times of a shard's cron schedules after the rules of a time zone change.
 ///
 /// An actor corrects its own schedules when it wakes, but a hibernated actor would wake too late. So the
-/// review reads the schedules of all actors that have a timer, a few in each round, and wakes those that are
+/// review reads the stored schedules in the background, a few at a time, and wakes the actors that are
 /// affected. It runs when the shard starts to serve a partition, and whenever a zone file changes.
 ///
 /// `@unchecked Sendable`: the mutable state is used only on the shard.
@@ -52,22 +53,64 @@ final class ScheduleReview: @unchecked Sendable {
     }
 
     private func runRound() {
-        isRunning = false
-        guard !shard.isStopping else { return }
-        if actors.isEmpty, let partition = partitions.popFirst() { listActors(in: partition) }
-        for _ in 0..<min(actors.count, Self.actorsPerRound) { review(actors.removeLast()) }
-        guard !actors.isEmpty || !partitions.isEmpty else { return }
-        isRunning = true
-        shard.executor.postToNextRound { [self] in runRound() }
+        isRunning = !shard.isStopping && !(actors.isEmpty && partitions.isEmpty)
+        guard isRunning else { return }
+        if actors.isEmpty {
+            listActors(in: partitions.removeFirst()) { [self] in reviewNextActors() }
+        } else {
+            reviewNextActors()
+        }
     }
 
-    private func listActors(in partition: PartitionID) {
-        guard let owned = shard.partitions[partition], owned.isServing else { return }
-        // Ignore a read error. Each actor still corrects its own schedules when it wakes.
-        let stored = (try? shard.store.wakeTimes(in: partition))?.map(\.id) ?? []
-        let ids = stored.filter { owned.actors[$0] == nil } + owned.actors.sortedActors.map(\.id)
-        // Reverse the list, so that popping from the end reviews the earliest timers first.
-        actors = ids.reversed().map { Shard.TimerKey(partition: partition, actor: $0) }
+    private func listActors(in partition: PartitionID, completion: @escaping () -> Void) {
+        guard let owned = shard.partitions[partition], owned.isServing, owned.position > .zero else {
+            completion()
+            return
+        }
+        // List the actors in memory first. All others are in the state store by now.
+        let loaded: [ActorID] = owned.actors.sortedActors.map(\.id)
+        shard.partitions.backgroundReads.perform(on: shard) { [store = shard.store] in
+            // Ignore a read error. Each actor still corrects its own schedules when it wakes.
+            (try? Self.scheduledActors(in: partition, of: store)) ?? []
+        } completion: { [self] stored in
+            let ids: [ActorID] = stored.filter { [skipped = Set(loaded)] in !skipped.contains($0) } + loaded
+            // Reverse the list, so that popping from the end reviews the earliest timers first.
+            actors = ids.reversed().map { Shard.TimerKey(partition: partition, actor: $0) }
+            completion()
+        }
+    }
+
+    /// Returns the stored actors that may have an active schedule, in the order of their wake times.
+    private static func scheduledActors(
+        in partition: PartitionID, of store: any HostStore
+    ) throws(StoreError) -> [ActorID] {
+        let timed: [ActorID] = try store.wakeTimes(in: partition).map(\.id)
+        guard !timed.isEmpty else { return [] }
+        let entries: [SweepEntry]? = try store.entries(
+            of: .items(.schedule), in: partition, after: nil, limit: .max)
+        guard let entries else { return timed }
+        return timed.filter(Set(entries.map(\.actor)).contains)
+    }
+
+    private func reviewNextActors() {
+        let batch: [Shard.TimerKey] = actors.suffix(Self.actorsPerRound).reversed()
+        actors.removeLast(batch.count)
+        guard !batch.isEmpty else {
+            endRound()
+            return
+        }
+        shard.partitions.backgroundReads.perform(on: shard) { [store = shard.store] in
+            // Fill the page cache for `review`, which needs the current schedules.
+            for key in batch { _ = try? store.items(of: key.actor, in: key.partition, space: .schedule) }
+        } completion: { [self] in
+            for key in batch where !shard.isStopping { review(key) }
+            endRound()
+        }
+    }
+
+    private func endRound() {
+        isRunning = !actors.isEmpty || !partitions.isEmpty
+        if isRunning { shard.executor.postToNextRound { [self] in runRound() } }
     }
 
     private func review(_ key: Shard.TimerKey) {

@@ -19,6 +19,8 @@ struct TimerCore<Key: Hashable & Sendable>: Sendable {
     /// The number of keys that have a deadline.
     var count: Int { tickets.count }
 
+    func contains(_ key: Key) -> Bool { tickets[key] != nil }
+
     /// Sets or replaces the deadline of a key. The caller chooses the unit of `due`.
     mutating func schedule(_ key: Key, at due: UInt64) {
         nextTicket += 1

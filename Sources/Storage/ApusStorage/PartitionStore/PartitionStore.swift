@@ -24,6 +24,7 @@ package final class PartitionStore: Sendable {
     package let isStepped: Bool
     /// Whether `open` created an empty deployment, instead of opening or restoring one.
     package let isNew: Bool
+    private let emptiesLogsOnClose: Bool
     let lifecycle: Mutex<Lifecycle>
 
     struct Lifecycle {
@@ -37,7 +38,7 @@ package final class PartitionStore: Sendable {
         directory: String, identity: StoreIdentity, ends: [LogEnd], logs: [RecoveredLog],
         journalWriter: JournalWriter,
         applier: Applier, snapshots: SnapshotResources, failureLatch: FailureLatch, lock: DirectoryLock,
-        isStepped: Bool, isNew: Bool
+        configuration: StoreConfiguration, isNew: Bool
     ) {
         self.directory = directory
         currentIdentity = Mutex(identity)
@@ -48,7 +49,8 @@ package final class PartitionStore: Sendable {
         self.snapshots = snapshots
         self.failureLatch = failureLatch
         self.lock = lock
-        self.isStepped = isStepped
+        isStepped = configuration.isStepped
+        emptiesLogsOnClose = configuration.emptiesLogsOnClose
         self.isNew = isNew
     }
 
@@ -168,7 +170,7 @@ package final class PartitionStore: Sendable {
         applier.readablePosition(partition)
     }
 
-    /// Sets a callback that receives the newly applied positions on the applier thread.
+    /// Sets a callback that receives the newly applied positions. Calls for different partitions can overlap.
     package func setOnApplied(_ notify: @escaping @Sendable ([DurableMark]) -> Void) {
         applier.setOnApplied(notify)
     }
@@ -191,11 +193,13 @@ package final class PartitionStore: Sendable {
         applier.requestStop()
         if !hasThreads { applier.run() }
         applier.waitForExit()
+        let emptiesLogs: Bool = emptiesLogsOnClose && failureLatch.error == nil && !applier.disk.isLow()
+        if emptiesLogs { emptyStateLogs() }
         applier.storeSet.shutDown()
         snapshots.shutDown()
         applier.scanPosition.save(version: applier.storeSet.markedVersion)
         defer { lock.release() }
-        try journalWriter.close()
+        try journalWriter.close(emptyingLog: emptiesLogs)
         if let error = failureLatch.error { throw error }
     }
 
@@ -209,6 +213,11 @@ package final class PartitionStore: Sendable {
 
     package func actor(_ id: ActorID, in partition: PartitionID) throws(StoreError) -> StoredActor? {
         try read(partition) { (file) throws(StoreError) in try file.actor(id) }
+    }
+
+    /// Like `actor(_:in:)`, but omits the state and input, which may be large.
+    package func actorHeader(_ id: ActorID, in partition: PartitionID) throws(StoreError) -> StoredActor? {
+        try read(partition) { (file) throws(StoreError) in try file.actor(id, withState: false) }
     }
 
     /// Returns the actor's items in one space, in the byte order of their identifiers.

@@ -58,6 +58,10 @@ package struct StoreConfiguration: Sendable {
     package var diskReserveBytes: Int?
     /// Whether the directory has a `Ballast` file.
     package var keepsBallast: Bool = false
+    /// Whether `close` empties all write-ahead logs, which shortens the next start.
+    package var emptiesLogsOnClose: Bool = false
+    /// Returns a counter that rises when the calling thread reads from the disk.
+    package var cacheMissCount: @Sendable () -> Int = { PageCache.missCount() }
     /// Returns the total and free space of the disk that contains a directory.
     package var diskSpace: @Sendable (String) -> DiskSpace? = { DiskSpace(of: $0) }
 
@@ -83,6 +87,11 @@ package struct StoreConfiguration: Sendable {
         self.memberIdentity = member
         partitionCount = member.ring.partitionCount
         isReplicated = true
+    }
+
+    /// The threads for work on many state stores. Each may open one store beyond `openStateStoresMax`.
+    var workers: ParallelWork {
+        isStepped ? .serial : ParallelWork(threadCount: min(16, 1 + openStateStoresMax / 16))
     }
 
     /// Raises `openStateStoresMax` to fit the available resources, because reopening a state store costs more

@@ -39,6 +39,9 @@ struct StoreOpener {
             openMax: configuration.openStateStoresMax)
         tables.markedVersion = identity.markedVersion
         let templates = try StateTemplates(for: tables, scratch: partitionsPath + "/template")
+        PageCache.load(
+            journalDirectory + "/journal.db", bytesMax: configuration.journalBytesMax,
+            using: configuration.workers)
         try incoming.recover { () throws(StoreError) in
             try RecoveredJournal.open(directory: journalDirectory, configuration: configuration)
         }
@@ -48,6 +51,7 @@ struct StoreOpener {
         if !configuration.isReplicated {
             try replay(recovered.unappliedRecords, into: tables, template: templates.current, disk: disk)
         }
+        try readAhead(tables)
         let reclaimer = SpaceReclaimer(
             partitionCount: tables.count, unfinished: try prepareReclaiming(tables, disk: disk))
         // Truncate the write-ahead log, so that the remains of an interrupted commit cannot later be mistaken
@@ -81,22 +85,28 @@ struct StoreOpener {
             snapshots: SnapshotResources(
                 queue: SnapshotQueue(isStepped: configuration.isStepped), pins: pins, incoming: incoming,
                 chunkBytes: configuration.snapshotChunkBytes, random: configuration.random),
-            failureLatch: failureLatch, lock: lock, isStepped: configuration.isStepped, isNew: isNew)
+            failureLatch: failureLatch, lock: lock, configuration: configuration, isNew: isNew)
     }
 
     /// Opens the existing state stores.
     /// - Returns: the last applied record of each partition.
     private func openStateStores(_ tables: StateStoreSet) throws(StoreError) -> [LogEnd] {
-        var applied = [LogEnd](repeating: .empty, count: tables.count)
+        var present: [Int] = []
         for name in try StoreFile.fileNames(in: partitionsPath).sorted() {
             guard let index = Int(name, radix: 16) else { continue }
             guard 0..<tables.count ~= index else {
                 throw .damaged(what: partitionsPath, detail: "partition \(name) does not exist")
             }
-            applied[index] =
-                try unlessDamaged { () throws(StoreError) in try tables[index].openIfPresent() } ?? .empty
-            tables.closeIdle()
+            present.append(index)
         }
+        let ends: [LogEnd?] = try configuration.workers.map(present) { (index) throws(StoreError) in
+            defer { tables.closeIdle() }
+            return try unlessDamaged { () throws(StoreError) in
+                try tables[index].openIfPresent()
+            }
+        }
+        var applied = [LogEnd](repeating: .empty, count: tables.count)
+        for (index, end) in zip(present, ends) { applied[index] = end ?? .empty }
         return applied
     }
 
@@ -111,6 +121,15 @@ struct StoreOpener {
             tables[index].markDamaged(ChainVerifier.lossDetail(after: applied[index].position))
         }
         return recovered
+    }
+
+    /// Fetches the pages that `prepareReclaiming` and the partitions' owner would read one at a time. Call it
+    /// after `readJournal`, which would drop the records of a store in which a read has failed.
+    private func readAhead(_ tables: StateStoreSet) throws(StoreError) {
+        try configuration.workers.forEach(tables.stores.filter { StoreFile.exists($0.path) }) { store in
+            store.readAheadForTakeover()
+            tables.closeIdle()
+        }
     }
 
     /// Prepares each state store for space reclamation, and returns the partitions that have reclaimable
@@ -130,7 +149,10 @@ struct StoreOpener {
         _ unapplied: [[SealedRecord]], into tables: StateStoreSet, template: [UInt8], disk: DiskGauge
     ) throws(StoreError) {
         let recordsMax = min(configuration.applyRecordsMax, disk.isLow() ? Applier.lowDiskRecordsMax : .max)
-        for (index, records) in unapplied.enumerated() where !records.isEmpty {
+        let workers: ParallelWork = disk.isLow() ? .serial : configuration.workers
+        try workers.forEach(unapplied.indices.filter { !unapplied[$0].isEmpty }) {
+            (index) throws(StoreError) in
+            let records: [SealedRecord] = unapplied[index]
             var start = 0
             try unlessDamaged { () throws(StoreError) in
                 while start < records.count {

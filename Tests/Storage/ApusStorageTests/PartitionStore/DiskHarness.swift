@@ -102,6 +102,7 @@ final class DiskHarness {
         world = World(seed: seed &+ 1)
         partitions = [1, 2, 4][Int.random(in: 0..<3, using: &random)]
         configuration = StoreConfiguration(directory: disk.root + "/data")
+        configuration.emptiesLogsOnClose = seed.isMultiple(of: 2)
         durableLogs = ModelLogs(partitions: partitions)
         appendedLogs = durableLogs
         epochs = [UInt64](repeating: 1, count: partitions)

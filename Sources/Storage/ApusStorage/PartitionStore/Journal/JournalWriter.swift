@@ -299,11 +299,13 @@ final class JournalWriter: Sendable {
     }
 
     /// Syncs the witness and closes the journal. Call after the thread has ended.
-    func close() throws(StoreError) {
+    func close(emptyingLog: Bool) throws(StoreError) {
         try threadState.withLock { (work) throws(StoreError) in
             defer { work = nil }
             try work?.writer.syncWitness()
             if failureLatch.error == nil { work?.writer.writeSummary() }
+            // After a failure, the log still has its commits.
+            if emptyingLog { try? work?.writer.journal.truncateWAL() }
         }
     }
 

@@ -109,7 +109,8 @@ struct RawStateStore {
             guard let name = row.text(1), let root = row.integer(3) else { return }
             if let tree = Tree(rawValue: name) {
                 found[tree] = Int(root)
-            } else if row.text(0) == "table", !name.hasPrefix("search"), !name.hasPrefix("sqlite_") {
+            } else if row.text(0) == "table", !["search", "sweep", "sqlite_"].contains(where: name.hasPrefix)
+            {
                 unknownTables.append(name)
             }
         }

@@ -119,8 +119,4 @@ extension TurnCoalescer.Change {
     fileprivate var attributes: [UInt8]? {
         items[ItemWrites.Key(space: .attributes, id: AttributeRecord.itemID[...])]?.body.map { Array($0) }
     }
-
-    fileprivate func touches(_ space: ItemSpace) -> Bool {
-        deletedRanges.contains { $0.space == space } || items.all.contains { $0.key.space == space }
-    }
 }

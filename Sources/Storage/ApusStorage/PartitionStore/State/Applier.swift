@@ -39,7 +39,9 @@ final class Applier: Sendable {
     private let backlog = Atomic<Int>(0)
     /// The value of `StateStoreUsage.clock` at the end of each recent round.
     private let usageClockHistory = Mutex<Deque<UInt64>>([])
-    private let clock: @Sendable () -> Duration
+    let clock: @Sendable () -> Duration
+    let workers: ParallelWork
+    private let cacheMissCount: @Sendable () -> Int
     private let wakeSignal = WakeSignal()
     private let exitSemaphore = DispatchSemaphore(value: 0)
     private let failureLatch: FailureLatch
@@ -76,6 +78,8 @@ final class Applier: Sendable {
         scan = Mutex(DamageScan(resuming: scanPosition.current))
         recovery = Mutex(DamageRecovery(configuration))
         clock = configuration.clock
+        workers = configuration.workers
+        cacheMissCount = configuration.cacheMissCount
         interval = configuration.applyInterval
         recordsMax = configuration.applyRecordsMax
         logBytesMax = configuration.stateLogBytesMax
@@ -268,32 +272,58 @@ final class Applier: Sendable {
         var reportTime = clock() + Self.reportInterval
         let sync = Set(sync)
         var marks: [DurableMark] = try installSnapshots(of: apply)
-        for index in apply {
-            do throws(StoreError) {
-                let isApplied: Bool = try applyRecords(of: index, mustSync: sync.contains(index), &marks)
-                guard isApplied else {
-                    queue.withLock { $0.postpone(index) }
-                    apply.removeAll { $0 == index }
-                    continue
-                }
-            } catch {
-                guard case .partitionDamaged = error else { throw error }
-                // The records stay in the journal, but must not slow down the other partitions.
-                skipCommittedRecords(of: PartitionID(index))
-            }
-            reclaimer.withLock { $0.recordChange(of: index) }
-            storeSet.closeIdle()
+        let missCount: Int? = apply.count > 2 && workers.threadCount > 1 ? cacheMissCount() : nil
+        var remaining: ArraySlice<Int> = apply[...]
+        while let index = remaining.popFirst() {
+            let isApplied: Bool = try visit(index, mustSync: sync.contains(index), &marks)
+            if !isApplied { apply.removeAll { $0 == index } }
             if !marks.isEmpty, clock() >= reportTime {
-                if let onApplied = progress.withLock({ $0.onApplied }) {
-                    onApplied(marks)
-                    marks = []
-                }
+                report(exchange(&marks, with: []))
                 reportTime = clock() + Self.reportInterval
             }
+            if let missCount, cacheMissCount() > missCount, !disk.isLow() { break }
             yieldCPU(until: yieldsUntil)
         }
-        guard !marks.isEmpty else { return }
-        progress.withLock { $0.onApplied }?(marks)
+        report(marks)
+        guard !remaining.isEmpty else { return }
+        let postponed: [Int] = try visitInParallel(Array(remaining), sync: sync)
+        apply.removeAll(where: postponed.contains)
+    }
+
+    /// Applies the rest of a round that has missed the page cache. One thread would wait for each read in
+    /// turn, and thereby limit the node's writes (D242).
+    /// - Returns: the postponed partitions.
+    private func visitInParallel(_ partitions: [Int], sync: Set<Int>) throws(StoreError) -> [Int] {
+        let postponed: [Int?] = try workers.map(partitions) { [self] (index) throws(StoreError) in
+            var marks: [DurableMark] = []
+            let isApplied: Bool = try visit(index, mustSync: sync.contains(index), &marks)
+            report(marks)
+            return isApplied ? nil : index
+        }
+        return postponed.compactMap { $0 }
+    }
+
+    /// Performs a round's work on one partition, and returns false if it is postponed.
+    private func visit(_ index: Int, mustSync: Bool, _ marks: inout [DurableMark]) throws(StoreError) -> Bool
+    {
+        do throws(StoreError) {
+            let isApplied: Bool = try applyRecords(of: index, mustSync: mustSync, &marks)
+            guard isApplied else {
+                queue.withLock { $0.postpone(index) }
+                return false
+            }
+        } catch {
+            guard case .partitionDamaged = error else { throw error }
+            // The records stay in the journal, but must not slow down the other partitions.
+            skipCommittedRecords(of: PartitionID(index))
+        }
+        reclaimer.withLock { $0.recordChange(of: index) }
+        storeSet.closeIdle()
+        return true
+    }
+
+    private func report(_ marks: [DurableMark]) {
+        if !marks.isEmpty { progress.withLock { $0.onApplied }?(marks) }
     }
 
     /// Applies one partition's committed records, and appends the new positions to `marks`.

@@ -10,6 +10,7 @@ extension StateFile {
     static let selectActorByIDSQL: String = "SELECT \(columns) FROM actor WHERE id = ?1"
     static let selectItemsSQL =
         "SELECT id, body FROM item WHERE actor = ?1 AND space = ?2 AND id >= ?3 ORDER BY id"
+    private static let selectHeaderSQL: String = "SELECT \(headColumns) FROM actor WHERE id = ?1"
 
     /// Precompiles the two statements that load an actor, so that no request waits for their compilation.
     func prepareLoadStatements() throws(StoreError) {
@@ -28,9 +29,9 @@ extension StateFile {
         return try actors(row).first
     }
 
-    func actor(_ id: ActorID) throws(StoreError) -> StoredActor? {
+    func actor(_ id: ActorID, withState: Bool = true) throws(StoreError) -> StoredActor? {
         let row = try mappingErrors { () throws(SQLiteError) in
-            let row = try connection.statement(Self.selectActorByIDSQL)
+            let row = try connection.statement(withState ? Self.selectActorByIDSQL : Self.selectHeaderSQL)
             try row.bind(Int64(bitPattern: id.rawValue), at: 1)
             return row
         }
@@ -119,7 +120,7 @@ extension StateFile {
 
     /// Converts a stored wake time. `UInt64.max`, which means "wake when the node next starts", is stored as
     /// `Int64.max`, because SQLite's integers are signed.
-    private static func decodeWakeTime(_ stored: Int64) -> UInt64 {
+    static func decodeWakeTime(_ stored: Int64) -> UInt64 {
         stored == .max ? .max : UInt64(clamping: stored)
     }
 

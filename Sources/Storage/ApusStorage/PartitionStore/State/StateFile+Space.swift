@@ -41,6 +41,20 @@ extension StateFile {
         Int(try connection.pragma(pragma) ?? "") ?? 0
     }
 
+    /// Takes one step of the work that is too large for an apply transaction: deleting detached data, and
+    /// building the sweep index. Returns false if there was no work.
+    func performDeferredWork(isDiskLow: Bool) throws(StoreError) -> Bool {
+        if try hasDetachedChunks() {
+            try deleteDetachedChunks()
+            return true
+        }
+        if let database = try detachedDatabase() {
+            try deleteDetachedPages(of: database)
+            return true
+        }
+        return isDiskLow ? false : try buildSweepIndex()
+    }
+
     /// Returns the number of a deleted actor database whose pages have not been freed yet, or nil if there is
     /// none.
     func detachedDatabase() throws(StoreError) -> Int64? {

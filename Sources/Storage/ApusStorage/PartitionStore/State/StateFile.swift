@@ -32,6 +32,8 @@ final class StateFile {
     var managesPageCache: Bool = true
     /// Whether the file has a search index, or nil if this has not been checked yet.
     private var isIndexed: Bool?
+    /// The sweep index as of the last commit, or nil if it is absent or not loaded yet.
+    private var loadedSweepIndex: SweepIndex?
 
     /// The file's format version, stored as SQLite's `user_version`. It starts at 1, and is raised to the
     /// data directory's format version when the file is written.
@@ -250,20 +252,56 @@ final class StateFile {
         let isIndexed = wasIndexed || version >= FormatVersion.v3.rawValue
         var update = IndexUpdate(table)
         let writeCount = changes.reduce(0) { $0 + $1.items.all.count }
-        try mappingErrors { () throws(SQLiteError) in
+        loadedSweepIndex = try mappingErrors { () throws(SQLiteError) in
             let isBulk = managesPageCache && writeCount >= PageCacheSize.bulkWritesMin
             if isBulk { try connection.setPageCache(kibibytes: PageCacheSize.bulkKibibytes) }
             defer { if isBulk { try? connection.fitPageCache() } }
-            try connection.transaction { () throws(SQLiteError) in
+            return try connection.transaction { () throws(SQLiteError) in
                 try recordLogBase()
                 if wasIndexed { for change in changes { try update.add(change) } }
-                try write(changes)
+                let sweeps: SweepIndex? = try writeWithSweepIndex(changes)
                 if wasIndexed { try update.write() } else if isIndexed { try table.build() }
                 try write(end)
+                return sweeps
             }
         }
         (appliedEnd, self.isIndexed) = (end, isIndexed)
         return update.countDeltas
+    }
+
+    /// Writes changes, and returns the sweep index that is valid if the transaction commits.
+    private func writeWithSweepIndex(_ changes: [TurnCoalescer.Change]) throws(SQLiteError) -> SweepIndex? {
+        guard version >= FormatVersion.v7.rawValue else {
+            try write(changes)
+            return nil
+        }
+        var index: SweepIndex =
+            if let existing = try sweepIndex() { existing } else {
+                try SweepIndex(creating: SweepTable(connection: connection))
+            }
+        try index.update(for: changes) { () throws(SQLiteError) in try write(changes) }
+        return index
+    }
+
+    /// The sweep index, if the file has one.
+    func sweepIndex() throws(SQLiteError) -> SweepIndex? {
+        if loadedSweepIndex == nil, version >= FormatVersion.v7.rawValue {
+            loadedSweepIndex = try SweepIndex(loading: SweepTable(connection: connection))
+        }
+        return loadedSweepIndex
+    }
+
+    /// Takes one step towards a complete sweep index. Returns false if there was no work.
+    func buildSweepIndex() throws(StoreError) -> Bool {
+        try mappingErrors { () throws(SQLiteError) in
+            guard var index = try sweepIndex(), !index.isComplete else { return false }
+            try connection.transaction { () throws(SQLiteError) in
+                try recordLogBase()
+                try index.continueBuild()
+            }
+            loadedSweepIndex = index
+            return true
+        }
     }
 
     /// The search index, if the file has one.

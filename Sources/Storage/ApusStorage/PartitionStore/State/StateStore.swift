@@ -214,13 +214,8 @@ final class StateStore: Sendable {
     private func reclaim(
         _ file: StateFile, _ disk: DiskGauge, _ logBytesMax: Int, _ contents: inout Contents
     ) throws(StoreError) -> Reclamation {
-        if try file.hasDetachedChunks() {
-            try file.deleteDetachedChunks()
-            if file.walBytes > logBytesMax { try file.checkpoint() }
-            return .worked
-        }
-        if let database = try file.detachedDatabase() {
-            try file.deleteDetachedPages(of: database)
+        let hasWorked: Bool = try file.performDeferredWork(isDiskLow: disk.isLow())
+        if hasWorked {
             if file.walBytes > logBytesMax { try file.checkpoint() }
             return .worked
         }
@@ -257,7 +252,7 @@ final class StateStore: Sendable {
         return true
     }
 
-    private var logFileBytes: Int {
+    var logFileBytes: Int {
         var status = stat()
         return stat(path + "-wal", &status) == 0 ? Int(status.st_size) : 0
     }

@@ -30,8 +30,18 @@ struct TurnCoalescer {
         /// The first `.changeDatabase` operation and all later page operations, in order. They are resolved
         /// against the stored pages by `StateFile.expandPageOperations`.
         var pageOperations: [TurnOperation] = []
+        /// One bit for each `ItemSpace` with a write or a deletion.
+        private var touchedSpaces: UInt64 = 0
 
         init(id: ActorID) { self.id = id }
+
+        /// Whether the change writes or deletes items of a space.
+        func touches(_ space: ItemSpace) -> Bool { touchedSpaces & (1 << space.rawValue) != 0 }
+
+        fileprivate func markTouched(_ space: ItemSpace) {
+            assert(space.rawValue < UInt64.bitWidth, "each item space has a bit")
+            touchedSpaces |= 1 << space.rawValue
+        }
     }
 
     private var changesByActor: [ActorID: Change] = [:]
@@ -95,9 +105,11 @@ extension TurnCoalescer.Change {
         case .put(let space, let id, let body):
             write(space, id: id[...], body[...])
         case .delete(let space, let id):
+            markTouched(space)
             items.append(
                 ItemWrites.Write(actor: self.id, key: ItemWrites.Key(space: space, id: id[...]), body: nil))
         case .deleteRange(let space, let from, let through):
+            markTouched(space)
             let range = TurnCoalescer.ItemRange(space: space, from: from, through: through)
             items.removeAll(in: range)
             if creation == nil { deletedRanges.append(range) }
@@ -110,6 +122,7 @@ extension TurnCoalescer.Change {
 
     fileprivate func write(_ space: ItemSpace, id: ArraySlice<UInt8>, _ body: ArraySlice<UInt8>) {
         guard !isDestroyed else { return }
+        markTouched(space)
         if space == .page, !pageOperations.isEmpty {
             pageOperations.append(.put(space, id: Array(id), Array(body)))
         } else {

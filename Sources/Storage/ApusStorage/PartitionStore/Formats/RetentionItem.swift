@@ -1,5 +1,4 @@
 import ApusBase
-import ApusStorage
 
 /// The item IDs and encoding of the `.retention` item space. Every value is a timestamp.
 ///
@@ -9,10 +8,10 @@ package enum RetentionItem {
     private static let version: UInt8 = 1
 
     /// The ID of the item that stores an upper bound on the actor's last-use time.
-    static let lastUseID: [UInt8] = [1]
+    package static let lastUseID: [UInt8] = [1]
     /// The ID of the item that exempts the actor from its retention policy. Its value is the time of the
     /// exemption.
-    static let exemptionID: [UInt8] = ActorImage.retentionExemptionID
+    package static let exemptionID: [UInt8] = ActorImage.retentionExemptionID
 
     /// Encodes a time in microseconds since 1970.
     package static func encode(_ time: UInt64) -> [UInt8] {
