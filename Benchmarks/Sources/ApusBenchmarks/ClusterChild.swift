@@ -1,3 +1,4 @@
+import Apus
 import ApusBase
 import ApusClusterCore
 import ApusProtocol
@@ -58,6 +59,7 @@ enum NodeOrder: Codable {
     case fill(prefix: String, count: Int, bytes: Int)
     /// Increments `count` actors, using idempotency keys so that the requests survive a failover.
     case reach(count: Int)
+    case cold(ColdOrder)
     case figures
     case usage
 }
@@ -77,8 +79,13 @@ enum ClusterChild {
         var configuration = NodeConfiguration(dataDirectory: arguments[0], port: port)
         // Leaves most of a low limit on open files to the state stores.
         configuration.gateway.connectionsMax = 1_000
+        var registry: any Registry = BenchRegistry()
+        if Bench.setting(ColdOrder.variable) != nil {
+            registry = ColdRegistry()
+            configuration.settings.idleOverride = Customers.idleTimeout
+        }
         let node = try await MemberNode.start(
-            BenchRegistry(), configuration: configuration,
+            registry, configuration: configuration,
             cluster: cluster, logger: logger, announce: { _ in }, onFailure: { fatalError("\($0)") })
         printLine("ready")
         for await line in lines() {
@@ -147,6 +154,7 @@ enum ClusterChild {
                 node.actorService
             }
             return "done"
+        case .cold(let order): return String(try await order.perform(at: node.actorService))
         case .figures:
             return String(decoding: try JSONEncoder().encode(try await metrics(node)), as: UTF8.self)
         case .usage:

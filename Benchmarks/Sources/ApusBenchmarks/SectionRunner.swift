@@ -75,7 +75,7 @@ enum SectionRunner {
         defer { if process.isRunning { kill(process.processIdentifier, SIGKILL) } }
         do {
             try process.run()
-            let isLong = ["growth", "queue-backlog"].contains(name)
+            let isLong = ["cold", "growth", "queue-backlog"].contains(name)
             let seconds = Double(Bench.setting("BENCH_SECTION_SECONDS") ?? (isLong ? 1_800 : 600))
             try await waitUntil("the section", seconds: seconds, every: .milliseconds(200)) {
                 !process.isRunning

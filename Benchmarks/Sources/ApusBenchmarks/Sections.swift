@@ -10,7 +10,7 @@ enum Sections {
         ("state", largeStates), ("keys", manyKeys), ("http", http), ("timers", timers),
         ("streams", streams), ("connections", connections),
         ("limits", limits), ("backlog", backlog), ("queue-backlog", QueueBacklog.measure),
-        ("failover", failover),
+        ("failover", failover), ("cold", ColdSection.measure),
         ("large-database", largeDatabase), ("blobs", blobs), ("search", search), ("attributes", attributes),
         ("mesh", MeshSections.all), ("cluster", cluster), ("idle", idle), ("catchup", catchUp),
         ("agents", agents),
