@@ -1,5 +1,7 @@
 #pragma once
 
+#include "disk_model.h"
+
 /// Sends `count` frames of `bytes` bytes to an echo server on another thread and waits for them to come back,
 /// with at most `window` in flight. Both ends use plain libuv, as a baseline without protocol overhead.
 /// `is_encrypted` adds TLS 1.3 with OpenSSL's default cipher suite and memory BIOs.
