@@ -166,9 +166,10 @@ package final class MemberNode: Sendable {
         guard var storage = directory.storeConfiguration else { throw MembershipError.busy }
         if let limit = settings.cluster.journalBytesMax { storage.journalBytesMax = limit }
         let host = settings.configuration.settings
+        storage.memoryBytes = host.memoryBytesMax ?? host.memory.limitBytes
         storage.raiseOpenStoreLimit(
             spareFiles: OpenFiles.raiseLimit() - settings.configuration.gateway.connectionsMax,
-            memoryBytes: host.memoryBytesMax ?? host.memory.limitBytes)
+            memoryBytes: storage.memoryBytes)
         storage.emptiesLogsOnClose = settings.configuration.ownsProcess
         storage.keepsBallast = settings.configuration.ownsProcess
         storage.diskReserveBytes = settings.configuration.diskReserveBytes

@@ -168,6 +168,7 @@ package final class Node: Sendable {
         var storage = StoreConfiguration(directory: configuration.dataDirectory)
         storage.spinsBeforeSleep = configuration.settings.usesBusyPolling
         storage.formatVersion = configuration.formatVersion
+        storage.memoryBytes = configuration.settings.memoryBytesMax ?? .max
         storage.emptiesLogsOnClose = configuration.ownsProcess
         storage.keepsBallast = configuration.ownsProcess
         storage.diskReserveBytes = configuration.diskReserveBytes

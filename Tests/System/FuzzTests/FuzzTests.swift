@@ -92,7 +92,7 @@ struct FuzzTests {
         "ApusActorCore/Mailbox/DeduplicationCore": "DeduplicationEntry",
         "ApusActorCore/Mailbox/RequestIdentityID": "DeduplicationEntry",
         "ApusActorCore/Mailbox/RequestFingerprint": "DeduplicationEntry",
-        "ApusRuntime/Retention/RetentionItem": "RetentionItem",
+        "ApusStorage/PartitionStore/Formats/RetentionItem": "RetentionItem",
         "ApusRuntime/Exits/ExitLedger": "ExitLedger",
         "ApusRuntime/Admission/SplitRecord": "StagedPart",
         "ApusBase/Blobs/BlobRecord": "BlobRecord",

@@ -58,6 +58,8 @@ package struct StoreConfiguration: Sendable {
     package var diskReserveBytes: Int?
     /// Whether the directory has a `Ballast` file.
     package var keepsBallast: Bool = false
+    /// The node's memory limit.
+    package var memoryBytes: Int = .max
     /// Whether `close` empties all write-ahead logs, which shortens the next start.
     package var emptiesLogsOnClose: Bool = false
     /// Returns a counter that rises when the calling thread reads from the disk.
@@ -89,9 +91,11 @@ package struct StoreConfiguration: Sendable {
         isReplicated = true
     }
 
-    /// The threads for work on many state stores. Each may open one store beyond `openStateStoresMax`.
+    /// The threads for work on many state stores. Each needs memory for a transaction, and may open one store
+    /// beyond `openStateStoresMax`.
     var workers: ParallelWork {
-        isStepped ? .serial : ParallelWork(threadCount: min(16, 1 + openStateStoresMax / 16))
+        guard !isStepped else { return .serial }
+        return ParallelWork(threadCount: max(1, min(16, memoryBytes / (64 << 20), openStateStoresMax / 16)))
     }
 
     /// Raises `openStateStoresMax` to fit the available resources, because reopening a state store costs more
