@@ -251,13 +251,11 @@ final class OwnedPartition: @unchecked Sendable {
             let store = shard.store as? any StoreOnDisk, store.identity.role == .member
         else { return }
         isReadingAhead = true
-        ReaderPool.shared.run { [shard, id, epoch] in
-            store.base.readAheadForTakeover(of: id)
-            shard.executor.post {
-                guard let partition = shard.partitions[id], partition.epoch == epoch else { return }
-                partition.isReadingAhead = false
-                partition.catchUp()
-            }
+        let read: @Sendable () -> Void = { [id] in store.base.readAheadForTakeover(of: id) }
+        ReaderPool.shared.run(read, for: shard) { [shard, id, epoch] in
+            guard let partition = shard.partitions[id], partition.epoch == epoch else { return }
+            partition.isReadingAhead = false
+            partition.catchUp()
         }
     }
 

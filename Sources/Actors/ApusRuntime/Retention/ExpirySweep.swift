@@ -118,6 +118,15 @@ final class ExpirySweep {
         retryTimes[id] = (now + min(period, Self.horizon)).rawValue
     }
 
+    /// Whether a time is too far ahead for an expiry to be kept in memory.
+    func isDistant(_ time: Timestamp) -> Bool { time > now + Self.horizon }
+
+    /// Schedules a scan for the earliest possible expiry of an actor, without reading the actor.
+    func leaveToScan(_ id: ActorID, at time: Timestamp) {
+        upcomingExpiries.cancel(id)
+        scheduleScan(by: time.rawValue)
+    }
+
     /// Schedules the expiry of an actor from its stored data.
     func scheduleExpiry(_ id: ActorID) {
         upcomingExpiries.cancel(id)

@@ -25,9 +25,19 @@ final class Sweeper {
     /// Schedules an actor's expiry. Call it when the actor is unloaded, or when it can expire while still in
     /// memory.
     func scheduleExpiry(_ actor: LiveActor) {
-        guard actor.kind.shortestRetention != nil else { return }
-        expirySweep.scheduleExpiry(actor.id)
-        armTimer()
+        guard let period = actor.kind.shortestRetention else { return }
+        if actor.kind.retention.start == .lastUse, let lastUse = actor.parts.retention.lastUse,
+            expirySweep.isDistant(lastUse + period)
+        {
+            expirySweep.leaveToScan(actor.id, at: lastUse + period)
+            armTimer()
+            return
+        }
+        partition.loader.whenCached(.wake(actor.id)) { [partition, id = actor.id] in
+            guard !partition.hasEnded else { return }
+            partition.sweeper.expirySweep.scheduleExpiry(id)
+            partition.sweeper.armTimer()
+        }
     }
 
     /// When the next batch is due, in microseconds since 1970.
@@ -59,9 +69,22 @@ final class Sweeper {
             endStep()
             return
         }
-        // Use a separate job for each actor, so that a trap in one does not skip the others.
-        for id in expired { shard.post { partition.sweeper.expirySweep.expire(id) } }
-        shard.post { shard.whenCommitted(partition, .call { partition.sweeper.endStep() }) }
+        shard.post { partition.sweeper.expire(expired[...]) }
+    }
+
+    /// Expires one actor after another, and ends the step when their records are committed.
+    private func expire(_ actors: ArraySlice<ActorID>) {
+        let partition = partition
+        guard !partition.hasEnded else { return }
+        guard let id = actors.first else {
+            partition.shard.whenCommitted(partition, .call { partition.sweeper.endStep() })
+            return
+        }
+        partition.loader.whenCached(.wake(id)) {
+            // Post the next job first, so that a trap in this actor does not skip the others.
+            partition.shard.post { partition.sweeper.expire(actors.dropFirst()) }
+            partition.sweeper.expirySweep.expire(id)
+        }
     }
 
     private func endStep() {

@@ -42,13 +42,26 @@ final class BackgroundReads: @unchecked Sendable {
 
     private func startFirst(on shard: Shard) {
         guard let read = jobs.first?.read else { return }
-        ReaderPool.shared.run { [self] in
+        ReaderPool.shared.run(read, for: shard) { [self] in
+            let job: Job = jobs.removeFirst()
+            startFirst(on: shard)
+            job.complete()
+        }
+    }
+}
+
+extension ReaderPool {
+    /// Calls `read` on a reader, and then `completion` on the shard. A read that hangs makes the node unhealthy.
+    func run(
+        _ read: @escaping @Sendable () -> Void, for shard: Shard, completion: @escaping @Sendable () -> Void
+    ) {
+        let pendingReads: PendingReads = shard.partitions.pendingReads
+        let start: UInt64 = shard.executor.runningClock.micros
+        pendingReads.add(startedAt: start)
+        run {
             read()
-            shard.executor.post { [self] in
-                let job: Job = jobs.removeFirst()
-                startFirst(on: shard)
-                job.complete()
-            }
+            pendingReads.remove(startedAt: start)
+            shard.executor.post(completion)
         }
     }
 }
