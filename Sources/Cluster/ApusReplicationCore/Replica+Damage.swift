@@ -66,7 +66,10 @@ extension Replica {
             }
             guard !candidates.isEmpty else { return }
             let request = ReplicaMessage.confirm(epoch: configuration.epoch, round: Self.successorRound)
-            for member in candidates { effects.append(.send(request, to: member.node)) }
+            for member in candidates {
+                if isRelay { effects.append(.send(logDescription, to: member.node)) }
+                effects.append(.send(request, to: member.node))
+            }
         } else if grantee.node != localInstance.node {
             reportDamage(to: grantee.node, in: configuration.epoch, now, &effects)
         }
@@ -106,6 +109,14 @@ extension Replica {
         return owner.peers.contains { $0.replica == member && $0.match >= log.end.position }
     }
 
+    /// Whether the relay may have commits that this replica lacks, so that only a log check may remove it.
+    var isBehindRelay: Bool {
+        guard !isLogKnownComplete else { return false }
+        guard let ownerLog else { return true }
+        let relayEpoch = ownerLog.epochs.last?.epoch ?? Epoch(rawValue: 0)
+        return (log.epoch(at: durablePosition), durablePosition) < (relayEpoch, ownerLog.end)
+    }
+
     /// Whether the journal has deleted all records of this relay, and retains only where the log ends. The
     /// relay then has no hash to probe with, but can still recognize a replica that lacks nothing.
     var isRelayWithoutRecords: Bool { isRelay && log.end.hash == LogMark.unknownHash }
@@ -132,7 +143,7 @@ extension Replica {
     mutating func dropDamagedPredecessor(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
         let predecessor = damagedOwner.take()
         guard let predecessor, let owner, predecessor.epoch.rawValue + 1 == owner.epoch.rawValue,
-            owner.inSync.contains(predecessor.replica), !owner.isRelay, !isCheckingLogs
+            owner.inSync.contains(predecessor.replica), !owner.isRelay
         else { return }
         propose(.drop(predecessor.replica), now, &effects)
     }

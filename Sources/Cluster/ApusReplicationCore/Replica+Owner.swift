@@ -288,7 +288,7 @@ extension Replica {
         propose(.drop(member), now, &effects)
     }
 
-    private mutating func proposeChange(
+    mutating func proposeChange(
         _ configuration: PartitionConfiguration, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
         guard let owner, now >= owner.nextProposalAt else { return }

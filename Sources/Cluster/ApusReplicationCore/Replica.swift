@@ -326,7 +326,7 @@ package struct Replica: Sendable {
             if epoch < promisedEpoch {
                 effects.append(.send(.rejected(epoch: epoch, promised: promisedEpoch), to: sender.node))
             } else if !isDamaged || round != Self.successorRound {
-                if round == Self.successorRound { damagedOwner = (sender.replica, epoch) }
+                if round == Self.successorRound, !isBehindRelay { damagedOwner = (sender.replica, epoch) }
                 effects.append(.send(.confirmed(epoch: epoch, round: round), to: sender.node))
             }
         case .rejected(let epoch, let promised):
@@ -349,6 +349,8 @@ package struct Replica: Sendable {
         case .damaged(let epoch):
             guard epoch == owner?.epoch else { return }
             handleDamageReport(sender, &effects)
+            // Remove the member before the planner can transfer the partition to it.
+            if let configuration { proposeChange(configuration, now, &effects) }
         case .confirmed(let epoch, Self.successorRound): proposeSuccessor(sender, in: epoch, &effects)
         case .confirmed(let epoch, let round):
             guard epoch == owner?.epoch else { return }

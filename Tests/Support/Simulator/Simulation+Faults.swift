@@ -92,6 +92,7 @@ extension Simulation {
         image.raft = machine.disk.raft
         machine.disk = image
         machine.liveImage = nil
+        if settings.storage != nil, randomBool(40) { StorageFaults(simulation: self).failPower() }
         events.schedule(.start(machine: machine.index), at: now + draw(1_000...2_000_000))
         return true
     }

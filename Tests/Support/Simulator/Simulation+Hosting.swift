@@ -159,6 +159,9 @@ extension Simulation {
     ) {
         let stored = machines[index].disk.partitions[Int(partition.rawValue)]
         if stored.damage != nil { checker.fail("D101: m\(index) copies the damaged p\(partition.rawValue)") }
+        if let end = process.replication?.replicas[partition]?.log.end {
+            recordTrees[partition]?.setEnd(end, in: epoch)
+        }
         let mark = stored.record(at: stored.appliedPosition)?.mark ?? stored.base
         if let me = process.replication?.localInstance {
             let snapshot = PartitionSnapshot(

@@ -12,6 +12,9 @@ struct RecordTree {
         lastHashes[record.mark.epoch] = record.mark.hash
     }
 
+    /// Registers the log of an owner that may not have sealed a record yet.
+    mutating func setEnd(_ end: LogMark, in epoch: Epoch) { lastHashes[epoch] = end.hash }
+
     /// Returns whether the log of the epoch's owner contains the record with this hash.
     func log(of epoch: Epoch, contains hash: UInt64) -> Bool {
         guard let last = lastHashes[epoch] else { return false }

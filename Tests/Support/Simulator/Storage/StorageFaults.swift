@@ -63,6 +63,17 @@ struct StorageFaults {
         return true
     }
 
+    /// Stops all running processes, and damages some of their state stores. Independent faults rarely leave a
+    /// restored disk with no running replica that knows better.
+    func failPower() {
+        for machine in simulation.machines where machine.process != nil {
+            simulation.stop(machine.index, "the power fails")
+            _ = inject(.damagedStore, on: machine)
+            let restart = simulation.now + simulation.draw(1_000...2_000_000)
+            simulation.events.schedule(.start(machine: machine.index), at: restart)
+        }
+    }
+
     private func forcePromotions(to machine: SimulatedMachine) -> Bool {
         guard let process = machine.process, let instance = process.instance, let map = process.client.map
         else { return false }
