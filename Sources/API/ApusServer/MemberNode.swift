@@ -171,6 +171,7 @@ package final class MemberNode: Sendable {
             spareFiles: OpenFiles.raiseLimit() - settings.configuration.gateway.connectionsMax,
             memoryBytes: storage.memoryBytes)
         storage.emptiesLogsOnClose = settings.configuration.ownsProcess
+        storage.mayRequestRestart = settings.configuration.ownsProcess
         storage.keepsBallast = settings.configuration.ownsProcess
         storage.diskReserveBytes = settings.configuration.diskReserveBytes
         return try PartitionStore.open(storage, holding: directory.lock)

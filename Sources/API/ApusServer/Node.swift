@@ -170,6 +170,7 @@ package final class Node: Sendable {
         storage.formatVersion = configuration.formatVersion
         storage.memoryBytes = configuration.settings.memoryBytesMax ?? .max
         storage.emptiesLogsOnClose = configuration.ownsProcess
+        storage.mayRequestRestart = configuration.ownsProcess
         storage.keepsBallast = configuration.ownsProcess
         storage.diskReserveBytes = configuration.diskReserveBytes
         storage.indexesJournal = configuration.backup != nil

@@ -53,4 +53,19 @@ struct PassingFaultTests {
         }
         try await host.stop()
     }
+
+    @Test("D220: a partition returns after a failed read on every replica", .systemTier)
+    func clusterRecovers() async throws {
+        let running = try ActorCluster()
+        let map: ClusterMap = try await running.startAll()
+        let stores: [PartitionStore] = running.members.values.map(\.replicas.store)
+        let address: ActorAddress = try ActorCluster.address("counter", "k")
+        let partition: PartitionID = stores[0].identity.ring.partition(of: address)
+        #expect(try await ActorCluster.add(running.service(1), "k", 1, 1) == 1)
+        try await failOnce(
+            partition, on: stores.filter { map[partition]?.includes($0.identity.node) == true })
+        #expect(try await ActorCluster.add(running.service(1), "k", 1, 2) == 2)
+        while !stores.allSatisfy(\.damage.isEmpty) { try await Task.sleep(for: .milliseconds(20)) }
+        await running.stop()
+    }
 }

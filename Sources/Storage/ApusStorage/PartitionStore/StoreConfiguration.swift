@@ -56,6 +56,8 @@ package struct StoreConfiguration: Sendable {
     package var journalPagesMax: Int?
     /// The free disk space below which `isLowOnDisk` is true. Nil selects a tenth of the disk, up to 1 GiB.
     package var diskReserveBytes: Int?
+    /// Whether the store may fail so that a restart returns a state store to service (D220).
+    package var mayRequestRestart: Bool = false
     /// Whether the directory has a `Ballast` file.
     package var keepsBallast: Bool = false
     /// The node's memory limit.

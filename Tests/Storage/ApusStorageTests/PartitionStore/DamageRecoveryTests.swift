@@ -20,6 +20,7 @@ import Testing
 
     private func open(_ model: ModeledStore.Model = [[:], [:], [:]]) throws(StoreError) -> ModeledStore {
         try ModeledStore(scratch.subpath("data"), model: model) { [clock] in
+            $0.mayRequestRestart = true
             $0.clock = { clock.time.withLock { $0 } }
         }
     }

@@ -12,7 +12,7 @@ package struct ContentDigest: Hashable, Sendable {
     private static let rowOverheadBytes: Int = 128
 
     /// Selects the rows of the partition itself and of existing actors.
-    private static let isLive: String = "(actor = 0 OR actor IN (SELECT id FROM actor))"
+    private static let isLive: String = "(actor = 0 OR EXISTS (SELECT 1 FROM actor a WHERE a.id = actor))"
 
     /// The hash of the last applied record.
     package let recordHash: UInt64

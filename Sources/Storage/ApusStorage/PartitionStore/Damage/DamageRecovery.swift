@@ -10,6 +10,10 @@ import Synchronization
 struct DamageRecovery {
     private static let retryDelayMin: Duration = .milliseconds(250)
     static let retryDelayMax: Duration = .seconds(16)
+    /// How long after a recovery new damage continues the previous delays.
+    private static let relapsePeriod: Duration = .seconds(300)
+    /// How long a member waits for a snapshot before it retries a store that would need a restart.
+    private static let snapshotWait: Duration = .seconds(30)
     private static let pollInterval: Duration = .milliseconds(10)
     private static let pagesPerStep: Int = 1_024
     private static let recordsPerStep: Int = 1_024
@@ -24,7 +28,7 @@ struct DamageRecovery {
         case verifying
         /// Comparing the state store's position with the applier's.
         case catchingUp
-        case reading(JournalRead, through: LogPosition)
+        case reading(JournalRead, through: LogPosition, since: Duration)
         case replaying(ArraySlice<SealedRecord>)
         case needsRestart
         case recovered
@@ -33,7 +37,7 @@ struct DamageRecovery {
     private struct Attempt {
         var stage: Stage = .opening
         var dueTime: Duration
-        var retryDelay: Duration = DamageRecovery.retryDelayMin
+        var retryDelay: Duration
         /// A retry continues at the pages that failed, so lasting damage costs few reads.
         var nextPage: Int = 0
     }
@@ -41,11 +45,14 @@ struct DamageRecovery {
     /// Weak, because the journal writer owns the applier.
     weak var journal: JournalWriter?
     private let isReplicated: Bool
+    private let mayRequestRestart: Bool
     private let clock: @Sendable () -> Duration
     private var attempts: [PartitionID: Attempt] = [:]
+    private var lastRecoveries: [PartitionID: (time: Duration, retryDelay: Duration)] = [:]
 
     init(_ configuration: StoreConfiguration) {
         isReplicated = configuration.isReplicated
+        mayRequestRestart = configuration.mayRequestRestart
         clock = configuration.clock
     }
 
@@ -57,12 +64,14 @@ struct DamageRecovery {
         let stores: StateStoreSet = applier.storeSet
         guard !stores.damage.isEmpty || !attempts.isEmpty else { return }
         let start: Duration = clock()
-        let candidates: Set<PartitionID> = stores.damage.acknowledgedPartitions.filter {
-            stores[Int($0.rawValue)].mayRecover && !applier.isReceivingSnapshot($0)
+        let candidates: Set<PartitionID> = stores.damage.acknowledgedPartitions.filter { partition in
+            let store: StateStore = stores[Int(partition.rawValue)]
+            guard store.mayRecover, !applier.isReceivingSnapshot(partition) else { return false }
+            return mayRequestRestart || !store.isUnknownToJournal
         }
         attempts = attempts.filter { candidates.contains($0.key) }
         for partition in candidates where attempts[partition] == nil {
-            attempts[partition] = Attempt(dueTime: start + Self.retryDelayMin)
+            attempts[partition] = firstAttempt(for: stores[Int(partition.rawValue)], at: start)
         }
         let next = attempts.min { ($0.value.dueTime, $0.key) < ($1.value.dueTime, $1.key) }
         guard let partition = next?.key, var attempt = next?.value, attempt.dueTime <= start else { return }
@@ -72,14 +81,18 @@ struct DamageRecovery {
             attempt.stage = try step(&attempt, store, applier)
             attempt.dueTime = clock() + Self.pollInterval
         } catch {
+            let workStart: Duration =
+                if case .reading(_, _, let since) = attempt.stage { since } else { start }
             attempt.stage = .opening
             attempt.retryDelay = min(attempt.retryDelay * 2, Self.retryDelayMax)
-            // A failing disk can take seconds for one read, during which no other partition is applied.
+            // A failing disk can take seconds for one read, during which the other partitions wait.
             let end: Duration = clock()
-            attempt.dueTime = end + max(attempt.retryDelay, (end - start) * 10)
+            attempt.dueTime = end + max(attempt.retryDelay, (end - workStart) * 10)
         }
         switch attempt.stage {
-        case .recovered: attempts[partition] = nil
+        case .recovered:
+            attempts[partition] = nil
+            lastRecoveries[partition] = (start, attempt.retryDelay)
         case .needsRestart:
             throw .io(
                 operation: "reading at startup", path: store.path,
@@ -88,21 +101,33 @@ struct DamageRecovery {
         }
     }
 
+    private func firstAttempt(for store: StateStore, at now: Duration) -> Attempt {
+        var delay: Duration = Self.retryDelayMin
+        if let last = lastRecoveries[store.partition], now - last.time < Self.relapsePeriod {
+            delay = min(last.retryDelay * 2, Self.retryDelayMax)
+        }
+        let prefersSnapshot: Bool = isReplicated && store.isUnknownToJournal
+        return Attempt(dueTime: now + (prefersSnapshot ? Self.snapshotWait : delay), retryDelay: delay)
+    }
+
     /// Returns the next stage.
     private func step(
         _ attempt: inout Attempt, _ store: StateStore, _ applier: Applier
     ) throws(StoreError) -> Stage {
         switch attempt.stage {
         case .opening:
-            try store.beginRecovery()
+            try store.beginRecovery(applied: applier.appliedPosition(store.partition))
             return .verifying
         case .verifying: return try verify(store, from: &attempt.nextPage)
         case .catchingUp: return try catchUp(store, applier)
-        case .reading(let read, let target):
+        case .reading(let read, let target, _):
             guard let result = read.result.withLock({ $0 }) else { return attempt.stage }
             let records: [SealedRecord] = try result.get().map { SealedRecord($0, in: store.partition) }
             let missing: ArraySlice<SealedRecord> = records.prefix { $0.position <= target }
             try requireChain(missing, through: target, continuing: store)
+            _ = try store.withRecoveringFile { (file) throws(StoreError) in
+                try file.checkpoint(emptying: true)
+            }
             return .replaying(missing)
         case .replaying(let records):
             let version: FormatVersion? = applier.storeSet.markedVersion
@@ -147,7 +172,7 @@ struct DamageRecovery {
         journal.readRetained(after: DurableMark(partition: store.partition, position: applied)) { result in
             read.result.withLock { $0 = result }
         }
-        return .reading(read, through: target)
+        return .reading(read, through: target, since: clock())
     }
 
     /// Throws unless the records form a hash chain from the state store's last record to `target`.

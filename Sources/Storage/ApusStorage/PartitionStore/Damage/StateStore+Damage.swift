@@ -106,13 +106,15 @@ extension StateStore {
     var mayRecover: Bool { contents.withLock { $0.mayRecover } }
     var isUnknownToJournal: Bool { contents.withLock { $0.isUnknownToJournal } }
 
-    /// Reopens a damaged state store, and moves the intact part of its write-ahead log into the file.
-    func beginRecovery() throws(StoreError) {
+    /// Reopens a damaged state store, and checkpoints it if it still reaches `applied`. Otherwise the
+    /// log's later frames must stay until the journal has supplied their records.
+    func beginRecovery(applied: LogPosition) throws(StoreError) {
         try accessDamaged { (contents) throws(StoreError) in
             guard let file = try reopen(&contents) else { throw .closed }
+            contents.counts = nil
+            guard file.appliedEnd.position >= applied else { return }
             try file.checkpoint(emptying: true)
             contents.needsWholeLog = false
-            contents.counts = nil
         }
     }
 
@@ -132,6 +134,7 @@ extension StateStore {
             guard let file = try ensureOpen(&contents) else { throw .closed }
             _ = try checkpointAndSync(file, &contents)
             try DamageMarker.removeAll(in: directory)
+            contents.needsWholeLog = false
             willServe()
             sharedUsage.damage.recordRecovery(of: partition, at: file.appliedEnd)
         }
@@ -141,7 +144,7 @@ extension StateStore {
     private func accessDamaged<Result: Sendable>(
         _ body: (inout Contents) throws(StoreError) -> Result
     ) throws(StoreError) -> Result {
-        try contents.withLock { (contents) throws(StoreError) in
+        try contents.withDiskLock { (contents) throws(StoreError) in
             do throws(StoreError) { return try body(&contents) } catch {
                 if case .damaged = error { assessDamage(&contents) }
                 closeAfterFailure(&contents)
@@ -156,7 +159,7 @@ extension StateStore {
 
     /// Records whether the contents differ from those of another replica.
     func setDiffers(_ differs: Bool) throws(StoreError) {
-        try contents.withLock { (contents) throws(StoreError) in
+        try contents.withDiskLock { (contents) throws(StoreError) in
             guard contents.isPresent, !contents.isShutDown else { return }
             sharedUsage.damage.setDiffers(differs, partition)
             if differs {

@@ -78,7 +78,10 @@ final class StateStore: Sendable {
             if opened == nil { opened = try reopen(&contents) }
             guard let file = opened else { return .empty }
             if DamageMarker.damaged.exists(in: directory) {
-                try file.checkIntegrity()
+                do throws(StoreError) { try file.checkIntegrity() } catch {
+                    guard file.hasFailedRead, !file.isPartlyCheckpointed else { throw error }
+                    try file.checkIntegrity()
+                }
                 try DamageMarker.removeAll(in: directory)
             }
             contents.isUnknownToJournal = false
