@@ -23,6 +23,8 @@ final class ActorLoader {
         /// A waiter has resumed. Until the next round, its footprint counts as cached, which guarantees
         /// progress, and no prefetch competes for the lock.
         case resuming(Footprint)
+        /// A waiter has resumed without its data, because the partition is not served.
+        case skipping
     }
 
     /// The number of prefetches after which a waiter resumes even if another thread has the state store.
@@ -173,7 +175,7 @@ final class ActorLoader {
         case .prefetching: .uncached
         case .resuming(let cached) where cached.includes(footprint): .cached
         case _ where simulatesColdCache: .uncached
-        case .idle, .resuming: prefetcher?.residency(of: footprint, in: partitionID) ?? .cached
+        case .idle, .resuming, .skipping: prefetcher?.residency(of: footprint, in: partitionID) ?? .cached
         }
     }
 
@@ -202,7 +204,7 @@ final class ActorLoader {
     }
 
     private func resume(_ waiter: Waiter) {
-        phase = .resuming(waiter.footprint)
+        phase = partition.isServing ? .resuming(waiter.footprint) : .skipping
         // Post the next job first, because the waiter may run user code that traps.
         partition.shard.executor.postToNextRound { [partition] in partition.loader.startNext() }
         waiter.resume()

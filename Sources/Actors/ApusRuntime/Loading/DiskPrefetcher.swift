@@ -37,7 +37,9 @@ final class DiskPrefetcher: Prefetcher {
         switch footprint {
         case .summary(let address):
             guard let actor = try base.prefetchActor(at: address, in: partition) else { return .absent }
-            if actor.largeSpaces.contains(.stateEdit) { try base.prefetchItems(of: actor.id, in: partition, space: .stateEdit) }
+            if actor.largeSpaces.contains(.stateEdit) {
+                try base.prefetchItems(of: actor.id, in: partition, space: .stateEdit)
+            }
         case .activation(let address):
             guard let actor = try base.prefetchActor(at: address, in: partition) else { return .absent }
             try readLargeSpaces(of: actor, in: partition)

@@ -187,7 +187,9 @@ final class Inbox {
 
     // MARK: Requests
 
-    private func receiveRequest(_ message: ActorMessage, _ place: InboxPosition, isAbsent: Bool) throws -> DeliveryOutcome {
+    private func receiveRequest(
+        _ message: ActorMessage, _ place: InboxPosition, isAbsent: Bool
+    ) throws -> DeliveryOutcome {
         let address = message.target
         let kind = try shard.kind(address)
         if waitsForBacklog(message, place) { return .held }

@@ -80,7 +80,9 @@ extension ShardExecutor {
     }
 
     /// The longest time for which user code has waited for its current read, in microseconds.
-    var pendingReadMicros: UInt64 { detachedThreads.withLock { $0.values.map(\.pendingReadMicros).max() ?? 0 } }
+    var pendingReadMicros: UInt64 {
+        detachedThreads.withLock { $0.values.map(\.pendingReadMicros).max() ?? 0 }
+    }
 
     private var owningThread: UnsafeMutablePointer<apus_actor_thread>? {
         UnsafeMutablePointer(bitPattern: ownerThread.load(ordering: .acquiring))

@@ -27,7 +27,9 @@ struct DetachedThread: @unchecked Sendable {
     }
 
     /// How long the thread has waited for its current read, in microseconds.
-    var pendingReadMicros: UInt64 { thread.pointee.read_clock.map { ReadClock(address: $0).pendingMicros } ?? 0 }
+    var pendingReadMicros: UInt64 {
+        thread.pointee.read_clock.map { ReadClock(address: $0).pendingMicros } ?? 0
+    }
 
     /// Returns how long the code has held the thread, without its waits for stored data (D232).
     func heldMicros(at now: UInt64) -> UInt64 {

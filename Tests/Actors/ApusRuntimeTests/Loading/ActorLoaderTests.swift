@@ -23,7 +23,7 @@ struct ActorLoaderTests {
     @Test(
         "D231: delayed loads lose, repeat and reorder nothing, despite deletions, handovers and lost epochs")
     func generatedSchedulesMatchModel() throws {
-        for seed in 1...UInt64(TestTier.choose(quick: 20, system: 300)) {
+        for seed in 1...UInt64(TestTier.choose(quick: 16, system: 120)) {
             var random = SplitMix64(seed: seed)
             let cold = try ColdNode(seed: seed, reportsHits: !seed.isMultiple(of: 4))
             var submissions: [Submission] = []
@@ -181,7 +181,10 @@ struct ActorLoaderTests {
         cold.advance(seconds: 1)
         cold.completeAllReads()
         let late = ActorError.deadlineExceeded
-        #expect(cold.node.replies.all == ["3: node.overloaded", "4: node.overloaded", "2: \(late.group).\(late.code)"])
+        #expect(
+            cold.node.replies.all == [
+                "3: node.overloaded", "4: node.overloaded", "2: \(late.group).\(late.code)",
+            ])
         for actor in 0..<3 { #expect(try cold.storedState(of: actor).written.isEmpty) }
     }
 

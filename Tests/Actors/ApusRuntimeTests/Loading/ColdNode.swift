@@ -32,7 +32,7 @@ struct Diary: DurableActor {
             turn.call(\Diaries.diary, letter.key) { $0.receive(letter.number) }
         }
         let plan: Action<Int, NoOutput> = Action<Int, NoOutput> { (turn, number) -> Void in
-            _ = turn.schedule(after: .seconds(25)) { $0.remind(number) }
+            _ = turn.schedule(after: .seconds(25), named: "\(number)") { $0.remind(number) }
         }
     }
 }

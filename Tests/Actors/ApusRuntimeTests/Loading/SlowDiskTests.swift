@@ -17,7 +17,7 @@ struct SlowDiskTests {
     private struct Archives: Registry { let archive: Archive = Archive() }
 
     private struct Archive: DurableActor {
-        static var migrations: [SQL] { ["CREATE TABLE entry AS SELECT randomblob(200000) AS body"] }
+        var migrations: [SQL] { ["CREATE TABLE entry AS SELECT randomblob(200000) AS body"] }
         struct Actions: Declarations {
             let ping = Query<Int> { _ in 1 }
             let scan = Action<NoInput, NoOutput> { (turn, _) -> Void in
