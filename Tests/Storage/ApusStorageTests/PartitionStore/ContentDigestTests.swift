@@ -74,11 +74,11 @@ import Testing
         let rowsPerActor: Int = 7
         #expect(try digests(of: file, rangeBytes: 1).count == 2 * rowsPerActor + 1)
         let whole = try ContentDigest(of: file, after: ContentCursor())
-        #expect(whole.value == 0)
+        #expect(whole.value == 11_768_269_107_874_069_995)
         #expect(
             ContentCursor(section: .items, actor: 2, number: 3, itemID: [9]).encoded() == [1, 4, 6, 1, 9])
         let position = ScanPosition(scannedPartition: 1, nextPage: 2, comparedPartition: 3, cursor: [4])
-        #expect(position.encoded() == [1, 1, 2, 3, 1, 4, 0])
+        #expect(position.encoded() == [1, 1, 2, 3, 1, 4, 165, 148, 122, 1])
         #expect(try ScanPosition.decode(position.encoded(), partitionCount: 4) == position)
         #expect(throws: WireError.self) { try ScanPosition.decode(position.encoded(), partitionCount: 2) }
     }
