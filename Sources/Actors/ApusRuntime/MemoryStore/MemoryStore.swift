@@ -290,7 +290,7 @@ extension MemoryStore.Tables {
                     id: id, address: address, createdAt: time, state: nil, run: nil, input: nil, wakeAt: nil))
         case .set(.state, let value): rows[partition]?[id]?.stored.state = value
         case .set(.run, let value): rows[partition]?[id]?.stored.run = value
-        case .set(.input, let value): rows[partition]?[id]?.stored.input = value
+        case .set(.input, let value): rows[partition]?[id]?.stored.input = value.isEmpty ? nil : value
         case .wake(let time): rows[partition]?[id]?.stored.wakeAt = time
         case .put(let space, let item, let value):
             usedSpaces.insert(space)

@@ -87,9 +87,12 @@ struct QueueBatchTests {
     /// Expects that `value` changes by at most one job's parcels in each further round.
     private func expectBatches(on node: SteppedNode, of value: @escaping (SteppedNode) throws -> Int) throws {
         var previous = try value(node)
+        var store = node.store
         node.beforeRound = { node in
             let current = try value(node)
-            #expect(abs(current - previous) <= 20)
+            // A crashed host runs further rounds while it is torn down.
+            if store === node.store { #expect(abs(current - previous) <= 20) }
+            store = node.store
             previous = current
         }
     }
