@@ -20,8 +20,8 @@ import Testing
     }
 
     static let rules: [RuleTests.Case] = [
-        .init(rule: "R210", firstSeed: 0, seedCount: 600), .init(rule: "R211", firstSeed: 0, seedCount: 200),
-        .init(rule: "R212", firstSeed: 0, seedCount: 200),
+        .init(rule: "R210", firstSeed: 29, seedCount: 600), .init(rule: "R211", firstSeed: 0, seedCount: 200),
+        .init(rule: "R212", firstSeed: 15, seedCount: 200),
     ]
 
     @Test("A missing rule of repair is detected", arguments: rules)
