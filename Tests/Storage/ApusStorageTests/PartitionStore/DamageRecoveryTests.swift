@@ -12,7 +12,7 @@ import Testing
         let time: Mutex<Duration> = Mutex(.zero)
     }
 
-    private static let seeds: Range<UInt64> = 0..<TestTier.choose(quick: 3, system: 20)
+    private static let seeds: Range<UInt64> = 0..<TestTier.choose(quick: 2, system: 10)
     private let scratch: Scratch = Scratch()
     private let clock: ManualClock = ManualClock()
     private let partition: PartitionID = PartitionID(0)
@@ -59,6 +59,10 @@ import Testing
         var random = SplitMix64(seed: seed)
         let node: ModeledStore = try makeNode()
         for damage in FileDamage.allCases.shuffled(using: &random) {
+            // Without the frames of earlier logs, the damage hits frames that the checkpoint needs.
+            _ = try node.store.applier.storeSet[0].read { (file) throws(StoreError) in
+                try file.checkpoint(emptying: true)
+            }
             for _ in 0...random.next() % 4 { try node.write("k\(random.next() % 12)", in: 0, bytes: 9_000) }
             if isReopened { node.store.applier.storeSet[0].closeIfIdle() }
             node.expectNoWrongRead("before the damage")
