@@ -64,7 +64,7 @@ package protocol HostStore: AnyObject, Sendable {
     ) throws(StoreError) -> [StoredActor]
     /// Like `actor`, but omits the state and the input.
     func actorHeader(_ id: ActorID, in partition: PartitionID) throws(StoreError) -> StoredActor?
-    /// Returns the next entries of a list, or nil if the store has no complete list. Callable from any thread.
+    /// Returns the next entries of a list, or nil if the list is incomplete. Callable from any thread.
     func entries(
         of list: SweepList, in partition: PartitionID, after last: SweepEntry?, limit: Int
     ) throws(StoreError) -> [SweepEntry]?

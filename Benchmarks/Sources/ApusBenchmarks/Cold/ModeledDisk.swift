@@ -8,7 +8,7 @@ enum CacheState: String { case cached, cold }
 struct ModeledDisk {
     let directory: String
 
-    /// Adds 1 ms to this process's uncached reads, and 2 ms to its syncs. Cached data needs no model of reads,
+    /// Adds 1 ms to this process's uncached reads, and 2 ms to its syncs. Cached data needs no read model,
     /// whose own cost would lower the baseline.
     static func addLatency(for cache: CacheState) {
         disk_model_set_latency(cache == .cold ? 1_000 : 0, 2_000)

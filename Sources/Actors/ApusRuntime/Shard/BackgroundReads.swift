@@ -51,7 +51,7 @@ final class BackgroundReads: @unchecked Sendable {
 }
 
 extension ReaderPool {
-    /// Calls `read` on a reader, and then `completion` on the shard. A read that hangs makes the node unhealthy.
+    /// Calls `read` on a reader, and then `completion` on the shard. A hung read makes the node unhealthy.
     func run(
         _ read: @escaping @Sendable () -> Void, for shard: Shard, completion: @escaping @Sendable () -> Void
     ) {

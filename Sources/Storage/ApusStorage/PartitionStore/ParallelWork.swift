@@ -73,7 +73,7 @@ private final class JoinableThread {
         return nil
     }
 
-    /// Waits for the end of the thread. Call it before releasing the object, which the thread does not retain.
+    /// Waits for the thread to end. Call it before releasing the object, which the thread does not retain.
     func join() {
         guard let handle else { return }
         _ = withExtendedLifetime(self) { pthread_join(handle, nil) }

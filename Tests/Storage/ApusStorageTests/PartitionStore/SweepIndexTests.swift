@@ -132,7 +132,7 @@ private struct Population {
     }
 
     @Test(
-        "A list is exact or unavailable during upgrades, new policies and restarts, and becomes available (D240)",
+        "A list is exact or unavailable during upgrades, new policies and restarts (D240)",
         arguments: 0..<TestTier.choose(quick: UInt64(3), system: 20))
     func listsAreExactOrUnavailable(seed: UInt64) throws {
         var population = Population(random: SplitMix64(seed: seed))
