@@ -57,7 +57,7 @@ struct ActorLoaderTests {
         case .destroy: try cold.submit(number, .destroy, to: actor)
         case .plan: try cold.submit(number, .action("plan", input: Payload("\(number)")), to: actor)
         case .forward:
-            let letter = Payload(encoding: Diary.Letter(key: cold.keys[actor], number: number))
+            let letter = Payload(encoding: Daybook.Letter(key: cold.keys[actor], number: number))
             try cold.submit(number, .action("forward", input: letter), to: Self.sender)
         }
         return Submission(number: number, actor: actor, change: change)
@@ -84,7 +84,7 @@ struct ActorLoaderTests {
         _ actor: Int, after submissions: [Submission], in cold: ColdNode, _ seed: Comment
     ) throws {
         let rejections = [ActorError.moved, .notOwner].map { "\($0.group).\($0.code)" }
-        var model = Diary.State()
+        var model = Daybook.State()
         for submission in submissions {
             let replies = cold.replies(to: submission.number)
             try #require(replies.count == 1, seed)

@@ -8,10 +8,10 @@ import Testing
 
 @testable import ApusRuntime
 
-struct Diaries: Registry { let diary: Diary = Diary() }
+struct Diaries: Registry { let diary: Daybook = Daybook() }
 
 /// An actor that lists its requests, its calls from other actors and its timers in the order of their turns.
-struct Diary: DurableActor {
+struct Daybook: DurableActor {
     struct State: DurableState {
         var written: [Int] = []
         var received: [Int] = []
@@ -150,10 +150,10 @@ final class ColdNode {
         return node.replies.all.filter { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) }
     }
 
-    func storedState(of actor: Int) throws -> Diary.State {
+    func storedState(of actor: Int) throws -> Daybook.State {
         let stored = node.store.base.actor(at: try address(keys[actor]), in: node.partition)
-        guard let bytes = stored?.state, !bytes.isEmpty else { return Diary.State() }
-        return try JSONDecoder().decode(Diary.State.self, from: Data(bytes))
+        guard let bytes = stored?.state, !bytes.isEmpty else { return Daybook.State() }
+        return try JSONDecoder().decode(Daybook.State.self, from: Data(bytes))
     }
 
     func runUntilIdle() { while node.host.step() || node.host.hasWork(0) {} }
