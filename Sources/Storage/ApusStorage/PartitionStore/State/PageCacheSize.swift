@@ -6,7 +6,7 @@
 enum PageCacheSize {
     /// The size for a small file, of which a node can have hundreds open.
     static let kibibytesMin: Int = 48
-    private static let kibibytesMax: Int = 512
+    private static let kibibytesMax: Int = 1_024
     /// The size during a transaction with many writes, whose changed pages would displace all others.
     static let bulkKibibytes: Int = 2_048
     static let bulkWritesMin: Int = 64
