@@ -240,9 +240,10 @@ struct MessageStreamTests {
     )
     func deliversAfterLostRecords(seed: UInt64) throws {
         var world = StreamWorld(seed: seed)
-        for _ in 0..<8 {
+        for round in 0..<8 {
             let replica = world
             for _ in 0..<80 { try world.step() }
+            if round.isMultiple(of: 2) { try world.drain() }
             try world.promote(replica)
             for _ in 0..<40 { try world.step() }
         }
