@@ -235,6 +235,8 @@ final class Outbox {
                 partition \(destination.rawValue) received \(lost) messages from partition \
                 \(partition.id.rawValue) that are missing from this log; the log has lost records
                 """)
+            // Store the skipped numbers before any later message, whose record may have no room for them.
+            partition.record([])
         }
         if !overflows.isEmpty, core.hasRoom(for: 1, 0, to: destination) { overflows[destination] = nil }
         notifyWaiters()

@@ -364,7 +364,9 @@ private struct StreamWorld {
 
     private mutating func post() {
         var numbers: [UInt64] = []
-        var operations = random.next() % 3 == 0 ? outbox.trim() : []
+        // After a loss, `Outbox` trims before its next message, to store the numbers that were skipped.
+        let trims = random.next() % 3 == 0 || !lostNumbers.isEmpty
+        var operations = trims ? outbox.trim() : []
         for _ in 0..<(1 + random.next() % 3) {
             let number = sentCount + UInt64(sourceLog.reduce(0) { $0 + $1.numbers.count } + numbers.count) + 1
             let posted = outbox.post(
