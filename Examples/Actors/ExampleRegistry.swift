@@ -17,19 +17,6 @@ package struct ExampleRegistry: Registry {
     let subscription = Subscription(
         secret: ProcessInfo.processInfo.environment["STRIPE_WEBHOOK_SECRET"] ?? "")
 
-    // The kinds with which `apus-load` and the long tests verify a cluster.
-    /// An auction that always lasts 24 hours, even if `day` shortens the other examples.
-    let longAuction: Auction
-    let verifyAccount = VerifyAccount()
-    let verifyTeller = VerifyTeller()
-    let verifyAlarm: VerifyAlarm
-    let verifyReminder = VerifyReminder()
-    let verifyPoison: VerifyPoison? = VerifyPoison.isEnabled ? VerifyPoison() : nil
-    let remoteJob = RemoteJobs()
-    let remoteFiles = RemoteFiles()
-    let soakRun = SoakRun()
-    let soakArchive = SoakArchive()
-
     package init() { self.init(services: Services()) }
 
     init(services: Services, day: Duration = .exampleDay) {
@@ -42,7 +29,5 @@ package struct ExampleRegistry: Registry {
         checkout = Checkout(services: services)
         agent = Agent(model: configuredModel() ?? MockModel(services: services))
         orderProcessor = OrderProcessor(services: services)
-        longAuction = Auction(services: services, day: .days(1))
-        verifyAlarm = VerifyAlarm(services: services)
     }
 }

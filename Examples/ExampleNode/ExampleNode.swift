@@ -1,7 +1,8 @@
 import ApusNode
 import ExampleActors
 
+/// Serves the kinds of `ExampleRegistry`, and those of the load tests.
 @main
 struct ExampleNode {
-    static func main() async throws { try await ApusNode.run(ExampleRegistry()) }
+    static func main() async throws { try await ApusNode.run(LoadTestRegistry()) }
 }

@@ -46,7 +46,7 @@ struct VerifyAccount: DurableActor {
             }
             turn.send(
                 Entry(transfer: order.transfer, amount: order.amount), to: \.deposits,
-                of: \ExampleRegistry.verifyAccount, turn.key.parts[0], String(order.to))
+                of: \LoadTestRegistry.verifyAccount, turn.key.parts[0], String(order.to))
             return true
         }
         let ledger = Query<Ledger> { view in
@@ -115,15 +115,15 @@ struct VerifyTeller: DurableActor {
             let debit = VerifyAccount.Entry(transfer: order.transfer, amount: -order.amount)
             let credit = VerifyAccount.Entry(transfer: order.transfer, amount: order.amount)
             let isPaid = try await loop.call(
-                "withdraw", \ExampleRegistry.verifyAccount, bank, String(order.from)
+                "withdraw", \LoadTestRegistry.verifyAccount, bank, String(order.from)
             ) { $0.withdraw(debit) }
             if isPaid, order.isSent {
                 try await loop.send(
-                    "send", credit, to: \.deposits, of: \ExampleRegistry.verifyAccount, bank,
+                    "send", credit, to: \.deposits, of: \LoadTestRegistry.verifyAccount, bank,
                     String(order.to))
             } else if isPaid {
                 try await loop.call(
-                    "deposit", \ExampleRegistry.verifyAccount, bank, String(order.to)
+                    "deposit", \LoadTestRegistry.verifyAccount, bank, String(order.to)
                 ) { $0.deposit(credit) }
             }
             try await message.complete(Receipt(isPaid: isPaid))

@@ -17,8 +17,8 @@ struct VerifyReminder: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
         let child = "child-of-\(workflow.key.parts[0])"
         let input = VerifyAlarm.Input(delayMillis: 2_000, rings: false)
-        try await workflow.start("start-child", \ExampleRegistry.verifyAlarm, child, input: input)
-        try await workflow.awaitRun("await-child", \ExampleRegistry.verifyAlarm, child)
+        try await workflow.start("start-child", \LoadTestRegistry.verifyAlarm, child, input: input)
+        try await workflow.awaitRun("await-child", \LoadTestRegistry.verifyAlarm, child)
         try await workflow.turn("record-end") { $0.state.hasChildEnded = true }
     }
 }

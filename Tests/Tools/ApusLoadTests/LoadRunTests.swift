@@ -83,7 +83,7 @@ struct LoadRunTests {
         let world = try await OutsideWorldServer.start(port: 0)
         let outside = NodeLocation(host: "127.0.0.1", port: world.port)
         let node = try await Node.start(
-            ExampleRegistry(services: Services(baseURL: outside.description)),
+            LoadTestRegistry(services: Services(baseURL: outside.description)),
             configuration: NodeConfiguration(dataDirectory: directory, port: 0), logger: quietLogger
         ) { error in Issue.record("the journal failed: \(error)") }
         var settings = settings
