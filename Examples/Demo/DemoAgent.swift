@@ -21,7 +21,7 @@ struct DemoAgent: DurableActor {
         try await workflow.loop("chat-loop") { loop in
             let prompt = try await loop.next("wait-prompt", from: \.prompts).body.content
             try await loop.turn("save-user-message") { try $0.save("user", prompt) }
-            let reply = try await loop.step("respond") { [services] in
+            let reply = try await loop.step("respond", input: prompt) { [services] prompt in
                 try await services.post("/v1/chat/completions", ["prompt": prompt]).text ?? ""
             }
             try await loop.turn("save-response") { try $0.save("assistant", reply) }

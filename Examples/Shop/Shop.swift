@@ -26,7 +26,7 @@ struct Order: DurableActor {
         }
 
         let cents = try await workflow.turn("price") { $0.state.cents }
-        try await workflow.step("charge") {
+        try await workflow.step("charge", input: cents) { cents in
             _ = try await HTTP.post("\(services)/charge", json: cents)
         } rollback: {
             _ = try await HTTP.post("\(services)/refund", json: cents)
@@ -42,7 +42,7 @@ struct Invoice: DurableActor {
 
     func run(_ workflow: inout Workflow<Self>) async throws -> String {
         let address = try workflow.input ?? "nobody"
-        try await workflow.step("mail", retry: .upTo(1)) {
+        try await workflow.step("mail", input: address, retry: .upTo(1)) { address in
             _ = try await HTTP.post("\(services)/mail", json: address)
         }
         return "mailed to \(address)"

@@ -32,7 +32,7 @@ struct Auction: DurableActor {
                 try await branch.sleep("auction-timeout", for: day)
                 return .expired
             })
-        try await workflow.step("finalize") { [services] in
+        try await workflow.step("finalize", input: outcome) { [services] outcome in
             _ = try await services.post("/auctions/\(item)/finalize", ["outcome": "\(outcome)"])
         } commit: {
             $0.state.outcome = outcome

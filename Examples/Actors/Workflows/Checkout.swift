@@ -20,13 +20,13 @@ struct Checkout: DurableActor {
         try await workflow.loop("checkout-loop") { loop in
             let order = try await loop.next("wait-order", from: \.orders)
             try await loop.rollbackCheckpoint("checkout-checkpoint")
-            try await loop.step("reserve-inventory") { [services] in
-                try await services.post("/inventory/reserve", ["orderId": order.body.id]).id
+            try await loop.step("reserve-inventory", input: order.body.id) { [services] orderID in
+                try await services.post("/inventory/reserve", ["orderId": orderID]).id
             } rollback: { [services] reservation in
                 _ = try await services.post("/inventory/release", ["reservation": reservation])
             }
-            try await loop.step("charge-card") { [services] in
-                try await services.post("/v1/charges", ["orderId": order.body.id]).id
+            try await loop.step("charge-card", input: order.body.id) { [services] orderID in
+                try await services.post("/v1/charges", ["orderId": orderID]).id
             } rollback: { [services] charge in
                 _ = try await services.post("/v1/refunds", ["charge": charge])
             }

@@ -8,11 +8,11 @@ struct Onboarding: DurableActor {
         let customerID = try await workflow.step("create-customer") { [services] in
             try await services.post("/v1/customers").id
         }
-        try await workflow.step("send-welcome-email") { [services] in
+        try await workflow.step("send-welcome-email", input: customerID) { [services] customerID in
             _ = try await services.post(
                 "/v3/mail/send", ["to": "user@example.com", "customerId": customerID])
         }
-        try await workflow.step("track-signup") { [services] in
+        try await workflow.step("track-signup", input: customerID) { [services] customerID in
             _ = try await services.post("/capture", ["event": "signup", "distinct_id": customerID])
         }
     }

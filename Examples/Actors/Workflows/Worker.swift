@@ -19,8 +19,8 @@ struct Worker: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
         try await workflow.loop("task-loop") { loop in
             let job = try await loop.next("wait-task", from: \.tasks)
-            try await loop.step("process-task") { [services] in
-                _ = try await services.post(job.body.url)
+            try await loop.step("process-task", input: job.body.url) { [services] url in
+                _ = try await services.post(url)
             } commit: { turn in
                 turn.state.processed += 1
             }

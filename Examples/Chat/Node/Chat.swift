@@ -26,8 +26,8 @@ struct Chat: ChatAgent {
             try turn.db.execute("INSERT INTO notes VALUES (\(note.text))")
         },
         .workflow("refund", "Refund an order", needsApproval: true) { (scope, refund: Refund) -> String in
-            try await scope.step("pay") {
-                print("refunding order \(refund.order)")
+            try await scope.step("pay", input: refund.order) { order in
+                print("refunding order \(order)")
             } rollback: {
                 print("reversing the refund of order \(refund.order)")
             }

@@ -77,17 +77,18 @@ struct Ticket: DurableActor {
         connection.presence = ConnectionPresence(name: turn.caller?.claims?.string("name") ?? connection.user)
     }
 
-    /// Runs three loops, so that a slow model or mail provider does not delay incoming mail.
+    /// Runs three consumers, so that a slow model or mail provider does not delay incoming mail.
     func run(_ workflow: inout Workflow<Self>) async throws {
         _ = try await workflow.join(
-            "desk", failFast: true, Branch("receive") { try await $0.loop("mails", receive) },
-            Branch("draft") { try await $0.loop("drafts", draft) },
-            Branch("send") { try await $0.loop("replies", send) })
+            "desk", failFast: true,
+            Branch("receive") { try await $0.consume("mails", from: \.inbox, receive) },
+            Branch("draft") { try await $0.consume("drafts", from: \.draftRequests, upTo: 1_000, draft) },
+            Branch("send") { try await $0.consume("replies", from: \.outbox, send) })
     }
 
-    private func receive(_ loop: inout Workflow<Self>) async throws {
-        let arrival = try await loop.next("mail", from: \.inbox).body
-        try await loop.turn("file") { turn in
+    private func receive(_ scope: inout Workflow<Self>, _ message: Message<Arrival, Never>) async throws {
+        let arrival = message.body
+        try await scope.turn("file") { turn in
             if turn.state.lastMail == 0 {
                 turn.state = State(
                     customer: arrival.mail.author, address: arrival.address, subject: arrival.subject)
@@ -104,9 +105,9 @@ struct Ticket: DurableActor {
         }
     }
 
-    private func draft(_ loop: inout Workflow<Self>) async throws {
-        let id = try await loop.batch("requests", from: \.draftRequests, upTo: 1_000).last?.body
-        let thread = try await loop.turn("read") {
+    private func draft(_ scope: inout Workflow<Self>, _ requests: [Message<Int, Never>]) async throws {
+        let id = requests.last?.body
+        let thread = try await scope.turn("read") {
             try $0.db.query(Entry.self, "SELECT * FROM thread WHERE id <= \(id) ORDER BY id DESC LIMIT 20")
         }
         let messages: [ChatMessage] = thread.reversed().map {
@@ -115,31 +116,31 @@ struct Ticket: DurableActor {
         let search: Tool<Self> = .step("searchArticles", "Search the help center") { (search: Search) in
             try await HTTP.post("\(servicesURL)/articles", json: search).json(String.self)
         }
-        let result = try await loop.attempt("agent") {
+        let result = try await scope.attempt("agent") {
             try await $0.generate(
                 "reply", model: model, system: "Draft a short reply.", messages: messages, tools: [search])
         }
         // If the model fails, the draft is empty and staff write the reply.
         let text = (try? result.get().output) ?? ""
-        try await loop.turn("propose") { turn in
+        try await scope.turn("propose") { turn in
             if turn.state.lastMail == id, turn.state.dueAt != nil { turn.state.draft = text }
         }
     }
 
-    private func send(_ loop: inout Workflow<Self>) async throws {
-        let reply = try await loop.next("reply", from: \.outbox).body
-        let mail = try await loop.turn("address") {
+    private func send(_ scope: inout Workflow<Self>, _ message: Message<Entry, Never>) async throws {
+        let reply = message.body
+        let mail = try await scope.turn("address") {
             ["to": $0.state.address, "subject": "Re: \($0.state.subject)", "text": reply.mail.text]
         }
-        let quota: StepLimit = .rate("mail", 10, per: .seconds(1)).fairness(key: loop.key.parts[0])
+        let quota: StepLimit = .rate("mail", 10, per: .seconds(1)).fairness(key: scope.key.parts[0])
         // The step retries through an outage. If the provider rejects the reply, staff must act.
-        let result = try await loop.attempt("provider") { scope in
-            try await scope.step("deliver", limit: quota) {
+        let result = try await scope.attempt("provider") { attempt in
+            try await attempt.step("deliver", input: mail, limit: quota) { mail in
                 _ = try await HTTP.post("\(servicesURL)/send", json: mail)
             }
         }
         let delivery = if case .success = result { "delivered" } else { "rejected" }
-        try await loop.turn("record") { turn in
+        try await scope.turn("record") { turn in
             try turn.db.execute("UPDATE thread SET delivery = \(delivery) WHERE id = \(reply.id)")
             turn.state.unsent -= 1
             if delivery == "rejected" { turn.state.status = .escalated }

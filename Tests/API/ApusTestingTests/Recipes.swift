@@ -16,7 +16,7 @@ struct DocumentIndexer: DurableActor {
                 latest = edit.body
                 return .again
             }
-            try await burst.step("index") { try await index(text) }
+            try await burst.step("index", input: text) { text in try await index(text) }
         }
     }
 }
@@ -46,12 +46,8 @@ struct AccountSync: DurableActor {
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         let account = workflow.key.parts[0]
-        try await workflow.loop("jobs") { job in
-            _ = try await job.batch("requests", from: \.requests, upTo: 1_000)
-            // A failed job does not end the loop.
-            _ = try await job.attempt("job") { work in
-                try await work.step("synchronize") { try await synchronize(account) }
-            }
+        try await workflow.consume("jobs", from: \.requests, upTo: 1_000) { job, _ in
+            try await job.step("synchronize", input: account) { account in try await synchronize(account) }
         }
     }
 }
