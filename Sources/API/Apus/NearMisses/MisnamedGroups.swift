@@ -16,8 +16,15 @@ enum MisnamedGroups {
             ("Actions", Definition.Actions.self), ("Queues", Definition.Queues.self),
             ("Events", Definition.Events.self), ("SearchAttributes", Definition.SearchAttributes.self),
         ]
+        let typeName = String(reflecting: type)
+        let hasSymbols = !TypeMember.protocols(of: typeName).isEmpty
+        func isGroup(_ name: String) -> Bool {
+            // The symbol table rules out a name much faster than a lookup does.
+            if hasSymbols, TypeMember.protocols(of: "\(typeName).\(name)").isEmpty { return false }
+            return nestedType(name, in: type) is any Declarations.Type
+        }
         return groups.filter { $0.1 == NoDeclarations.self }.flatMap { expected, _ in
-            (names[expected] ?? []).filter { nestedType($0, in: type) is any Declarations.Type }.map {
+            (names[expected] ?? []).filter(isGroup).map {
                 """
                 \(kind): `struct \($0): Declarations` would be ignored; rename it to `struct \(expected): \
                 Declarations`

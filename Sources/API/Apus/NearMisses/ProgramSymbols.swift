@@ -8,19 +8,33 @@ import Glibc
 ///
 /// An optimized build has no symbols for unused internal members, unless it uses `-enable-testing`.
 enum ProgramSymbols {
-    private static let cache: Mutex<[String: [String]]> = Mutex([:])
+    #if canImport(Glibc)
+    /// The symbols by their module, and then by their top-level type.
+    private static let cache: Mutex<[String: [String: [String]]]> = Mutex([:])
 
-    /// Returns the demangled methods, getters and conformances of a module.
-    static func all(in module: String) -> [String] {
+    /// Returns the demangled methods, getters and conformances within the top-level type that contains
+    /// `type`, which is a fully qualified name.
+    static func all(near type: String, in module: String) -> [String] {
         cache.withLock { cache in
-            if let symbols = cache[module] { return symbols }
-            let symbols = read(prefix: "$s\(module.utf8.count)\(module)")
-            cache[module] = symbols
-            return symbols
+            if cache[module] == nil {
+                let symbols = read(prefix: "$s\(module.utf8.count)\(module)")
+                cache[module] = Dictionary(grouping: symbols) { topLevelType(in: $0, module: module) }
+            }
+            return cache[module]?[topLevelType(in: type, module: module)] ?? []
         }
     }
 
-    #if canImport(Glibc)
+    /// Returns the first name in `text` that `module` qualifies.
+    private static func topLevelType(in text: String, module: String) -> String {
+        let qualifier = module + "."
+        return text.withCString { text in
+            guard let match = strstr(text, qualifier) else { return "" }
+            let start = match + qualifier.utf8.count
+            let name = UnsafeRawBufferPointer(start: start, count: Int(strcspn(start, ".< ")))
+            return String(decoding: name, as: UTF8.self)
+        }
+    }
+
     private static func read(prefix: String) -> [String] {
         let file = open("/proc/self/exe", O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { return [] }
@@ -74,7 +88,7 @@ enum ProgramSymbols {
         return start..<min(file.count, start + field(strings + 32, UInt64.self))
     }
     #else
-    private static func read(prefix: String) -> [String] { [] }
+    static func all(near type: String, in module: String) -> [String] { [] }
     #endif
 }
 

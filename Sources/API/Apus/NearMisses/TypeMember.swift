@@ -3,6 +3,10 @@ import Synchronization
 /// A method or a property that a user's type declares, whether or not it satisfies a requirement.
 package struct TypeMember: Sendable {
     private static let cache: Mutex<[String: [TypeMember]]> = Mutex([:])
+    // The patterns are shared because compiling one takes longer than all of its matches for a type.
+    private static let qualifiers: Mutex<Regex<Substring>> = Mutex(#/(?:\w+\.)+| throws(?:\([^)]*\))?/#)
+    private static let declaration: Mutex<Regex<(Substring, Substring, Substring?, Substring?)>> =
+        Mutex(#/\(?(\w+)(?: in _\w+\))?(?:\.getter : (.*)|([<(].*))/#)
 
     package var name: String
     package var isStatic: Bool = false
@@ -12,7 +16,7 @@ package struct TypeMember: Sendable {
 
     /// The type without modules, generic arguments and `throws`, such as `(turn: inout Turn) async -> ()`.
     package var shape: String {
-        Self.withoutGenericArguments(type).replacing(#/(?:\w+\.)+| throws(?:\([^)]*\))?/#, with: "")
+        Self.qualifiers.withLock { Self.withoutGenericArguments(type).replacing($0, with: "") }
     }
 
     /// Whether the member's type uses one of these Apus types.
@@ -41,7 +45,7 @@ package struct TypeMember: Sendable {
         let prefix = "protocol conformance descriptor for "
         let name = withoutGenericArguments(type)
         let start = prefix + name
-        return symbols(inModuleOf: name).filter { $0.hasPrefix(start) }.compactMap { symbol in
+        return symbols(near: name).filter { $0.hasPrefix(start) }.compactMap { symbol in
             let words = withoutGenericArguments(String(symbol.dropFirst(prefix.count))).split(separator: " ")
             return words.count > 2 && words[0] == name ? String(words[2]) : nil
         }
@@ -52,21 +56,20 @@ package struct TypeMember: Sendable {
         let owner = withoutGenericArguments(type) + "."
         let extended = "(extension in \(owner.prefix { $0 != "." })):" + owner
         let prefixes: [String] = [owner, extended, "static " + owner, "static " + extended]
-        let pattern = #/\(?(\w+)(?: in _\w+\))?(?:\.getter : (.*)|([<(].*))/#
-        return symbols(inModuleOf: owner).compactMap { symbol in
-            guard let prefix = prefixes.first(where: { symbol.hasPrefix($0) }),
-                let (_, name, property, method) = symbol.dropFirst(prefix.count).wholeMatch(of: pattern)?
-                    .output
-            else { return nil }
+        return symbols(near: owner).compactMap { symbol in
+            guard let prefix = prefixes.first(where: { symbol.hasPrefix($0) }) else { return nil }
+            let match = declaration.withLock { symbol.dropFirst(prefix.count).wholeMatch(of: $0)?.output }
+            guard let (_, name, property, method) = match else { return nil }
             return TypeMember(
                 name: String(name), isStatic: prefix.hasPrefix("static "), isMethod: method != nil,
                 type: String(property ?? method ?? ""))
         }
     }
 
-    private static func symbols(inModuleOf type: String) -> [String] {
+    private static func symbols(near type: String) -> [String] {
         let module = String(type.prefix { $0 != "." })
-        return ["Swift", "Apus", "ApusAgents"].contains(module) ? [] : ProgramSymbols.all(in: module)
+        if ["Swift", "Apus", "ApusAgents"].contains(module) { return [] }
+        return ProgramSymbols.all(near: type, in: module)
     }
 
     private static func withoutGenericArguments(_ text: String) -> String {
