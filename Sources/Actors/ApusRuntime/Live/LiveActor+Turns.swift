@@ -63,8 +63,13 @@ extension LiveActor {
         let committed = publishing(turn, before: then)
         if turn.destroysActor { return deactivation.destroy(recording: extra, committed) }
         run.recordTurn(turn) { record(extra.isEmpty ? turn.operations : turn.operations + extra, committed) }
-        let hasEarlierDeadline = partition.clock.wallTime(of: parts.deadline) < armedDeadline ?? .max
         if turn.hasMessages || turn.hasSchedules || hasEarlierDeadline { armTimer() }
+    }
+
+    /// Whether a part has a deadline before the armed timer.
+    private var hasEarlierDeadline: Bool {
+        guard parts.deadline != .max else { return false }
+        return partition.clock.wallTime(of: parts.deadline) < armedDeadline ?? .max
     }
 
     /// Returns a closure that publishes the turn's events, audit log entries and connection changes, and then
