@@ -23,13 +23,15 @@ struct CapacityOptions: SettingGroup {
         Setting(
             "--max-memory", .size(atLeastMiB: 64), variables: [.value("APUS_MAX_MEMORY")],
             help: """
-                The memory that the node may use, such as 512M or 4G (default: the limit of the container or \
-                the machine).
+                The memory that the node may use, such as 512M or 4G; at least 64M (default: the limit of \
+                the container or the machine).
                 """
         ) { $0.capacity.memoryBytesMax = $1 },
         Setting(
             "--max-queue-size", .size(atLeastMiB: 1), variables: [.value("APUS_MAX_QUEUE_SIZE")],
-            help: "The size up to which a queue accepts messages beyond its capacity (default: 10G)."
+            help: """
+                The size up to which a queue accepts messages beyond its capacity; at least 1M (default: 10G).
+                """
         ) { $0.node.settings.queueBacklogBytesMax = $1 },
         Setting(
             "--job-lease-seconds", .number("seconds", in: 1...3_600),

@@ -404,11 +404,12 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         _ messages: [TakenMessage], in queue: String, _ host: any TurnHost
     ) -> [TurnOperation] {
         guard canKeepDeadLetters(in: queue, host) else {
+            let cause = causeOfDeletion(insteadOfKeepingIn: queue, host)
             for message in messages {
                 host.logger.warning(
                     """
                     message \(message.number) in queue "\(message.queue)" of \(host.address) failed its last \
-                    attempt and was deleted; declare `deadLetter:` to keep such messages
+                    attempt and was deleted, because \(cause); declare `deadLetter:` to keep such messages
                     """)
             }
             return []
@@ -423,6 +424,15 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
                 sender: message.sender)
             return enqueue(letter, origin: message.firstNumber, host).map { .put($0) }
         }
+    }
+
+    /// Explains why `canKeepDeadLetters` is false.
+    private func causeOfDeletion(insteadOfKeepingIn queue: String, _ host: any PartHost) -> String {
+        guard host.admission.version >= .v7 else { return "queue \"\(queue)\" needs format version 7" }
+        if mailbox.byteCount(in: queue) < host.settings.queueBacklogBytesMax {
+            return "queue \"\(queue)\" is full while disk space is low"
+        }
+        return "queue \"\(queue)\" is full (--max-queue-size)"
     }
 
     private func logDeadLetters(count: Int, in queue: String, _ host: any PartHost) {
