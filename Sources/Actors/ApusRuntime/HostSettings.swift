@@ -54,6 +54,8 @@ package struct HostSettings: Sendable {
     package var unpagedQueueBytesMax: Int = 64 << 20
     /// The size of the messages that an actor keeps in memory. A larger mailbox is paged.
     package var queueWindowBytesMax: Int = 1 << 20
+    /// The number of an actor's deduplication and idempotency keys above which they leave memory.
+    package var loadedKeysMax: Int = 16_384
     /// How long a message waits while it would add to a full outbox or to a full backlog of steps. It is then
     /// delivered anyway, because draining them may depend on later messages of its stream.
     package var blockedStreamTimeout: Duration

@@ -45,7 +45,10 @@ package final class HarnessNode<R: Registry>: Sendable {
         // Keep only the first waiting step in memory, so that short queues exercise paging.
         settings.residentWaitersMax = 1
         // Page every mailbox in one mode, so that the comparison of the modes covers paging too (W170).
-        if case .hibernatedAtEveryWait = way { settings.queueWindowBytesMax = 0 }
+        if case .hibernatedAtEveryWait = way {
+            settings.queueWindowBytesMax = 0
+            settings.loadedKeysMax = 0
+        }
         self.settings = Mutex(settings)
         let store = MemoryStore(crashAfter: crashAfter)
         instance = Mutex(

@@ -90,9 +90,13 @@ package struct DeduplicationCore: Sendable {
     /// IDs sort first.
     package var areSessionsLoaded: Bool { firstUnloadedID.map { $0.first ?? 0 > 1 } ?? true }
 
-    /// Returns whether the request's stored item must be loaded before calling `check`.
-    package func mayBeUnloaded(_ identity: RequestIdentityID) -> Bool {
-        if case .session = identity { false } else { hasUnloadedKeys && keys[identity] == nil }
+    /// Returns whether a key's stored item must be loaded before calling `check`.
+    package func mayBeUnloaded(_ key: RequestIdentityID) -> Bool { hasUnloadedKeys && keys[key] == nil }
+
+    /// Returns the IDs of the stored items on which the result of `check` depends.
+    package static func itemIDs(of identity: RequestIdentityID) -> [[UInt8]] {
+        guard case .session(let session, _) = identity else { return [identity.encoded] }
+        return [watermarkID(session), identity.encoded]
     }
 
     /// Ends the loading, and leaves the remaining keys in storage.
@@ -104,9 +108,6 @@ package struct DeduplicationCore: Sendable {
 
     package var loadedKeyCount: Int { keys.count }
     package var loadedKeys: [RequestIdentityID] { Array(keys.keys) }
-
-    /// Notes that `load` has received every stored key, and that none was unloaded since.
-    package mutating func didLoadAllKeys() { hasUnloadedKeys = false }
 
     /// Loads the stored value of a key, unless the key is in memory.
     package mutating func load(_ key: RequestIdentityID, storedAs value: [UInt8]) throws(WireError) {

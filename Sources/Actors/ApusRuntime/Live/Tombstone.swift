@@ -13,7 +13,7 @@ import ApusWorkflowCore
 struct Tombstone {
     var id: ActorID
     var address: ActorAddress
-    var deduplication: DeduplicationCore
+    let storage: any ActorStorage
 
     /// The maximum total size of the responses that a new actor inherits.
     static let inheritedBytesMax = 1 << 20
@@ -24,13 +24,23 @@ struct Tombstone {
         return overflow ? .max : sum
     }
 
-    init(_ stored: StoredActor, in partition: PartitionID, store: any HostStore) throws {
-        id = stored.id
-        address = stored.address
-        deduplication = DeduplicationCore()
-        for item in try store.items(of: id, in: partition, space: .deduplication) {
-            try deduplication.restore(id: item.id, value: item.body)
+    /// Reads all entries. Only inheritance and expiry need them.
+    func allEntries() throws -> DeduplicationCore {
+        try Self.decode(storage.items(in: .deduplication).map { ($0.id, $0.body) })
+    }
+
+    /// Reads only the entries of the given requests.
+    private func entries(of identities: [RequestIdentityID]) throws -> DeduplicationCore {
+        var items: [PagedItems.Item] = []
+        for id in identities.flatMap(DeduplicationCore.itemIDs) {
+            if let body = try storage.item(id, in: .deduplication) { items.append((id, body)) }
         }
+        return try Self.decode(items)
+    }
+
+    private static func decode(_ items: [PagedItems.Item]) throws -> DeduplicationCore {
+        var deduplication = DeduplicationCore()
+        for item in items { try deduplication.restore(id: item.id, value: item.body) }
         deduplication.markPendingKeysDestroyed()
         // Drop the idempotency keys of scheduled actions. They are never retried, and a new actor at this
         // address would generate the same keys.
@@ -41,14 +51,16 @@ struct Tombstone {
                 false
             }
         }
+        return deduplication
     }
 
     /// Deletes the tombstone. If it still holds unexpired webhook event IDs, only its expired entries are
     /// deleted.
     /// - Returns: The operations for each record to write, and the time of the next check.
-    func expire(at now: UInt64) -> (records: [[TurnOperation]], next: UInt64?) {
-        guard deduplication.hasWebhookEvents(at: now) else { return ([[.destroy]], nil) }
-        var (memory, records) = (deduplication, [[TurnOperation]]())
+    func expire(at now: UInt64) throws -> (records: [[TurnOperation]], next: UInt64?) {
+        var memory = try allEntries()
+        guard memory.hasWebhookEvents(at: now) else { return ([[.destroy]], nil) }
+        var records: [[TurnOperation]] = []
         // Add 1, because `sweep` keeps entries that are exactly as old as the retention period.
         repeat { records.append(memory.sweep(now + 1).map(TurnOperation.init)) } while memory.isSweeping
         let next = Self.expiry(destroyedAt: now)
@@ -57,14 +69,16 @@ struct Tombstone {
     }
 
     /// Returns the stored response to a duplicate request; nil if the request is new.
-    func storedResponse(to request: ActorRequest) -> Result<ActorReply, ActorError>? {
+    func storedResponse(to request: ActorRequest) throws -> Result<ActorReply, ActorError>? {
         if case .blob(.write(let write)) = request.operation,
             case .webhook(_, let queue, let key) = write.origin
         {
-            let isNew = deduplication.check(.message(queue: queue, key: key, isAwaited: false)) == .new
-            return isNew ? nil : .success(.accepted(0))
+            return try isKnown(messageKey: key, in: queue) ? .success(.accepted(0)) : nil
         }
         guard let identity = request.identityInActor else { return nil }
+        var identities = [identity]
+        if let key = request.clientKey, key != identity { identities.append(key) }
+        let deduplication = try entries(of: identities)
         // Pass time zero so that no key counts as expired. `expire` deletes old keys separately.
         if IdempotencyKeyCheck(request, against: deduplication, at: Timestamp(rawValue: 0)) == .reused {
             return .failure(.idempotencyKeyReused)
@@ -81,10 +95,15 @@ struct Tombstone {
     }
 
     /// Whether the actor had queued a message with the same deduplication key.
-    func hasReceived(_ message: ActorMessage) -> Bool {
+    func hasReceived(_ message: ActorMessage) throws -> Bool {
         guard case .send(let queue, _, let delivery) = message.content, let key = delivery.deduplicationKey
         else { return false }
-        return deduplication.check(.message(queue: queue, key: key, isAwaited: false)) != .new
+        return try isKnown(messageKey: key, in: queue)
+    }
+
+    private func isKnown(messageKey key: String, in queue: String) throws -> Bool {
+        let identity = RequestIdentityID.message(queue: queue, key: key, isAwaited: false)
+        return try entries(of: [identity]).check(identity) != .new
     }
 
     /// Returns the outcome that a retried request receives after the actor is destroyed. Stored replies are
@@ -115,6 +134,13 @@ struct Tombstone {
             }
         }
         return operations
+    }
+}
+
+extension Tombstone {
+    init(_ stored: StoredActor, in partition: PartitionID, store: any HostStore) {
+        let storage = StoredItems(store: store, actor: stored.id, partition: partition)
+        self.init(id: stored.id, address: stored.address, storage: storage)
     }
 }
 

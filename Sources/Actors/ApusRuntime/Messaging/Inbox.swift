@@ -218,7 +218,7 @@ final class Inbox {
         switch try partition.actors.find(address, isAbsent: isAbsent) {
         case .actor(let found): actor = found
         case .none(let tombstone):
-            if message.destroysTarget || tombstone?.hasReceived(message) == true {
+            if try message.destroysTarget || tombstone?.hasReceived(message) == true {
                 partition.record([markApplied(place)])
                 return .performed
             }

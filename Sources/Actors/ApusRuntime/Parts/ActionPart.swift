@@ -112,15 +112,21 @@ final class ActionPart: ActorPart, ActionOwner {
                 try host.turns.validate { try host.kind.validate(input: input.bytes, of: action.name) }
             }
             guard host.isActive else { throw ActorError.moved }
+            try bindKey(of: action, host)
         } catch {
             request.reply(.failure(host.turns.publicError(error, of: action.subject)))
             return false
         }
-        // Reserve the idempotency key for this request before the action starts. The key identifies the
-        // action's turns and external calls, even after a failure or a crash.
-        let binding = deduplication.bindKey(of: request.request, host)
-        if !binding.isEmpty { host.record(deleteExpiredTurnResults(of: action.identity, host) + binding) {} }
         return true
+    }
+
+    /// Reserves the idempotency key before the action starts. The key identifies the action's turns and
+    /// external calls, even after a failure or a crash.
+    private func bindKey(of action: RunningAction, _ host: any PartHost) throws(ActorError) {
+        let binding = try deduplication.bindKey(of: action.requests[0].request, host)
+        if !binding.isEmpty { host.record(deleteExpiredTurnResults(of: action.identity, host) + binding) {} }
+        guard let identity = action.identity else { return }
+        action.keyBoundAt = try deduplication.bindingTime(of: identity, host)
     }
 
     func finish(_ action: RunningAction, _ result: Result<[UInt8], any Error>, _ host: any TurnHost) {
@@ -222,8 +228,7 @@ final class ActionPart: ActorPart, ActionOwner {
             if let key {
                 // Use the time at which the idempotency key was bound, so that the result expires with the
                 // key.
-                let boundAt = action.identity.flatMap { deduplication.bindingTime(of: $0, host) }
-                let time = boundAt ?? host.now.rawValue
+                let time = action.keyBoundAt ?? host.now.rawValue
                 let result = ActionTurn(time: time, value: value.bytes)
                 turnResults?[key.request, default: [:]][key.id] = result
                 extra = [.put(.actionTurn, id: key.id, result.encoded())]

@@ -7,7 +7,8 @@ import Logging
 /// Stores the responses to requests, so that a retried request is not executed twice (A13).
 ///
 /// An actor can have any number of keys, so memory has only the recently used ones, and a lookup reads the
-/// others from storage. A key leaves memory only when storage has its current value (A200).
+/// others from storage. A key leaves memory only when storage has its current value (A200). `KeySweep`
+/// deletes the expired keys that are only in storage.
 final class DeduplicationPart: ActorPart {
     /// The result of looking up a request.
     enum DuplicateCheck: Equatable {
@@ -21,19 +22,12 @@ final class DeduplicationPart: ActorPart {
     private static let keysUnloadedPerRound: Int = 256
 
     private var core = DeduplicationCore()
-    private var isSweeping: Bool = false
     private var isUnloading: Bool = false
-    /// Whether all keys that the first sweep has read so far are in memory.
-    private var isLoadingAllKeys: Bool = false
-    /// When the keys in storage are next swept, in microseconds since 1970.
-    private var nextSweep: UInt64 = 0
     /// The last key that storage did not have. It saves reads, because a request looks its key up repeatedly.
     private var absentKey: RequestIdentityID?
 
     var isEmpty: Bool { core.isEmpty }
     var loadedKeyCount: Int { core.loadedKeyCount }
-
-    func isBusy(at time: Timestamp) -> Bool { isSweeping }
 
     // MARK: Loading and unloading
 
@@ -46,8 +40,6 @@ final class DeduplicationPart: ActorPart {
             core.firstUnloadedID = page.nextID
         }
         core.stopLoading()
-        isLoadingAllKeys = core.hasUnloadedKeys
-        sweepStorageIfDue(host)
     }
 
     private func readPage(
@@ -60,7 +52,7 @@ final class DeduplicationPart: ActorPart {
 
     /// Ensures that a key is in memory until the end of the current job, if it is stored.
     private func load(_ key: RequestIdentityID, _ host: any PartHost) throws(ActorError) {
-        guard core.mayBeUnloaded(key), key != absentKey else { return }
+        guard key.isKey, core.mayBeUnloaded(key), key != absentKey else { return }
         do {
             guard let value = try host.storage.item(key.encoded, in: .deduplication) else {
                 absentKey = key
@@ -74,19 +66,9 @@ final class DeduplicationPart: ActorPart {
         unloadIfFull(host)
     }
 
-    private func operations(for changes: [DeduplicationCore.Change], _ host: any PartHost) -> [TurnOperation]
-    {
-        unloadIfFull(host)
-        sweepStorageIfDue(host)
-        return changes.map(TurnOperation.init)
-    }
-
     private func unloadIfFull(_ host: any PartHost) {
-        guard !isUnloading, core.loadedKeyCount > 0, core.loadedKeyCount > host.settings.loadedKeysMax else {
-            return
-        }
+        guard !isUnloading, core.loadedKeyCount > host.settings.loadedKeysMax else { return }
         isUnloading = true
-        isLoadingAllKeys = false
         host.afterRecordsAreApplied { [self] in unload(core.loadedKeys[...], hasUnloadedAny: false, host) }
     }
 
@@ -112,43 +94,19 @@ final class DeduplicationPart: ActorPart {
         }
     }
 
-    private func sweepStorageIfDue(_ host: any PartHost) {
-        guard core.hasUnloadedKeys, !isSweeping, host.now.rawValue >= nextSweep else { return }
-        nextSweep = host.now.rawValue + DeduplicationCore.sweepIntervalMicros
-        sweepStorage(from: DeduplicationCore.firstKeyID, host)
-    }
-
-    /// Deletes the expired keys, one page in each round.
-    private func sweepStorage(from first: [UInt8], _ host: any PartHost) {
-        isSweeping = true
-        host.scheduleNextRound { [self] in
-            isSweeping = false
-            guard host.isActive else { return }
-            do {
-                let page = try readPage(from: first, host)
-                var deletions = try core.sweep(unloaded: page.items, at: host.now.rawValue)
-                deletions += core.sweep(host.now.rawValue)
-                host.recordInBatches(deletions.map(TurnOperation.init))
-                try loadIfAllFit(page.items, isLastPage: page.nextID == nil, host)
-                if let next = page.nextID { sweepStorage(from: next, host) }
-            } catch {
-                host.logger.error("cannot read the deduplication entries of \(host.address): \(error)")
-            }
-        }
-    }
-
-    /// Loads a page of keys, so that an actor with few keys needs no read for a lookup.
-    private func loadIfAllFit(_ items: [PagedItems.Item], isLastPage: Bool, _ host: any PartHost) throws {
-        if core.loadedKeyCount + items.count > host.settings.loadedKeysMax { isLoadingAllKeys = false }
-        guard isLoadingAllKeys else { return }
-        for item in items { try core.load(RequestIdentityID.decode(item.id), storedAs: item.body) }
-        if isLastPage { core.didLoadAllKeys() }
+    /// Finds the expired keys that are not in memory, in one page of storage. Record the deletions in the
+    /// same job, before a request can reuse a key.
+    func sweepUnloadedKeys(from first: [UInt8], _ host: any PartHost) throws -> KeySweep.Page {
+        guard core.hasUnloadedKeys else { return KeySweep.Page() }
+        let page = try readPage(from: first, host)
+        let deletions = try core.sweep(unloaded: page.items, at: host.now.rawValue)
+        return KeySweep.Page(deletions: [deletions], itemCount: page.items.count, nextID: page.nextID)
     }
 
     /// Inherits the deduplication entries of a destroyed actor with the same address, and returns the
     /// operations that store them.
-    func inherit(from tombstone: Tombstone) -> [TurnOperation] {
-        let inherited = tombstone.deduplication.inheritedEntries(
+    func inherit(from tombstone: Tombstone) throws -> [TurnOperation] {
+        let inherited = try tombstone.allEntries().inheritedEntries(
             bytesMax: Tombstone.inheritedBytesMax, Tombstone.outcomeAfterDestruction)
         core = inherited.core
         return inherited.changes.map(TurnOperation.init)
@@ -262,9 +220,12 @@ final class DeduplicationPart: ActorPart {
     func storeOutcome(
         _ identity: RequestIdentityID, _ outcome: DeduplicationCore.Outcome, _ host: any PartHost
     ) -> [TurnOperation] {
-        // Load the existing entry first, so that its fingerprint is preserved.
+        // Load the existing entry first, so that its fingerprint is preserved. After a failed read, the
+        // outcome must still be stored, or a retry would repeat the request.
         if case .key = identity { try? load(identity, host) }
-        return operations(for: core.record(identity, outcome, at: host.now.rawValue), host)
+        let changes = core.record(identity, outcome, at: host.now.rawValue)
+        if identity.isKey { unloadIfFull(host) }
+        return changes.map(TurnOperation.init)
     }
 
     /// Stores the outcome of a request under its identity, and binds its idempotency key.
@@ -280,7 +241,11 @@ final class DeduplicationPart: ActorPart {
         let changes = core.record(
             identity, outcome(), acknowledged: request.identity?.acknowledgedSequence ?? 0,
             fingerprint: isMessageKey ? nil : storableFingerprint(of: request, host), at: host.now.rawValue)
-        return operations(for: changes, host) + (isMessageKey ? bindKey(of: request, host) : [])
+        if identity.isKey { unloadIfFull(host) }
+        guard isMessageKey else { return changes.map(TurnOperation.init) }
+        // Bind nothing after a failed read. The message's own key already identifies a retry.
+        let binding = try? bindKey(of: request, host)
+        return changes.map(TurnOperation.init) + (binding ?? [])
     }
 
     /// Records a turn together with its response, and sends the response after the commit.
@@ -295,23 +260,24 @@ final class DeduplicationPart: ActorPart {
 
     /// Returns the operations that reserve the request's idempotency key, so that no different request can
     /// use it. No response is stored.
-    func bindKey(of request: ActorRequest, _ host: any PartHost) -> [TurnOperation] {
+    func bindKey(of request: ActorRequest, _ host: any PartHost) throws(ActorError) -> [TurnOperation] {
         guard let key = request.clientKey, let fingerprint = storableFingerprint(of: request, host) else {
             return []
         }
-        // Bind nothing after a failed read, because the binding could replace a stored response.
-        do { try load(key, host) } catch { return [] }
+        try load(key, host)
         if let entry = core.entry(for: key), entry.fingerprint == fingerprint,
             entry.outcome != nil || !entry.isExpired(at: host.now.rawValue)
         {
             return []
         }
-        return operations(for: core.bind(key, to: fingerprint, at: host.now.rawValue), host)
+        let changes = core.bind(key, to: fingerprint, at: host.now.rawValue)
+        unloadIfFull(host)
+        return changes.map(TurnOperation.init)
     }
 
     /// When the key of an unfinished request was bound; nil if it is not bound.
-    func bindingTime(of identity: RequestIdentityID, _ host: any PartHost) -> UInt64? {
-        try? load(identity, host)
+    func bindingTime(of identity: RequestIdentityID, _ host: any PartHost) throws(ActorError) -> UInt64? {
+        try load(identity, host)
         return core.entry(for: identity).flatMap { $0.outcome == nil ? $0.recordedAt : nil }
     }
 
@@ -320,9 +286,14 @@ final class DeduplicationPart: ActorPart {
     }
 }
 
-extension HostSettings {
-    /// The number of an actor's keys above which they leave memory. It follows the queue window.
-    fileprivate var loadedKeysMax: Int { queueWindowBytesMax / 64 }
+extension RequestIdentityID {
+    /// Whether this is a key. Sessions never leave memory, so their requests skip loading and unloading.
+    fileprivate var isKey: Bool {
+        switch self {
+        case .key, .message: true
+        case .session: false
+        }
+    }
 }
 
 extension DeduplicationCore.Outcome {

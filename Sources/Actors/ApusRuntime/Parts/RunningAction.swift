@@ -29,6 +29,8 @@ final class RunningAction: @unchecked Sendable {
     let number: UInt64
     /// The identity for deduplication; nil if a retry of the request cannot be recognized.
     let identity: RequestIdentityID?
+    /// When the idempotency key was bound, in microseconds since 1970; nil if no key is bound.
+    var keyBoundAt: UInt64?
     let scheduledAt: Timestamp?
     private(set) var deadline: Timestamp
     /// The pauses of the process that `deadline` already includes (`HostSettings.pauseBaseline`).

@@ -90,8 +90,8 @@ struct Activation: ActorProcedure {
     ///   tombstone's deduplication entries.
     func writeFirstRecord(
         at time: Timestamp, replacing tombstone: Tombstone?, wake: WakeTime, _ content: () -> [TurnOperation]
-    ) throws(ActorError) {
-        let inherited = tombstone.map { parts.deduplication.inherit(from: $0) } ?? []
+    ) throws {
+        let inherited = try tombstone.map { try parts.deduplication.inherit(from: $0) } ?? []
         // A tombstone can have any number of deduplication entries. Write those that do not fit in later
         // records.
         var bytes = 0

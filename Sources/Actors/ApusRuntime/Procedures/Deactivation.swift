@@ -267,7 +267,7 @@ struct Deactivation: ActorProcedure {
 
     /// Writes a tombstone as the first record of an actor that was never created. It stores that `request`
     /// found no actor.
-    func createTombstone(for request: ShardRequest, replacing tombstone: Tombstone?) throws(ActorError) {
+    func createTombstone(for request: ShardRequest, replacing tombstone: Tombstone?) throws {
         let now: Timestamp = actor.now
         run.replaceRecord(by: RunRecord(status: .destroyed, since: now.rawValue, startedAt: now.rawValue))
         run.markChanged()

@@ -53,7 +53,7 @@ struct ImageRestore: ActorProcedure {
     }
 
     /// Creates an empty, parked actor without running its code.
-    func createEmpty(replacing tombstone: Tombstone?, for source: String) throws(ActorError) {
+    func createEmpty(replacing tombstone: Tombstone?, for source: String) throws {
         try actor.admission.require(.storage, for: "restoring an actor")
         run.park(parking(restoring: source))
         try actor.activation.writeFirstRecord(at: actor.now, replacing: tombstone, wake: .never) {

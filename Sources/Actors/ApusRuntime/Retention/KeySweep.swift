@@ -5,8 +5,17 @@ import ApusStorage
 import Logging
 
 /// Deletes the expired idempotency keys and client sessions of a partition's hibernated actors, without
-/// waking them. Active actors do this in `DeduplicationPart`.
+/// waking them. An active actor expires the entries in its memory, and this sweep deletes its other keys.
 final class KeySweep {
+    /// The result of examining one page of an actor's entries.
+    struct Page {
+        /// The deletions, divided into records.
+        var deletions: [[DeduplicationCore.Change]] = []
+        var itemCount: Int = 0
+        /// The start of the next page; nil after the last page.
+        var nextID: [UInt8]?
+    }
+
     /// An actor, and the ID of its first unread item.
     private typealias Position = (id: ActorID, from: [UInt8])
 
@@ -43,7 +52,9 @@ final class KeySweep {
             return (next, rest)
         } completion: { [self, partition] next, rest in
             self.scan = rest
-            do { pendingSweep = try next.get() } catch {
+            do {
+                pendingSweep = try next.get()
+            } catch {
                 partition.logReadFailure(error, tryingTo: "delete expired keys in")
             }
             completion()
@@ -88,26 +99,40 @@ final class KeySweep {
     /// Sweeps one page of an actor's entries.
     /// - Returns: how many items were read.
     private func sweep(_ id: ActorID, from first: [UInt8]) throws -> Int {
-        guard partition.actors[id] == nil else { return 0 }
+        let page: Page
+        if let actor = partition.actors[id] {
+            guard actor.lifecycle.isActive, actor.turnSite == nil else { return 0 }
+            let start = first.isEmpty ? DeduplicationCore.firstKeyID : first
+            page = try actor.parts.deduplication.sweepUnloadedKeys(from: start, actor)
+        } else {
+            page = try sweepHibernatedActor(id, from: first)
+        }
+        for deletions in page.deletions where !deletions.isEmpty {
+            let record = ActorCommit.record(of: id, nil, deletions.map(TurnOperation.init))
+            _ = shard.append(record, to: partition)
+        }
+        if let next = page.nextID { pendingSweep.append((id, next)) }
+        return page.itemCount
+    }
+
+    private func sweepHibernatedActor(_ id: ActorID, from first: [UInt8]) throws -> Page {
         var core = DeduplicationCore()
         var count = 0
         core.firstUnloadedID = first
         // Load all sessions before sweeping, because one session's entries can span pages and must expire
         // together.
         while let from = core.firstUnloadedID, count == 0 || !core.areSessionsLoaded {
-            let page = try shard.store.items(
+            let items = try shard.store.items(
                 from: from, limit: Self.itemsPerStep, of: id, in: partition.id, space: .deduplication)
-            for item in page { try core.restore(id: item.id, value: item.body) }
-            count += page.count
-            core.firstUnloadedID = page.count < Self.itemsPerStep ? nil : page.last.map { $0.id + [0] }
+            for item in items { try core.restore(id: item.id, value: item.body) }
+            count += items.count
+            core.firstUnloadedID = items.count < Self.itemsPerStep ? nil : items.last.map { $0.id + [0] }
         }
-        if let next = exchange(&core.firstUnloadedID, with: nil) { pendingSweep.append((id, next)) }
+        var page = Page(itemCount: count, nextID: core.firstUnloadedID)
+        core.firstUnloadedID = nil
         repeat {
-            let deletions = core.sweep(partition.now(shard.reading).rawValue).map(TurnOperation.init)
-            if !deletions.isEmpty {
-                _ = shard.append(ActorCommit.record(of: id, nil, deletions), to: partition)
-            }
+            page.deletions.append(core.sweep(partition.now(shard.reading).rawValue))
         } while core.isSweeping
-        return count
+        return page
     }
 }

@@ -140,7 +140,7 @@ extension Shard {
         switch try known ?? partition.actors.find(address, isAbsent: request.isTargetAbsent) {
         case .actor(let found): actor = found
         case .none(let tombstone):
-            if let answer = tombstone?.storedResponse(to: request.request) { return request.reply(answer) }
+            if let known = try tombstone?.storedResponse(to: request.request) { return request.reply(known) }
             if try partition.actors.recordFailedDeletion(request, replacing: tombstone) { return }
             guard creates, request.request.createsAbsentActor else { throw ActorError.notFound(address) }
             try DiskAdmission(shard: self).checkCreation(by: request)
@@ -186,7 +186,7 @@ extension Shard {
             if found.lifecycle.isLeaving { return found.slot.queue.block(request) }
             try found.replyToCreation(request, mustBeNew: mustBeNew)
         case .none(let tombstone):
-            if let answer = tombstone?.storedResponse(to: request.request) { return request.reply(answer) }
+            if let known = try tombstone?.storedResponse(to: request.request) { return request.reply(known) }
             try DiskAdmission(shard: self).checkCreation(by: request)
             try liveActors.capacity.admitActor(for: request)
             let made = try partition.actors.create(

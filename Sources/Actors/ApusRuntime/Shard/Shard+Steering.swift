@@ -18,7 +18,7 @@ extension Shard {
         let found = try store.actor(at: address, in: request.partition)
         guard let stored = found, !stored.isTombstone else {
             let tombstone = try found.map(partition.actors.tombstone)
-            if let known = tombstone?.storedResponse(to: request.request) { return request.reply(known) }
+            if let known = try tombstone?.storedResponse(to: request.request) { return request.reply(known) }
             guard case .restore(let piece, let source) = steering.command,
                 try ActorImage(piece: piece, in: partition).head != nil
             else { throw ActorError.notFound(address) }

@@ -98,7 +98,7 @@ final class ActorDirectory {
     func tombstone(_ stored: StoredActor) throws -> Tombstone {
         let progress = try partition.undeliveredTransfer.advance(stored)
         guard progress == .finished else { throw ActorError.transferringUndelivered }
-        return try Tombstone(stored, in: partition.id, store: shard.store)
+        return Tombstone(stored, in: partition.id, store: shard.store)
     }
 
     /// Loads an actor whose timer has fired, or deletes its expired tombstone.

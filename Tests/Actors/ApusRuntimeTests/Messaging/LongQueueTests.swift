@@ -24,7 +24,10 @@ struct LongQueueTests {
     }
 
     private func usePaging(_ node: HarnessNode<Lab>) {
-        node.configure { $0.queueWindowBytesMax = 0 }
+        node.configure {
+            $0.queueWindowBytesMax = 0
+            $0.loadedKeysMax = 0
+        }
         node.crash()
     }
 
@@ -205,7 +208,7 @@ struct LongQueueTests {
                 for chore in ["a", "b"] { turn.send(chore, to: \.chores, deduplicationKey: chore) }
             }
         }
-        let node = try HeldHost(script, queueWindowBytes: 0)
+        let node = try HeldHost(script, queueWindowBytes: 0, loadedKeysMax: 0)
         try node.submit("create", .getOrCreate(input: nil))
         _ = await node.arrivals(1)
         #expect(await eventually { (try? storedCount(of: .message, node.store.base)) == 1 })

@@ -122,6 +122,7 @@ private struct GraphScenario {
         var settings = HostSettings(shards: 2, idleOverride: seed % 2 == 0 ? .zero : .days(1))
         settings.outboxMemoryBytesMax = [0, 6_000, 40_000][Int(seed % 3)]
         settings.queueWindowBytesMax = [0, 2_000][Int(seed / 2 % 2)]
+        settings.loadedKeysMax = settings.queueWindowBytesMax / 64
         settings.unpagedQueueBytesMax = 1_000
         if hasSmallQueues { settings.queueBacklogBytesMax = 3_000 }
         node = try ShakyNode(Graph(), settings: settings, seed: seed)

@@ -178,7 +178,10 @@ struct QueueBatchTests {
 
     @Test("A200: a restore forgets the keys of lost messages that are only in storage")
     func restoreForgetsStoredKeys() throws {
-        let node = try SteppedNode(ParcelRooms()) { $0.queueWindowBytesMax = 0 }
+        let node = try SteppedNode(ParcelRooms()) {
+            $0.queueWindowBytesMax = 0
+            $0.loadedKeysMax = 0
+        }
         try node.perform(.action("deliver", input: Payload("1")), on: Self.path)
         let pieces = try readImage(on: node)
         try node.command(.release, on: Self.path)

@@ -87,4 +87,21 @@ struct DiskUseTests {
         #expect(try storedKeys() == [])
         #expect(await node.wakeCount() == before)
     }
+
+    @Test("Expired keys that have left an active actor's memory are deleted")
+    func unloadedKeysOfAnActiveActorAreDeleted() async throws {
+        let node = try HeldHost(loadedKeysMax: 0)
+        // Store more keys than the sweep reads in one page.
+        for number in 0..<130 { try node.submit("", Self.add, as: .key("old \(number)")) }
+        _ = await node.arrivals(130)
+        await node.advanceAndSweep(.hours(20))
+        try node.submit("", Self.add, as: .key("new"))
+        _ = await node.arrivals(131)
+        await node.advanceAndSweep(.hours(11))
+        let partition = node.store.identity.ring.partition(of: node.address)
+        let actor = try #require(node.store.base.actor(at: node.address, in: partition))
+        let keys = node.store.base.items(of: actor.id, in: partition, space: .deduplication)
+        #expect(keys.map(\.id) == [[2] + Array("new".utf8)])
+        #expect(await node.wakeCount() == 0)
+    }
 }

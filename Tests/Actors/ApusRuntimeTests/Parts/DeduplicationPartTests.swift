@@ -37,7 +37,7 @@ struct DeduplicationPartTests {
         var random = SplitMix64(seed: seed)
         var known: Set<String> = []
         let part = host.parts.deduplication
-        host.settings.queueWindowBytesMax = 8 * 64
+        host.settings.loadedKeysMax = 8
         for _ in 0..<400 {
             let key = "k\(Int.random(in: 0..<200, using: &random))"
             #expect(try part.isKnown(messageKey: key, in: "q", host) == known.contains(key))
@@ -64,20 +64,56 @@ struct DeduplicationPartTests {
         host.now = host.now + .hours(25)
         host.call("add", "1", key: "new")
         #expect(try known.allSatisfy { try !part.isKnown(messageKey: $0, in: "q", host) })
+        var nextID: [UInt8]? = DeduplicationCore.firstKeyID
+        while let first = nextID {
+            let page = try part.sweepUnloadedKeys(from: first, host)
+            host.record(page.deletions.joined().map(TurnOperation.init)) {}
+            nextID = page.nextID
+        }
         settle()
         #expect(host.fakeStorage.items(in: .deduplication).count == 1)
     }
 
-    @Test("Keys are found while the stored ones are being swept")
-    func keysAreFoundWhileTheStoredOnesAreSwept() throws {
+    @Test("A wake reads one page of keys, and the others are still found")
+    func wakeReadsOnePage() throws {
         for number in 100..<400 { host.call("add", "1", key: "k\(number)") }
         host.commit()
         let next = try host.reactivated()
-        #expect(next.parts.isBusy(at: next.now))
-        #expect(next.result(of: "add", "1", key: "k399") == "300")
         for _ in 1...3 { next.runRound() }
-        #expect(!next.parts.isBusy(at: next.now))
+        #expect(next.parts.deduplication.loadedKeyCount == 128)
+        #expect(next.result(of: "add", "1", key: "k399") == "300")
         #expect(next.result(of: "add", "1", key: "k299") == "200")
         #expect(next.records.isEmpty)
+    }
+
+    /// Makes a stored key unreadable.
+    private func damage(key: String) {
+        host.record([.put(.deduplication, id: RequestIdentityID.key(key).encoded, [0xFF])]) {}
+        host.commit()
+    }
+
+    @Test("A200: an unreadable key does not count as unbound, and its action does not start")
+    func unreadableKeyIsNotUnbound() {
+        host.settings.loadedKeysMax = 0
+        host.result(of: "add", "1", key: "k")
+        host.runRound()
+        damage(key: "k")
+        #expect(throws: ActorError.internalError) {
+            try host.parts.deduplication.bindingTime(of: .key("k"), host)
+        }
+        let call = host.request(.action("slow", input: Payload("1")), key: "k")
+        host.parts.actions.perform("slow", Payload("1"), call.shardRequest, host)
+        host.commit()
+        #expect(call.outcome != nil)
+        #expect(host.tasks.isEmpty)
+    }
+
+    @Test("A13: a tombstone answers a retry without reading its other keys")
+    func tombstoneReadsOneKey() throws {
+        let request = host.call("add", "1", key: "k").shardRequest.request
+        damage(key: "other")
+        let tombstone = Tombstone(id: host.id, address: host.address, storage: host.storage)
+        #expect(try tombstone.storedResponse(to: request)?.get() == .output(Payload("1")))
+        #expect(throws: WireError.self) { try tombstone.allEntries() }
     }
 }

@@ -26,7 +26,8 @@ struct HeldHost: Sendable {
     init(
         idle: Duration = .seconds(1_000_000_000), liveActorsMax: Int = 50_000,
         _ script: @escaping LabActor.Script = { _, _ in },
-        capacity: (running: Int, resident: Int) = (10_000, 1_024), queueWindowBytes: Int = 1 << 20
+        capacity: (running: Int, resident: Int) = (10_000, 1_024), queueWindowBytes: Int = 1 << 20,
+        loadedKeysMax: Int = HostSettings().loadedKeysMax
     ) throws {
         var logger = Logger(label: "held")
         logger.logLevel = .critical
@@ -36,6 +37,7 @@ struct HeldHost: Sendable {
         settings.runningStepsMax = capacity.running
         settings.residentWaitersMax = capacity.resident
         settings.queueWindowBytesMax = queueWindowBytes
+        settings.loadedKeysMax = loadedKeysMax
         host = ActorHost(
             kinds: try RegistryReader.kinds(of: Lab(EffectLog(), script)), store: store, clock: clock,
             settings: settings, logger: logger

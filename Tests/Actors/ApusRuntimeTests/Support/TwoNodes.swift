@@ -34,7 +34,10 @@ final class TwoNodes: Sendable {
         let stores = [NodeStore(base, holds: seed % 3 == 0), NodeStore(base, holds: seed % 3 == 0)]
         self.stores = stores
         var settings = HostSettings(shards: 2, idleOverride: idle)
-        if let windowBytesMax { settings.queueWindowBytesMax = windowBytesMax }
+        if let windowBytesMax {
+            settings.queueWindowBytesMax = windowBytesMax
+            settings.loadedKeysMax = windowBytesMax / 64
+        }
         hosts = stores.map { [clock, carrier, settings] store in
             ActorHost(
                 kinds: kinds, store: store, clock: clock,

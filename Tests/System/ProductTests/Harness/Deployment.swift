@@ -184,6 +184,7 @@ final class Deployment {
         // Likewise, leave room for only a few messages.
         settings.outboxMemoryBytesMax = 16 << 10
         settings.queueWindowBytesMax = 1 << 10
+        settings.loadedKeysMax = 16
         var configuration = NodeConfiguration(
             dataDirectory: slot.directory, port: slot.port, settings: settings, stopTimeout: .seconds(3))
         configuration.clock = clock
