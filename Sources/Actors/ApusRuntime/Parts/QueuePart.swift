@@ -89,7 +89,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         if hasFailedKeyRead { throw ActorError.storeUnavailable }
         guard !isDetached else { return [] }
         let windowBytes = host.settings.queueWindowBytesMax
-        let changes = try mailbox.record(operations)
+        let changes = try mailbox.record(operations) { host.kind.storedNames.queue($0) }
         guard mayPage, mailbox.needsPaging(windowBytes: windowBytes) else { return changes }
         let stored = storage ?? StoredMailbox(host.storage)
         storage = stored
@@ -140,14 +140,15 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         mailbox.removeMessages(originatingThrough: last, limit: limit).map(TurnOperation.deleteMessage)
     }
 
-    /// Adds or replaces a message, and returns the operations that store it.
+    /// Adds or replaces a message, and returns the operations that store it. The stored message keeps the
+    /// queue name of the backup, so that a rename can be rolled back.
     func adopt(_ saved: QueuedMessage, _ host: any PartHost) -> [TurnOperation] {
         var message = saved
         message.queue = host.kind.storedNames.queue(saved.queue)
         let replaced = mailbox.message(message.number)
         if let replaced { mailbox.remove(replaced) }
         mailbox.adopt(message)
-        return replaced == nil ? [.put(message)] : [.deleteMessage(message.number), .put(message)]
+        return replaced == nil ? [.put(saved)] : [.deleteMessage(saved.number), .put(saved)]
     }
 
     // MARK: Messages from the actor's own turns

@@ -8,6 +8,12 @@ import Testing
 
 @testable import ApusRuntime
 
+private struct RenamedMailroom: DurableActor {
+    struct Queues: Declarations { let jobs: Queue<Int> = Queue(formerly: "mail") }
+}
+
+private struct RenamedMailrooms: Registry { let workshop: RenamedMailroom = RenamedMailroom() }
+
 @Suite("Queues without a shard")
 struct QueuePartTests {
     private let host: FakeHost
@@ -151,5 +157,30 @@ struct QueuePartTests {
         }
         #expect(queues.mailbox.count(in: "failed") == capacity + 1)
         #expect(send("1", to: "failed").outcome == "queue.full")
+    }
+
+    @Test("A restored message stays readable after a rename is rolled back")
+    func restoredMessageKeepsItsQueueName() throws {
+        send("1")
+        let saved = try #require(take(from: host).first)
+        let renamed = try FakeHost(RenamedMailrooms())
+        renamed.record(renamed.parts.queues.adopt(saved, renamed)) {}
+        renamed.commit()
+        #expect(try renamed.reactivated().parts.queues.mailbox.count(in: "mail") == 1)
+        #expect(take(from: try FakeHost(host.kind, stored: renamed.fakeStorage)) == [saved])
+    }
+
+    @Test("A restored message is indexed with the other messages of its renamed queue")
+    func restoredMessageJoinsItsQueue() throws {
+        for body in ["1", "2"] { send(body) }
+        let renamed = try FakeHost(RenamedMailrooms())
+        renamed.settings.queueWindowBytesMax = 0
+        for saved in take(from: host) {
+            let operations = renamed.parts.queues.adopt(saved, renamed)
+            renamed.record(try operations + renamed.parts.queues.index(operations, mayPage: true, renamed)) {}
+        }
+        renamed.commit()
+        let mailbox = try MailboxCore(loading: StoredMailbox(renamed.storage)) { $0 }
+        #expect(mailbox.count(in: "mail") == 2)
     }
 }

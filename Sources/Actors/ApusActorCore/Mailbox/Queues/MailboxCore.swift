@@ -95,13 +95,18 @@ package struct MailboxCore: Sendable {
     }
 
     /// Notes the messages that the actor's next record stores and deletes.
+    /// - Parameter currentName: Returns the current name of a stored queue.
     /// - Returns: The changes to the index that the same record must contain.
-    package mutating func record(_ operations: some Sequence<TurnOperation>) throws -> [TurnOperation] {
+    package mutating func record(
+        _ operations: some Sequence<TurnOperation>, currentName: (String) -> String = { $0 }
+    ) throws -> [TurnOperation] {
         var changes: [TurnOperation] = []
         for operation in operations {
             switch operation {
             case .put(.message, _, let body):
-                let stored = entry(for: try QueuedMessage.decode(body))
+                var message = try QueuedMessage.decode(body)
+                message.queue = currentName(message.queue)
+                let stored = entry(for: message)
                 changes += index.record(stored.number, as: stored)
             case .delete(.message, let id): changes += index.record(try TurnOperation.itemNumber(id), as: nil)
             default: break
