@@ -32,8 +32,14 @@ extension Turn {
     ) -> String {
         let call = action(ActionsOf())
         scheduleNumber += 1
-        let unique = "\((try? call.name.get()) ?? "")@\(now.rawValue)-\(scheduleNumber)"
-        return addSchedule(call, name ?? unique, missed, .skip) { .once(at: time) }
+        func generateName() -> String {
+            let actionName = (try? call.name.get()) ?? ""
+            // The counter restarts in each activation, and two activations can have the same time.
+            let suffix = String(UInt64.random(in: .min ... .max), radix: 36)
+            return "\(actionName)@\(now.rawValue)-\(scheduleNumber)-\(suffix)"
+        }
+        let chosen = name ?? generateName()
+        return addSchedule(call, chosen, missed, .skip) { .once(at: time) }
     }
 
     /// Schedules an action to run once at a date, or immediately if that date has passed.

@@ -85,4 +85,14 @@ struct SchedulePartTests {
         #expect(host.result(of: "plan", "5") == "cluster.upgrade_pending")
         #expect(schedules.table.isEmpty)
     }
+
+    @Test("Unnamed schedules of two activations at the same time both fire")
+    func unnamedSchedulesDoNotReplaceEachOther() throws {
+        host.result(of: "planOnce")
+        let next = try host.reactivated()
+        next.result(of: "planOnce")
+        next.now = next.now + .seconds(60)
+        for _ in 0..<2 { next.parts.schedules.fireNext(at: next.now, next) }
+        #expect(next.result(of: "count") == "2")
+    }
 }

@@ -33,6 +33,7 @@ struct Workshop: DurableActor {
         let plan = Action<Int, NoOutput> { turn, amount in
             turn.schedule(every: .seconds(60), named: "add") { $0.add(amount) }
         }
+        let planOnce = Action<NoInput, NoOutput> { turn in turn.schedule(after: .seconds(60)) { $0.add(1) } }
         let planSlow = Action<NoInput, NoOutput> { turn in
             turn.schedule(after: .seconds(60), named: "slow") { $0.slow(1) }
         }
