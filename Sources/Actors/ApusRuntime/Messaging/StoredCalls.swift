@@ -177,7 +177,11 @@ final class StoredCalls {
             return
         }
         if let resend = Resend(message) {
-            do { try resends.resumeResend(of: resend.sender) } catch { retryLater(message, place) }
+            do {
+                try resends.resumeResend(of: resend.sender)
+            } catch {
+                retryLater(message, place)
+            }
             return
         }
         let (action, input): (String, [UInt8]) =

@@ -35,7 +35,10 @@ struct MessageOffers {
 
     /// Whether messages that have arrived are still being offered to the filters. Later events must wait, so
     /// that yielding the shard does not change which wait takes a message or times out.
-    var isOffering: Bool { shared.offers.isYielding || shared.offers.isOfferScheduled && !catchUp.isActive }
+    var isOffering: Bool {
+        if shared.offers.isYielding { return true }
+        return shared.offers.isOfferScheduled && !catchUp.isActive
+    }
 
     /// Notes a queued message, which is offered when the run settles.
     func messageArrived() {
