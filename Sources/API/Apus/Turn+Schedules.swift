@@ -36,7 +36,7 @@ extension Turn {
             let actionName = (try? call.name.get()) ?? ""
             // The counter restarts in each activation, and two activations can have the same time.
             let suffix = String(UInt64.random(in: .min ... .max), radix: 36)
-            return "\(actionName)@\(now.rawValue)-\(scheduleNumber)-\(suffix)"
+            return "\(actionName.prefix(bytes: 64))@\(now.rawValue)-\(scheduleNumber)-\(suffix)"
         }
         let chosen = name ?? generateName()
         return addSchedule(call, chosen, missed, .skip) { .once(at: time) }

@@ -23,7 +23,8 @@ private struct Beacons: Registry { let beacon: Beacon = Beacon() }
 
 @Suite("An outbox whose log has lost messages")
 struct SkippedNumberTests {
-    @Test("W250: skipped numbers are stored at once, unlike other acknowledgements", arguments: [false, true])
+    @Test(
+        "W250: skipped numbers are stored at once, unlike other acknowledgements", arguments: [false, true])
     func skippedNumbersAreStoredAtOnce(hasLostMessages: Bool) throws {
         let node = try ShakyNode(Beacons(), settings: HostSettings(shards: 1), seed: 1)
         let ring = node.store.identity.ring
@@ -43,7 +44,8 @@ struct SkippedNumberTests {
             node.host.deliver(batch) { _ in }
         }
         _ = try node.perform(.getOrCreate(input: nil), on: "beacon/sender")
-        _ = try node.perform(.action("signal", input: Payload("\"\(target.key.parts[0])\"")), on: "beacon/sender")
+        _ = try node.perform(
+            .action("signal", input: Payload("\"\(target.key.parts[0])\"")), on: "beacon/sender")
 
         // Load the outbox as the next owner would. No time has passed, so no timer has trimmed it.
         var outbox = OutboxCore()
