@@ -69,7 +69,22 @@ extension Replica {
     mutating func expireLogCheck(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard isCheckingLogs, let grantedAt = owner?.grantedAt else { return }
         owner?.hasLogCheckTimedOut = now >= grantedAt &+ settings.logCheckTimeoutMicros
+        recordSilentMembers(now)
         startEpochIfReady(&effects)
+    }
+
+    /// Remembers that the log check has timed out, before the owner continues without a member (R270).
+    mutating func recordSilentMembers(_ now: UInt64) {
+        guard isCheckingLogs, !isRelay, let owner, now >= owner.grantedAt &+ settings.logCheckTimeoutMicros,
+            owner.inSync.contains(where: { owner.logCheckResults[$0] == nil })
+        else { return }
+        let outline = LogOutline(end: log.end.position, epochs: Array(log.epochs.suffix(1)))
+        missedLogCheck = MissedLogCheck(epoch: owner.epoch, log: outline).merged(with: missedLogCheck)
+    }
+
+    /// Call this before any message that can make a peer truncate or replace its log.
+    func sendMissedLogCheck(to node: NodeID, _ effects: inout [ReplicaEffect]) {
+        if let missedLogCheck { effects.append(.send(missedLogCheck.message, to: node)) }
     }
 
     /// Asks the other in-sync replicas where their logs end, once the new epoch is durable on this node

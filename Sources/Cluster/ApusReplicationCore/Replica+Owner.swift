@@ -258,6 +258,7 @@ extension Replica {
         _ change: InSyncChange, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
         guard let configuration else { return }
+        recordSilentMembers(now)
         owner?.nextProposalAt = now + settings.shrinkAfterMicros
         if case .add(let instance) = change, owner?.pendingAdds.contains(instance) == false,
             rules.contains(.maximalInSync)

@@ -27,9 +27,11 @@ extension Replica {
     }
 
     /// The last position that must not be discarded without proof that the owner has it. Later records are
-    /// normally covered by R1. A forced promotion voids that rule until this process has caught up again.
+    /// normally covered by R1. A forced promotion or a missed log check voids that rule until this process
+    /// has caught up again.
     var lastPossibleCommit: LogPosition {
         if damage == .stateStore(isCommitPositionKnown: false) { return log.end.position }
+        if missedLogCheck?.overlooked(log.end) == true { return log.end.position }
         guard let configuration, configuration.dataLossGeneration > 0, !isLogKnownComplete,
             !configuration.inSync.contains(localInstance.replica)
         else { return commitPosition }

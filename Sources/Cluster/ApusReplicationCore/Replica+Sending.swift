@@ -38,6 +38,7 @@ extension Replica {
     private mutating func sendProbe(_ index: Int, _ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard let owner else { return }
         let peer = owner.peers[index]
+        sendMissedLogCheck(to: peer.replica.node, &effects)
         let known = LogPosition(rawValue: peer.next.rawValue - 1)
         var previous = peer.sentMark
         if known == .zero || known != previous.position {
@@ -150,6 +151,7 @@ extension Replica {
         }
         // Keep probing, because the replica may recover without a snapshot.
         if owner?.peers[index].state == .stream { owner?.peers[index].probeFromMatch() }
+        sendMissedLogCheck(to: sender.node, &effects)
         effects.append(.send(logDescription, to: sender.node))
         startSnapshot(index, &effects)
     }

@@ -76,6 +76,8 @@ package struct Replica: Sendable {
     var repairBackoff: RepairBackoff = RepairBackoff()
     /// The log of the owner of `promisedEpoch`, if that owner has described it (R212).
     var ownerLog: LogOutline?
+    /// The log checks that timed out here or on an earlier owner. Each owner sends this to its peers (R270).
+    package internal(set) var missedLogCheck: MissedLogCheck?
     var nextRepairRequestAt: UInt64 = 0
     /// The damaged owner that last asked this replica to take over, and its epoch.
     var damagedOwner: (replica: ReplicaID, epoch: Epoch)?
@@ -214,7 +216,8 @@ package struct Replica: Sendable {
         guard let configuration, isGrantedToSelf(configuration), configuration.epoch >= promisedEpoch,
             configuration.epoch > lastOwnedEpoch, !isInstalling
         else { return }
-        guard !isDamaged || hasIntactLog && rules.contains(.relaysLog) else {
+        let mayRelay: Bool = hasIntactLog && rules.contains(.relaysLog)
+        guard !isDamaged || mayRelay else {
             return effects.append(
                 .damaged("cannot start the granted epoch \(configuration.epoch.rawValue)"))
         }
@@ -338,6 +341,9 @@ package struct Replica: Sendable {
             handleAck(position, from: sender, now, &effects)
         case .mismatch(let epoch, Self.ownerLogProbe, let end, let epochs):
             if epoch == promisedEpoch { ownerLog = LogOutline(end: end, epochs: epochs) }
+        case .mismatch(let epoch, MissedLogCheck.probe, let end, let epochs):
+            let missed = MissedLogCheck(epoch: epoch, log: LogOutline(end: end, epochs: epochs))
+            missedLogCheck = missed.merged(with: missedLogCheck)
         case .mismatch(let epoch, let probe, let end, let epochs):
             guard epoch == owner?.epoch else { return }
             guard !isCheckingLogs else { return receiveLogEnd(end, epochs, from: sender, now, &effects) }

@@ -173,4 +173,41 @@ import Testing
         #expect(answers.first?.0 == LogPosition(rawValue: 1))
         #expect(answers.first?.1.last?.epoch == Epoch(rawValue: 1))
     }
+
+    @Test("R270: only a member that missed the check keeps its unapplied records", arguments: [true, false])
+    func overlookedRecordsAreSetAside(timesOut: Bool) {
+        func record(epoch: UInt64) -> LogRecord {
+            let mark = LogMark(position: LogPosition(rawValue: 2), epoch: Epoch(rawValue: epoch), hash: epoch)
+            return LogRecord(mark: mark, previousHash: 9, bytes: [1])
+        }
+        var owner = Owner()
+        var log: LogTail = owner.replica.log
+        log.append(record(epoch: 1))
+        var late = Owner()
+        late.replica = Replica(
+            partition: PartitionID(0), me: Owner.instance(3), log: log, promised: Epoch(rawValue: 1),
+            committed: LogPosition(rawValue: 1))
+        var reduced: PartitionConfiguration = owner.configuration
+        reduced.learners = [reduced.inSync.removeLast()]
+        reduced.revision += 1
+        owner.handle(.configured(timesOut ? owner.configuration : reduced))
+        owner.reportLogEnd(Owner.instance(2), epoch: 1, position: 1)
+        owner.advanceClock(21_000_000)
+        owner.handle(.configured(reduced))
+        owner.effects = []
+        owner.handle(.append([record(epoch: 2)]))
+        late.handle(.configured(reduced))
+        for _ in 0..<3 {
+            for case .send(let message, Owner.instance(3).node) in exchange(&owner.effects, with: []) {
+                late.handle(.received(message, from: Owner.instance(1)))
+            }
+            for case .send(let message, _) in exchange(&late.effects, with: []) {
+                owner.handle(.received(message, from: Owner.instance(3)))
+            }
+        }
+        let current: LogTail = owner.replica.log
+        #expect(late.replica.log.end == (timesOut ? log.end : current.end))
+        late.handle(.snapshotReady(current.end, epochs: current.epochs, epoch: reduced.epoch))
+        #expect(late.effects.contains(.installSnapshot(current.end, .setAside)) == timesOut)
+    }
 }

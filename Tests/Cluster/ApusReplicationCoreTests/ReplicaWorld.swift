@@ -297,6 +297,8 @@ struct ReplicaWorld {
         case .discardSnapshot: nodes[index].process?.receivedSnapshot = nil
         case .readConfirmed, .readLost, .removeCopy: break
         case .damaged(let reason):
+            // After a missed log check, a replica reports a conflict instead of truncating its log (R270).
+            if nodes[index].process?.replica.missedLogCheck != nil { break }
             if !nodes[index].disk.isDamaged { failures.append("\(process.instance) is damaged: \(reason)") }
         }
     }

@@ -51,6 +51,9 @@ package struct ReplicaRelease: Sendable {
             guard case .confirm(let epoch, _) = group.message, let replica = replicas[group.partition],
                 replica.servingEpoch == epoch
             else { continue }
+            if let missed = replica.missedLogCheck {
+                groups.append(.init(partition: group.partition, message: missed.message))
+            }
             groups.append(.init(partition: group.partition, message: replica.logDescription))
             if replica.mayRelease(node, in: epoch) { groups.append(group) }
         }

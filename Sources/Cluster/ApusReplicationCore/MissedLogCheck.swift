@@ -1,0 +1,30 @@
+import ApusBase
+
+/// A log check that timed out. It allows a member that was silent to make the comparison itself (R270).
+///
+/// A replica cannot tell which of its last records were committed. Normally the owner has all of those (R1),
+/// but an owner that skipped a member may have been restored from an old disk.
+package struct MissedLogCheck: Hashable, Sendable {
+    /// The probe number of `message`. Earlier releases ignore that message.
+    static let probe: UInt64 = Replica.logCheckProbe + 2
+
+    /// The epoch that began without all responses.
+    var epoch: Epoch
+    /// The owner's log before that epoch.
+    var log: LogOutline
+
+    package var message: ReplicaMessage {
+        .mismatch(epoch: epoch, probe: Self.probe, end: log.end, epochs: log.epochs)
+    }
+
+    private var logEnd: (Epoch, LogPosition) { (log.epochs.last?.epoch ?? Epoch(rawValue: 0), log.end) }
+
+    /// Returns whether the check would have found that a log with this end is ahead of the owner's.
+    func overlooked(_ end: LogMark) -> Bool { end.epoch < epoch && (end.epoch, end.position) > logEnd }
+
+    /// Returns a value that covers every log that either check has overlooked.
+    func merged(with other: Self?) -> Self {
+        guard let other else { return self }
+        return Self(epoch: max(epoch, other.epoch), log: logEnd < other.logEnd ? log : other.log)
+    }
+}
