@@ -1,5 +1,7 @@
-/// `apus cluster recover` from one surviving member, which must lose no data. The reference run skips the
-/// recovery.
+import Foundation
+
+/// `apus cluster recover` from one surviving member, or `apus salvage` of a single node. Neither may lose
+/// data. The reference run skips the recovery.
 struct Recoveries: Feature {
     enum Operation: Codable { case loseMajority(survivor: Int) }
 
@@ -15,16 +17,30 @@ struct Recoveries: Feature {
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         let world = actor.world
         let deployment = actor.deployment
-        guard case .loseMajority(let survivor) = operation, deployment.isCluster, !world.isReference,
-            !hasRecovered
+        guard case .loseMajority(let survivor) = operation, !world.isReference, !hasRecovered
         else { return }
         hasRecovered = true
+        guard deployment.isCluster else {
+            try await salvage(world)
+            return
+        }
         try await deployment.start(deployment.nodes)
         try await deployment.awaitReplicas()
         await deployment.crash([survivor] + deployment.nodes)
         let directory = deployment.newPath()
         try await world.runCLI(
             ["cluster", "recover", deployment.directories[survivor], "--data", directory], port: nil)
+        try await deployment.bootstrap(from: directory)
+    }
+
+    /// Crashes the node, and damages its witness so that it cannot start.
+    private func salvage(_ world: World) async throws {
+        let deployment = world.deployment
+        await deployment.crash(deployment.nodes)
+        let damaged: String = deployment.directories[0]
+        try Data("damaged".utf8).write(to: URL(filePath: damaged + "/lanes/0/witness"))
+        let directory = deployment.newPath()
+        try await world.runCLI(["salvage", damaged, "--data", directory], port: nil)
         try await deployment.bootstrap(from: directory)
     }
 
