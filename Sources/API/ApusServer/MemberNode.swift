@@ -238,7 +238,9 @@ package final class MemberNode: Sendable {
     /// Deletes the damaged files that the cluster has rebuilt.
     private func deleteReplacedFiles(_ member: ClusterMember) async {
         let folder = administrator.directory.damagedPath
-        do { try await member.reviewFormerCopies(in: folder) } catch {
+        do {
+            try await member.reviewFormerCopies(in: folder)
+        } catch {
             if !Task.isCancelled {
                 settings.logger.error("cannot examine \(folder), so it is kept: \(error)")
             }

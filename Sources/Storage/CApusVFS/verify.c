@@ -79,6 +79,25 @@ static uint32_t big_endian(const unsigned char *bytes) {
     return (uint32_t)bytes[0] << 24 | (uint32_t)bytes[1] << 16 | (uint32_t)bytes[2] << 8 | bytes[3];
 }
 
+void apus_ledger_set(apus_ledger *ledger, uint32_t index, uint32_t checksum) {
+    if (!ledger || index >= apus_ledger_count_max) return;
+    if (index >= ledger->count) {
+        if (checksum == 0) return;
+        uint32_t count = index + index / 8 + 16;
+        if (count > apus_ledger_count_max) count = apus_ledger_count_max;
+        uint32_t *grown = realloc(ledger->checksums, count * sizeof *grown);
+        if (!grown) return;
+        memset(grown + ledger->count, 0, (count - ledger->count) * sizeof *grown);
+        *ledger = (apus_ledger){.checksums = grown, .count = count};
+    }
+    ledger->checksums[index] = checksum;
+}
+
+bool apus_ledger_accepts(const apus_ledger *ledger, uint32_t index, uint32_t checksum) {
+    if (!ledger || index >= ledger->count) return true;
+    return ledger->checksums[index] == 0 || ledger->checksums[index] == checksum;
+}
+
 typedef struct verified_file {
     sqlite3_file base;
     sqlite3_file *real;
@@ -94,6 +113,10 @@ typedef struct verified_file {
     /// The salt in the log's header when it was last read.
     unsigned char salt[frame_salt_bytes];
     apus_read_status status;
+    /// The pages of a database, or NULL.
+    apus_ledger *pages;
+    /// The frames that this connection has written to a log. SQLite's recovery verifies the earlier ones.
+    apus_ledger frames;
 } verified_file;
 
 static verified_file *of(sqlite3_file *file) { return (verified_file *)file; }
@@ -107,6 +130,21 @@ static int has_checksums(sqlite3_file *file) {
 static int is_log_page(int count, sqlite3_int64 offset) {
     sqlite3_int64 offset_in_frame = (offset - log_header_bytes) % (frame_header_bytes + page_bytes);
     return count == page_bytes && offset_in_frame == frame_header_bytes;
+}
+
+static uint32_t frame_index(sqlite3_int64 offset) {
+    return (uint32_t)(offset / (frame_header_bytes + page_bytes));
+}
+
+static bool is_intact_in_log(sqlite3_file *file, const unsigned char *page, sqlite3_int64 offset) {
+    uint32_t checksum = trailer_of(page).checksum;
+    if (checksum != checksum_of(page)) return false;
+    return apus_ledger_accepts(&of(file)->frames, frame_index(offset), checksum);
+}
+
+/// Forgets a page that the log supersedes, because another program may checkpoint the log once it is closed.
+static void forget_page(sqlite3_file *file, uint32_t number) {
+    apus_ledger_set(of(file)->database->pages, number - 1, 0);
 }
 
 /// SQLite reads the header before any other page, either from the database or from the log.
@@ -141,6 +179,7 @@ static int verify_range(sqlite3_file *file, const unsigned char *bytes, int coun
         }
         page_trailer trailer = trailer_of(page);
         if (trailer.number != number || trailer.checksum != checksum_of(page)) return SQLITE_IOERR_DATA;
+        if (!apus_ledger_accepts(of(file)->pages, number - 1, trailer.checksum)) return SQLITE_IOERR_DATA;
         update_page_count(file, page);
     }
     return SQLITE_OK;
@@ -155,10 +194,14 @@ static int has_current_salt(sqlite3_file *file, const unsigned char *frame) {
 static void check_frame(sqlite3_file *file, unsigned char *frame, sqlite3_int64 offset) {
     const unsigned char *page = frame + frame_header_bytes;
     page_trailer trailer = trailer_of(page);
-    if (trailer.number != big_endian(frame) || trailer.checksum != checksum_of(page)) {
+    if (trailer.number != big_endian(frame) || !is_intact_in_log(file, page, offset)) {
         memset(frame + frame_salt_offset, 0, frame_salt_bytes);
-    } else if (big_endian(frame + frame_commit_offset) != 0 && has_current_salt(file, frame)) {
-        of(file)->database->status.recovered_frames = (int)(offset / (frame_header_bytes + page_bytes)) + 1;
+        return;
+    }
+    if (!has_current_salt(file, frame)) return;
+    forget_page(file, trailer.number);
+    if (big_endian(frame + frame_commit_offset) != 0) {
+        of(file)->database->status.recovered_frames = (int)frame_index(offset) + 1;
     }
 }
 
@@ -180,7 +223,7 @@ static int read_verified(sqlite3_file *file, void *into, int count, sqlite3_int6
         return is_new ? code : SQLITE_IOERR_DATA;
     }
     if (!is_log(file)) return verify_range(file, into, count, offset);
-    if (trailer_of(into).checksum != checksum_of(into)) return SQLITE_IOERR_DATA;
+    if (!is_intact_in_log(file, into, offset)) return SQLITE_IOERR_DATA;
     update_page_count(file, into);
     return SQLITE_OK;
 }
@@ -206,6 +249,8 @@ static int seal_log_page(sqlite3_file *file, unsigned char *page, sqlite3_int64 
         number = big_endian(stored);
     }
     apus_seal_page(page, number);
+    apus_ledger_set(&of(file)->frames, frame_index(offset), trailer_of(page).checksum);
+    forget_page(file, number);
     update_page_count(file, page);
     return SQLITE_OK;
 }
@@ -221,11 +266,16 @@ static int file_write(sqlite3_file *file, const void *from, int count, sqlite3_i
             if (code != SQLITE_OK) return code;
         }
     }
-    return calls(file)->xWrite(real(file), from, count, offset);
+    int code = calls(file)->xWrite(real(file), from, count, offset);
+    if (code == SQLITE_OK && has_checksums(file) && !is_log(file) && count == page_bytes) {
+        apus_ledger_set(of(file)->pages, (uint32_t)(offset / page_bytes), trailer_of(from).checksum);
+    }
+    return code;
 }
 
 static int file_close(sqlite3_file *file) {
     int code = calls(file)->xClose(real(file));
+    free(of(file)->frames.checksums);
     free(real(file));
     return code;
 }
@@ -245,6 +295,10 @@ static int file_check_lock(sqlite3_file *file, int *is_locked) {
 static int file_control(sqlite3_file *file, int operation, void *argument) {
     if (operation == apus_read_status_control) {
         *(apus_read_status *)argument = of(file)->status;
+        return SQLITE_OK;
+    }
+    if (operation == apus_ledger_control) {
+        of(file)->pages = argument;
         return SQLITE_OK;
     }
     return calls(file)->xFileControl(real(file), operation, argument);

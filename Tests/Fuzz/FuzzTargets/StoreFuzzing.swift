@@ -1,5 +1,6 @@
 import ApusBase
 import ApusReplicationCore
+import Foundation
 
 @testable import ApusStorage
 
@@ -61,6 +62,55 @@ extension FuzzTarget {
         guard let position = try? ScanPosition.decode(bytes, partitionCount: 4) else { return nil }
         return position.scannedPartition < 4 && position.comparedPartition < 4 ? nil : "no such partition"
     }
+
+    static let savedLedger = FuzzTarget(
+        "SavedLedger", corpus: [SavedLedger(stamp: 7, checksums: [0, 9]).encoded()]
+    ) { bytes in
+        guard let ledger = try? SavedLedger.decode(bytes) else { return nil }
+        return ledger.encoded() == bytes ? nil : "a ledger has a second form: \(ledger)"
+    }
+
+    /// Fuzzes the B-tree reader of salvage. Each part of the input is the start of a page, from page 2.
+    static let salvagedTree = FuzzTarget("SalvagedTree", corpus: trees) { bytes in
+        let frames: [RawPages.Frame] = stride(from: 0, to: bytes.count, by: treePartBytes).map { start in
+            let part = Array(bytes[start...].prefix(treePartBytes))
+            let page: [UInt8] = part + Data(count: RawPages.pageBytes - part.count)
+            return RawPages.Frame(
+                number: start / treePartBytes + 2, committedPageCount: 0, isCurrent: true, page: page)
+        }
+        do {
+            var pages = try RawPages(path: "/nonexistent/state.db")
+            pages.overlay(frames)
+            var keys: [Int64] = []
+            let gaps = try RawTrees(pages).forEachRow(under: 2, hasRowIDs: bytes.first != 2) { row in
+                keys.append(row.key)
+                for column in 0...row.columnCount { _ = row.text(column) }
+            }
+            guard trees.contains(bytes) else { return nil }
+            return keys == [1, 2, 3] && gaps.isEmpty ? nil : "an intact tree has the keys \(keys)"
+        } catch {
+            return "damage stopped the salvage: \(error)"
+        }
+    }
+
+    private static let treePartBytes: Int = 32
+
+    /// A table and an index, each with a root and two leaves.
+    private static let trees: [[UInt8]] = {
+        let table: [[UInt8]] = [
+            [5, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 4, 0, 14, 0, 0, 0, 3, 2],
+            [13, 0, 0, 0, 2, 0, 0, 0, 0, 12, 0, 17, 3, 1, 2, 1, 7, 3, 2, 2, 15, 65],
+            [13, 0, 0, 0, 1, 0, 0, 0, 0, 10, 4, 3, 3, 0, 14, 9],
+        ]
+        let index: [[UInt8]] = [
+            [2, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 4, 0, 14, 0, 0, 0, 3, 3, 2, 1, 2],
+            [10, 0, 0, 0, 1, 0, 0, 0, 0, 10, 2, 2, 9],
+            [10, 0, 0, 0, 1, 0, 0, 0, 0, 10, 5, 3, 1, 14, 3, 9],
+        ]
+        return [table, index].map { parts in
+            parts.flatMap { part -> [UInt8] in part + Data(count: treePartBytes - part.count) }
+        }
+    }()
 
     static let contentCursor = FuzzTarget("ContentCursor", corpus: [[1, 4, 6, 1, 9]]) { bytes in
         guard let cursor = try? ContentCursor.decode(bytes) else { return nil }

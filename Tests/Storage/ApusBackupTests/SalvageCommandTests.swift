@@ -28,12 +28,11 @@ struct SalvageCommandTests {
         }
         let part: String = try #require(try StoreFile.fileNames(in: old + "/parts").min())
         try StoreFile.replace(old + "/parts/\(part)/state.db", with: Array("damaged".utf8))
+        try StoreFile.replace(old + "/identity", with: Array("damaged".utf8))
         try await run("cluster", "recover", old, "--data", directory + "/recovered", "--accept-data-loss")
         #expect(try StoreExamination(of: directory + "/recovered").actorCount == keys.count)
 
-        for file in ["identity", "lanes/0/witness"] {
-            try StoreFile.replace(old + "/" + file, with: Array("damaged".utf8))
-        }
+        try StoreFile.replace(old + "/lanes/0/witness", with: Array("damaged".utf8))
         try await run("salvage", old, "--data", directory + "/new")
         try await Notebook.serve(directory + "/new") { client in
             for key in keys {

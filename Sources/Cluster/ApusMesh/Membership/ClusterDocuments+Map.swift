@@ -87,9 +87,9 @@ extension ClusterDocument {
         let partitions: [PartitionID] = Set(reports.values.flatMap(\.differingPartitions)).sorted()
         guard let first = partitions.first else { return }
         differingPartitions = partitions.map(\.rawValue)
-        let others: String = partitions.count > 1 ? " and \(partitions.count - 1) more" : ""
+        let suffix: String = partitions.count > 1 ? " and \(partitions.count - 1) more" : ""
         let advice: String = """
-            the replicas of partition \(first.rawValue)\(others) have different contents; see the nodes' \
+            the replicas of partition \(first.rawValue)\(suffix) have different contents; see the nodes' \
             logs, and "Replicas differ" in the recovery runbook
             """
         message = message.map { "\(advice); \($0)" } ?? advice

@@ -144,7 +144,7 @@ package struct ClusterRecovery: Sendable {
     }
 
     private mutating func examine(_ directory: String) throws(StoreError) -> StoreExamination {
-        let found = try StoreExamination(of: directory)
+        let found = try StoreExamination(of: directory, recoversIdentity: true)
         let staged = StagedBackup(directory: directory)
         locks.append(try DirectoryLock(directory: directory))
         guard !found.hasNewerFormat else { throw .unknownFormat(what: directory, detail: found.faults[0]) }

@@ -1,4 +1,5 @@
 import ApusBase
+import Synchronization
 
 /// Shortens starts and takeovers whose data is not in the page cache.
 extension PartitionStore {
@@ -13,6 +14,7 @@ extension PartitionStore {
 
     /// Empties the write-ahead logs of the state stores, which the next start would otherwise read in full
     /// (D241). A log that remains, for lack of time or after an error, is recovered as after a crash.
+    /// Then saves the page ledgers (D270).
     func emptyStateLogs() {
         let deadline: Duration = applier.clock() + Self.checkpointTimeMax
         try? applier.workers.forEach(applier.storeSet.stores.filter { $0.logFileBytes > 0 }) {
@@ -20,6 +22,10 @@ extension PartitionStore {
             guard applier.clock() < deadline else { return }
             try? store.emptyLog()
             applier.storeSet.closeIdle()
+        }
+        try? applier.workers.forEach(applier.storeSet.stores) { [applier] store in
+            guard applier.clock() < deadline else { return }
+            store.contents.withLock { store.closeAndSaveLedger(&$0) }
         }
     }
 }

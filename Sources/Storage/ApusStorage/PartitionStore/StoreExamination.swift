@@ -32,8 +32,9 @@ package struct StoreExamination: Sendable {
     private let scratchDirectory: String
 
     /// Examines the directory, reading all of its data once.
+    /// - Parameter recoversIdentity: whether to continue with a reconstruction of a damaged identity.
     /// - Throws: `.locked` if a node is running.
-    package init(of directory: String) throws(StoreError) {
+    package init(of directory: String, recoversIdentity: Bool = false) throws(StoreError) {
         self.directory = directory
         scratchDirectory = NSTemporaryDirectory() + "apus-doctor-\(UUID().uuidString)"
         guard StoreFile.exists(directory) else {
@@ -52,6 +53,9 @@ package struct StoreExamination: Sendable {
         try recordingFaults { (found) throws(StoreError) in
             found.hasStagedRestore = try StagedBackup(directory: directory).origin() != nil
             found.identity = try PartitionStore.storedIdentity(in: directory)
+        }
+        if recoversIdentity, identity == nil, !hasStagedRestore, !hasNewerFormat {
+            identity = try IdentityCopy.recover(in: directory)
         }
         let incoming = try StoreFile.fileNames(in: directory + "/incoming")
         hasInterruptedInstall = incoming.contains { !$0.hasSuffix(".new") }
@@ -130,7 +134,9 @@ package struct StoreExamination: Sendable {
             throw .damaged(what: what, detail: DamageMarker.tornDetail)
         }
         guard Self.fileSize(path) > 0 else { throw .damaged(what: what, detail: "its file is empty") }
-        let file = try StateFile(path: hasLog ? copy : path, what: what, isImmutable: !hasLog)
+        let file = try StateFile(
+            path: hasLog ? copy : path, what: what, isImmutable: !hasLog,
+            ledger: PageLedger(savedBeside: path))
         try file.verifyLog(continues: StateFile.checkpointedPosition(at: path))
         try file.checkIntegrity()
         actorCount += try file.mappingErrors { () throws(SQLiteError) in

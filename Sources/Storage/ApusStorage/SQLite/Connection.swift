@@ -9,6 +9,8 @@ package final class Connection {
     package let path: String
     private var cache: [String: Statement] = [:]
     private let pagesInLog: UnsafeMutablePointer<Int32>
+    /// Retained for the verifying VFS.
+    private var ledger: PageLedger?
 
     /// Opens `path` for reading and writing, and creates the file if necessary when `create` is true.
     /// - Throws: an `isOpenFailure` error if the file is missing or inaccessible. A file that is not a
@@ -32,8 +34,9 @@ package final class Connection {
 
     /// Opens an existing file exclusively, and maintains and verifies its page checksums, if it has any.
     /// Commits are not synced.
-    package convenience init(verifying path: String) throws(SQLiteError) {
+    package convenience init(verifying path: String, ledger: PageLedger? = nil) throws(SQLiteError) {
         try self.init(path: path, name: path, flags: SQLITE_OPEN_READWRITE, vfs: apus_verify_vfs())
+        attach(ledger)
         try keepLogOnClose()
         // Keep per-connection memory small, because hundreds of state stores can be open at once.
         try setLookaside(slotBytes: 256, slots: 64)
@@ -221,6 +224,12 @@ package final class Connection {
 
     private static func salt(in bytes: [UInt8], at offset: Int) -> UInt64 {
         bytes.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: offset, as: UInt64.self) }
+    }
+
+    /// Makes the verifying VFS check and maintain `ledger`. Call it before the first read.
+    func attach(_ ledger: PageLedger?) {
+        self.ledger = ledger
+        sqlite3_file_control(handle, "main", Int32(apus_ledger_control), ledger?.entries)
     }
 
     /// The observations of the verifying VFS. All fields are zero with any other VFS.

@@ -1,4 +1,5 @@
 #pragma once
+#include <stdbool.h>
 #include <stdint.h>
 
 enum {
@@ -8,7 +9,25 @@ enum {
     apus_page_application_id = 0x41707573,
     /// The file control that fills an `apus_read_status`.
     apus_read_status_control = 0x41707501,
+    /// The file control that attaches an `apus_ledger` to a database. The ledger must outlive the connection.
+    apus_ledger_control = 0x41707502,
+    /// The most entries of a ledger, which cover 4 GiB of pages.
+    apus_ledger_count_max = 1 << 20,
 };
+
+/// The checksum that was last written to each page of a file, counted from 0. The value 0 means unknown.
+/// An outdated page has a valid checksum of its own, so only the ledger reveals a dropped write.
+typedef struct {
+    /// Allocated with `malloc`.
+    uint32_t *checksums;
+    uint32_t count;
+} apus_ledger;
+
+/// Sets an entry. It stays unknown if the ledger cannot grow.
+void apus_ledger_set(apus_ledger *ledger, uint32_t index, uint32_t checksum);
+
+/// Returns whether an entry is unknown or equals `checksum`.
+bool apus_ledger_accepts(const apus_ledger *ledger, uint32_t index, uint32_t checksum);
 
 /// The results of a connection's reads of a database and its write-ahead log.
 typedef struct {

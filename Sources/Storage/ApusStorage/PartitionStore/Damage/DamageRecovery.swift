@@ -81,8 +81,8 @@ struct DamageRecovery {
             attempt.stage = try step(&attempt, store, applier)
             attempt.dueTime = clock() + Self.pollInterval
         } catch {
-            let workStart: Duration =
-                if case .reading(_, _, let since) = attempt.stage { since } else { start }
+            var workStart: Duration = start
+            if case .reading(_, _, let since) = attempt.stage { workStart = since }
             attempt.stage = .opening
             attempt.retryDelay = min(attempt.retryDelay * 2, Self.retryDelayMax)
             // A failing disk can take seconds for one read, during which the other partitions wait.

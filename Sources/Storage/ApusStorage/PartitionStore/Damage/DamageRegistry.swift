@@ -77,7 +77,11 @@ package final class DamageRegistry: Sendable {
 
     func setDiffers(_ differs: Bool, _ partition: PartitionID) {
         state.withLock { state in
-            if differs { state.differing.insert(partition) } else { state.differing.remove(partition) }
+            if differs {
+                state.differing.insert(partition)
+            } else {
+                state.differing.remove(partition)
+            }
         }
     }
 

@@ -37,7 +37,16 @@ extension StateStore {
         if let failure = contents.file?.checkpointFailure, failure != .damagedLog {
             contents.needsWholeLog = true
         }
+        closeAndSaveLedger(&contents)
+    }
+
+    /// Preserves the ledger for the next start and for salvage. Both work without it, so errors are ignored.
+    func closeAndSaveLedger(_ contents: inout Contents) {
         release(&contents)
+        guard sharedUsage.markedVersion.load(ordering: .acquiring) >= FormatVersion.v7.rawValue else {
+            return
+        }
+        try? contents.ledger.save(beside: path)
     }
 
     func damage(_ detail: String) -> StoreError { .damaged(what: errorSubject, detail: detail) }
@@ -89,7 +98,7 @@ extension StateStore {
 
     // MARK: Recovery
 
-    /// Opens the file anew, and checks that its write-ahead log belongs to it.
+    /// Opens the file again, and checks that its write-ahead log belongs to it.
     func reopen(_ contents: inout Contents) throws(StoreError) -> StateFile? {
         close(&contents)
         if try StoreFile.isPresent(DamageMarker.torn.path(in: directory)) {

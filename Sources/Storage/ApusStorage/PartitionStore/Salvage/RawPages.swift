@@ -25,6 +25,7 @@ struct RawPages {
     var ignoresChecksums: Bool = false
     private(set) var count: Int
     private let file: RawFile
+    private let ledger: PageLedger
     private var loggedPages: [Int: [UInt8]] = [:]
 
     var usableBytes: Int { Self.pageBytes - (hasChecksums ? Self.trailerBytes : 0) }
@@ -32,6 +33,7 @@ struct RawPages {
     /// Opens the files. No frame is visible until you call `overlay`.
     init(path: String) throws(StoreError) {
         file = try RawFile(path: path)
+        ledger = PageLedger(savedBeside: path)
         let logFile = try RawFile(path: path + "-wal")
         let log: [UInt8] = try logFile.read(0..<logFile.byteCount)
         let scan = WALScan(log)
@@ -84,6 +86,13 @@ struct RawPages {
         }
     }
 
+    /// Returns the checksum in a page's trailer without verifying it.
+    static func claimedChecksum(of page: [UInt8]) -> UInt32 {
+        page.withUnsafeBytes {
+            $0.loadUnaligned(fromByteOffset: pageBytes - trailerBytes + 4, as: UInt32.self)
+        }
+    }
+
     /// Lays frames over the database file. A later frame replaces an earlier one of the same page.
     mutating func overlay(_ frames: some Sequence<Frame>) {
         for frame in frames {
@@ -94,13 +103,14 @@ struct RawPages {
         }
     }
 
-    /// Returns a page, counted from 1, or nil if it is missing or fails its checksum.
+    /// Returns a page, counted from 1, or nil if it is missing, outdated or fails its checksum.
     func page(_ number: Int) throws(StoreError) -> [UInt8]? {
         var page: [UInt8]? = loggedPages[number]
         if page == nil, number >= 1, number <= file.byteCount / Self.pageBytes {
             page = try file.read((number - 1) * Self.pageBytes..<number * Self.pageBytes)
         }
         guard let page, hasChecksums, !ignoresChecksums else { return page }
+        guard loggedPages[number] != nil || ledger.accepts(page, number: number) else { return nil }
         return Self.sealedNumber(of: page) == number ? page : nil
     }
 }

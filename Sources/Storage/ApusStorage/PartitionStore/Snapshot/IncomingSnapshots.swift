@@ -140,6 +140,7 @@ final class IncomingSnapshots: Sendable {
             // file.
             for suffix in ["-wal", "-shm"] { try StoreFile.remove(home + "/state.db" + suffix) }
             try DamageMarker.removeAll(in: home)
+            try PageLedger.removeSaved(beside: home + "/state.db")
             try StoreFile.syncDirectory(home)
         } else {
             try StoreFile.createDirectory(home, syncName: false)

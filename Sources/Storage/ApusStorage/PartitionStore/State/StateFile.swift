@@ -20,6 +20,7 @@ final class StateFile {
     let path: String
     let errorSubject: String
     let hasChecksums: Bool
+    private let usesLedger: Bool
     /// The last applied record.
     private(set) var appliedEnd: LogEnd
     /// Whether the `database` and `page` tables are known to exist.
@@ -94,17 +95,21 @@ final class StateFile {
 
     /// Opens an existing file. `what` names the file in error messages. Set `isImmutable` to open a backup or
     /// snapshot file read-only, and pass `opened` to reuse an existing connection.
-    init(path: String, what: String, isImmutable: Bool = false, opened: Connection? = nil) throws(StoreError)
-    {
+    init(
+        path: String, what: String, isImmutable: Bool = false, opened: Connection? = nil,
+        ledger: PageLedger? = nil
+    ) throws(StoreError) {
         self.path = path
         self.errorSubject = what
+        usesLedger = ledger != nil
         do {
             if let opened {
                 connection = opened
+            } else if isImmutable {
+                connection = try Connection(unchanging: path, verifiesPages: true)
+                connection.attach(ledger)
             } else {
-                connection =
-                    try isImmutable
-                    ? Connection(unchanging: path, verifiesPages: true) : Connection(verifying: path)
+                connection = try Connection(verifying: path, ledger: ledger)
             }
             if !isImmutable { try Self.configure(connection) }
             version = try Self.version(of: connection, what: what)
@@ -173,6 +178,7 @@ final class StateFile {
     @discardableResult
     func checkpoint(emptying: Bool = false) throws(StoreError) -> Bool {
         try verifyLogFrames()
+        if usesLedger, frameCount > 0 { try PageLedger.removeSaved(beside: path) }
         return try mappingErrors { () throws(SQLiteError) in
             let isWhole: Bool
             do throws(SQLiteError) {
@@ -191,10 +197,12 @@ final class StateFile {
         }
     }
 
+    /// The number of frames that the next checkpoint covers.
+    private var frameCount: Int { connection.logPages > 0 ? connection.logPages : recoveredFrameCount }
+
     /// Throws if a checkpoint would stop at a damaged frame, and leave the file neither old nor new (D221).
     private func verifyLogFrames() throws(StoreError) {
         guard hasChecksums else { return }
-        let frameCount: Int = connection.logPages > 0 ? connection.logPages : recoveredFrameCount
         let isIntact: Bool = try mappingErrors { () throws(SQLiteError) in
             try connection.hasIntactLog(frameCount: frameCount)
         }
@@ -275,12 +283,14 @@ final class StateFile {
             try write(changes)
             return nil
         }
-        var index: SweepIndex =
-            if let existing = try sweepIndex() { existing } else {
-                try SweepIndex(creating: SweepTable(connection: connection))
-            }
+        var index: SweepIndex = try existingOrNewSweepIndex()
         try index.update(for: changes) { () throws(SQLiteError) in try write(changes) }
         return index
+    }
+
+    private func existingOrNewSweepIndex() throws(SQLiteError) -> SweepIndex {
+        if let existing = try sweepIndex() { return existing }
+        return try SweepIndex(creating: SweepTable(connection: connection))
     }
 
     /// The sweep index, if the file has one.

@@ -33,6 +33,7 @@ final class StateStore: Sendable {
         /// Whether the file is known to have page checksums.
         var hasChecksums: Bool = false
         var migration: ChecksumMigration?
+        var ledger: PageLedger = PageLedger()
         /// Whether the file failed to open at the start, so that the journal was read without its position.
         var isUnknownToJournal: Bool = false
         /// Whether `DamageRecovery` can prove that the current damage has passed.
@@ -72,6 +73,7 @@ final class StateStore: Sendable {
             contents.needsDirectorySync = true
             contents.isPresent = true
             contents.isUnknownToJournal = true
+            contents.ledger = PageLedger(savedBeside: path)
             if StoreFile.exists(differenceMarkerPath) { sharedUsage.damage.setDiffers(true, partition) }
             // A second attempt is much cheaper than the restart that this store would otherwise need.
             var opened: StateFile? = try? reopen(&contents)
@@ -418,7 +420,7 @@ final class StateStore: Sendable {
             try CachedReads.checkMayWait()
             contents.lock = nil
             try requireFile()
-            let file = try StateFile(path: path, what: errorSubject)
+            let file = try StateFile(path: path, what: errorSubject, ledger: contents.ledger)
             guard file.appliedEnd.position >= contents.closedPosition else {
                 throw damage(ChainVerifier.lossDetail(after: file.appliedEnd.position))
             }
@@ -438,6 +440,7 @@ final class StateStore: Sendable {
         if !StoreFile.exists(directory) { try StoreFile.createDirectory(directory, syncName: false) }
         // A power failure may have left a write-ahead log, which SQLite must not apply to the new file.
         try StoreFile.remove(path + "-wal")
+        try PageLedger.removeSaved(beside: path)
         let version = sharedUsage.markedVersion.load(ordering: .acquiring)
         try StoreFile.replace(path, with: StateFile.marking(template, with: version), syncName: false)
         contents.isPresent = true
