@@ -114,6 +114,14 @@ extension Simulation {
         if map.slowNodes.allSatisfy(map.isEvacuated), map.partitions.contains(where: map.isAtRisk) {
             checker.fail("D110: a partition is still under-replicated")
         }
+        // With a replica on every node, one replica stays behind the broken link.
+        guard settings.replicaCount == machines.count else { return }
+        for machine in machines {
+            guard let client = machine.process?.client, let instance = client.instance else { continue }
+            if !map.hasCaughtUp(instance, lostPeers: client.lostPeers) {
+                checker.fail("D110: m\(machine.index) would not become ready")
+            }
+        }
     }
 
     /// Compares a newly committed map with its predecessor, records the changes, and checks D46 and D47.

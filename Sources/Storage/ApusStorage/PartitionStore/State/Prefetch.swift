@@ -1,6 +1,6 @@
 import ApusBase
 
-/// What a prefetch has learned about an actor.
+/// The result of prefetching an actor.
 package struct PrefetchedActor: Sendable {
     package let id: ActorID
     package let run: [UInt8]?
