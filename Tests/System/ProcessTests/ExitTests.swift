@@ -155,7 +155,7 @@ extension ProcessTests {
         @Test("D56: a turn that is paused with its process is not quarantined")
         func pauseQuarantinesNoActor() async throws {
             try await ProcessFixture.with(program: "RogueNode") { fixture in
-                let node = try await fixture.startNode()
+                let node = try await fixture.startNode(environment: ["ROGUE_TURN_MILLIS": "3000"])
                 let port = try await fixture.port()
                 async let answer = send(.POST, "poison/a/actions/now", .slow, port: port)
                 _ = try await node.line(containing: "slow code has started")
