@@ -1,12 +1,10 @@
 import ApusBase
 import ApusClusterCore
 import ApusTransport
-import HeapModule
 
 /// The pending events, ordered by virtual time and then by insertion order.
 struct EventQueue {
-    /// A scheduled event. The enum is indirect because the heap copies its entries often and a packet is
-    /// large.
+    /// A scheduled event. The enum is indirect because the queue moves its entries and a packet is large.
     indirect enum Event {
         case tick(machine: Int, process: Int)
         case arrive(Packet, line: SimulatedNetwork.DirectedLink, connection: UInt64)
@@ -54,23 +52,18 @@ struct EventQueue {
         }
     }
 
-    private struct Entry: Comparable {
-        var time: UInt64
-        var order: UInt64
-        var event: Event
-        static func < (a: Self, b: Self) -> Bool { (a.time, a.order) < (b.time, b.order) }
-        static func == (a: Self, b: Self) -> Bool { a.order == b.order }
-    }
-
-    private var heap = Heap<Entry>()
-    private var nextOrder: UInt64 = 0
+    /// Sorted so that the next event is last. In a debug build, this is faster than a generic heap.
+    private var entries: [(time: UInt64, event: Event)] = []
 
     mutating func schedule(_ event: Event, at time: UInt64) {
-        heap.insert(Entry(time: time, order: nextOrder, event: event))
-        nextOrder += 1
+        var low = 0
+        var high = entries.count
+        while low < high {
+            let middle = (low + high) / 2
+            if entries[middle].time > time { low = middle + 1 } else { high = middle }
+        }
+        entries.insert((time, event), at: low)
     }
 
-    mutating func next() -> (time: UInt64, event: Event)? {
-        heap.popMin().map { ($0.time, $0.event) }
-    }
+    mutating func next() -> (time: UInt64, event: Event)? { entries.popLast() }
 }

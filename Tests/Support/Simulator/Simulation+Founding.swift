@@ -183,7 +183,10 @@ extension Simulation {
         withChecker(bootstrapper(index), body)
     }
 
-    var failure: String? { checker.failure ?? otherCheckers.values.lazy.compactMap(\.failure).first }
+    var failure: String? {
+        if otherCheckers.isEmpty { return checker.failure }
+        return checker.failure ?? otherCheckers.values.lazy.compactMap(\.failure).first
+    }
 
     /// D29: a process never uses a map, member or replica of another cluster.
     func inspectCluster(_ index: Int, _ process: SimulatedProcess) {

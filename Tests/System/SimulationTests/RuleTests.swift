@@ -6,7 +6,7 @@ import Testing
 @Suite("Cluster mutation tests") struct RuleTests {
     struct Case: CustomTestStringConvertible, Sendable {
         var rule: String
-        /// The first seed to try, chosen near a known violation. Simulator changes can move the violation,
+        /// The first seed to try, which has a known violation. Simulator changes can move the violation,
         /// which only lengthens the search.
         var firstSeed: UInt64 = 0
         /// The maximum number of seeds to try. The search normally finds a violation much sooner.
@@ -15,21 +15,21 @@ import Testing
     }
 
     static let cases = [
-        Case(rule: "R1", firstSeed: 6, seedCount: 20), Case(rule: "R2", firstSeed: 20, seedCount: 150),
-        Case(rule: "R3", firstSeed: 66, seedCount: 150),
-        Case(rule: "R4", firstSeed: 26, seedCount: 60), Case(rule: "R5", firstSeed: 111, seedCount: 700),
-        Case(rule: "R6", firstSeed: 6, seedCount: 20),
-        Case(rule: "R7", firstSeed: 51, seedCount: 150), Case(rule: "R8", firstSeed: 1_207, seedCount: 900),
+        Case(rule: "R1", firstSeed: 7, seedCount: 20), Case(rule: "R2", firstSeed: 23, seedCount: 150),
+        Case(rule: "R3", firstSeed: 84, seedCount: 150),
+        Case(rule: "R4", firstSeed: 26, seedCount: 60), Case(rule: "R5", firstSeed: 191, seedCount: 700),
+        Case(rule: "R6", firstSeed: 7, seedCount: 20),
+        Case(rule: "R7", firstSeed: 51, seedCount: 150), Case(rule: "R8", firstSeed: 1_226, seedCount: 900),
         Case(rule: "R10", firstSeed: 33, seedCount: 150), Case(rule: "R11", firstSeed: 99, seedCount: 250),
-        Case(rule: "R12", firstSeed: 33, seedCount: 150), Case(rule: "R15", firstSeed: 275, seedCount: 900),
+        Case(rule: "R12", firstSeed: 33, seedCount: 150), Case(rule: "R15", firstSeed: 288, seedCount: 900),
         Case(rule: "R16", firstSeed: 10, seedCount: 60), Case(rule: "R17", seedCount: 20),
-        Case(rule: "R18", firstSeed: 584, seedCount: 900), Case(rule: "R19", firstSeed: 186, seedCount: 600),
+        Case(rule: "R18", firstSeed: 606, seedCount: 900), Case(rule: "R19", firstSeed: 188, seedCount: 600),
         Case(rule: "R20", firstSeed: 39, seedCount: 120),
-        Case(rule: "raft-answers-before-write", firstSeed: 14, seedCount: 400),
+        Case(rule: "raft-answers-before-write", firstSeed: 16, seedCount: 400),
         Case(rule: "raft-votes-twice", firstSeed: 72, seedCount: 500),
         Case(rule: "raft-votes-for-shorter-logs", firstSeed: 6, seedCount: 50),
         Case(rule: "raft-ignores-stores", firstSeed: 33, seedCount: 600),
-        Case(rule: "raft-commits-unproven", seedCount: 150),
+        Case(rule: "raft-commits-unproven", firstSeed: 30, seedCount: 150),
         Case(rule: "raft-changes-unasked", firstSeed: 5_458, seedCount: 300),
     ]
 

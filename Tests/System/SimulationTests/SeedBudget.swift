@@ -40,12 +40,15 @@ enum SeedBudget {
         return (totals, failures)
     }
 
-    /// Searches the seeds in parallel, and returns the lowest failing seed and its violation.
+    /// Returns the lowest failing seed and its violation.
     static func firstFailure(
         _ seeds: Range<UInt64>, plan: @escaping @Sendable (UInt64) -> SimulationSettings
     ) async -> (seed: UInt64, violation: Violation)? {
+        // The first seed usually fails, so try it alone before the parallel search.
+        guard let first = seeds.first else { return nil }
+        do throws(Violation) { _ = try Simulation.run(plan(first)) } catch { return (first, error) }
         let workers = UInt64(max(1, ProcessInfo.processInfo.activeProcessorCount))
-        let found = SeedSearchState(of: seeds)
+        let found = SeedSearchState(of: seeds.dropFirst())
         return await withTaskGroup(of: (seed: UInt64, violation: Violation)?.self) { group in
             for _ in 0..<workers {
                 group.addTask {
