@@ -69,24 +69,27 @@ package struct WALScan: Hashable {
 
     /// The running checksum of headers and frames.
     private struct Checksum {
-        let isBigEndian: Bool
+        let swapsBytes: Bool
         var first: UInt32 = 0
         var second: UInt32 = 0
 
-        init(bigEndianWords: Bool) { self.isBigEndian = bigEndianWords }
+        init(bigEndianWords: Bool) {
+            let isHostBigEndian = UInt32(bigEndian: 1) == 1
+            swapsBytes = bigEndianWords != isHostBigEndian
+        }
 
+        /// Adds pairs of words. The bounds of `range` are multiples of 8, so the words are aligned.
         mutating func add(_ bytes: UnsafeRawBufferPointer, _ range: Range<Int>) {
-            var offset = range.lowerBound
-            while offset < range.upperBound {
-                first &+= word(bytes, offset) &+ second
-                second &+= word(bytes, offset + 4) &+ first
-                offset += 8
+            UnsafeRawBufferPointer(rebasing: bytes[range]).withMemoryRebound(to: UInt32.self) { words in
+                var index = 0
+                while index < words.count {
+                    first &+= value(of: words[index]) &+ second
+                    second &+= value(of: words[index + 1]) &+ first
+                    index += 2
+                }
             }
         }
 
-        private func word(_ bytes: UnsafeRawBufferPointer, _ offset: Int) -> UInt32 {
-            let raw = bytes.loadUnaligned(fromByteOffset: offset, as: UInt32.self)
-            return isBigEndian ? UInt32(bigEndian: raw) : UInt32(littleEndian: raw)
-        }
+        private func value(of word: UInt32) -> UInt32 { swapsBytes ? word.byteSwapped : word }
     }
 }
