@@ -36,7 +36,14 @@ struct RawWebSocket {
         }
         guard isMasked else { return bytes + payload }
         let mask: [UInt8] = [0x12, 0x34, 0x56, 0x78]
-        return bytes + mask + payload.enumerated().map { $1 ^ mask[$0 % 4] }
+        // In a debug build, `map` takes seconds for a large payload.
+        var masked = payload
+        var index = 0
+        while index < masked.count {
+            masked[index] ^= mask[index % 4]
+            index += 1
+        }
+        return bytes + mask + masked
     }
 
     static func frame(_ text: String) -> [UInt8] { frame(Array(text.utf8)) }

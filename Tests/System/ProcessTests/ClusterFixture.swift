@@ -325,6 +325,7 @@ final class ClusterFixture: LoadTarget {
         let limit = Duration.seconds(90)
         let deadline = ContinuousClock.now + limit
         var last = "nothing"
+        var pause = Duration.milliseconds(5)
         while ContinuousClock.now < deadline {
             let up = allMembers.filter { $0.process != nil && nodes.contains($0.index) }
             if !up.isEmpty {
@@ -338,7 +339,8 @@ final class ClusterFixture: LoadTarget {
                 } catch { last = "\(error)" }
             }
             // Avoid a busy loop while a node is down.
-            try await Task.sleep(for: .milliseconds(5))
+            try await Task.sleep(for: pause)
+            pause = min(pause * 2, .milliseconds(80))
         }
         throw DeadlineExceeded(expectation: "an answer to \(method) \(path) (last: \(last))", limit: limit)
     }

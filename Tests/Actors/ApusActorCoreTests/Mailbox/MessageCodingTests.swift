@@ -215,7 +215,7 @@ struct MessageCodingTests {
 
 /// An in-memory store for a partition's items.
 struct ItemTable {
-    private var values: [[UInt8]: [UInt8]] = [:]
+    private(set) var values: [[UInt8]: [UInt8]] = [:]
 
     /// The items, sorted by ID.
     var items: [(id: [UInt8], value: [UInt8])] {

@@ -272,9 +272,10 @@ struct MessageStreamTests {
 
 extension ItemTable {
     func items(of page: OutboxCore.Page) -> [(id: [UInt8], value: [UInt8])] {
-        items.filter {
-            !$0.id.lexicographicallyPrecedes(page.firstID) && !page.lastID.lexicographicallyPrecedes($0.id)
+        let selected = values.filter {
+            !$0.key.lexicographicallyPrecedes(page.firstID) && !page.lastID.lexicographicallyPrecedes($0.key)
         }
+        return ItemTable(values: selected).items
     }
 }
 

@@ -105,7 +105,11 @@ struct MessageBurstTests {
         func expectArrival(at targets: [String]) async throws {
             let sentCount = bursts.last?.burst.numbers.upperBound ?? 0
             try await nodes.runUntil("sent equals received plus reported") {
-                nodes.clock.advance(by: .seconds(61))
+                // Counting costs more than the stations' work, so let several minutes pass between counts.
+                for _ in 0..<8 {
+                    nodes.clock.advance(by: .seconds(61))
+                    for _ in 0..<3 { await nodes.advanceSimulation() }
+                }
                 var count = 0
                 for key in targets { count += try await received(by: key).count + reportedCount(of: key) }
                 return count >= sentCount

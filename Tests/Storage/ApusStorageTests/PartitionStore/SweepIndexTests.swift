@@ -23,6 +23,8 @@ private struct Population {
     var random: SplitMix64
     var log: LogMaker = LogMaker(0)
     var actors: [UInt64: Actor] = [:]
+    /// The keys of `actors`, in ascending order.
+    var ids: [UInt64] = []
 
     mutating func pick<Value>(_ values: [Value]) -> Value {
         values[.random(in: values.indices, using: &random)]
@@ -34,17 +36,18 @@ private struct Population {
 
     mutating func randomRecord() -> SealedRecord {
         let choice: Int = pick(Array(0..<12))
-        guard choice > 2, let (id, stored) = actors.isEmpty ? nil : pick(actors.sorted { $0.key < $1.key })
-        else {
+        guard choice > 2, let id = ids.isEmpty ? nil : pick(ids), let stored = actors[id] else {
             var actor = Actor(kind: pick(Self.kinds))
             let id: UInt64 = log.end.position.next.rawValue
             let changes: [TurnOperation] = (0..<3).map { _ in change(&actor) }
             actors[id] = actor
+            ids.append(id)
             return log.turn(nil, [.create(address(actor.kind, "\(id)"), time: Self.createdAt)] + changes)
         }
         var actor: Actor = stored
         let operation: TurnOperation = choice == 3 ? .destroy : change(&actor)
         actors[id] = operation == .destroy ? nil : actor
+        if operation == .destroy { ids.removeAll { $0 == id } }
         return log.turn(id, operation)
     }
 
