@@ -136,8 +136,7 @@ private struct GeneratedChat {
 struct GeneratedConversationTests {
     @Test(
         "Every request is well-formed, keeps all text, and lacks only files that the transcript lists",
-        arguments: TestTier.choose(
-            quick: ["openai"], system: ["openai", "mistral", "anthropic", "responses"]), [false, true])
+        .systemTier, arguments: ["openai", "mistral", "anthropic", "responses"], [false, true])
     func conversationIsNeverLostSilently(api: String, compacts: Bool) async throws {
         var random = SplitMix64(
             seed: UInt64(api.count * 2 + Int(api.utf8.first ?? 0) * 32 + (compacts ? 1 : 0)))

@@ -14,7 +14,7 @@ struct GeneratedTypeTests {
 
     @Test(
         "W82: an unread value is with its owner, deleted with it, or set aside",
-        arguments: TestTier.choose(quick: [true], system: [true, false]))
+        .systemTier, arguments: [true, false])
     func unreadValuesNeverChangeOwners(isIdentified: Bool) throws {
         var kept = 0
         var setAside = 0
@@ -70,7 +70,7 @@ struct GeneratedTypeTests {
 
     // MARK: Schemas
 
-    @Test("W85: a schema accepts what its type encodes, and rejects a missing required member")
+    @Test("W85: a schema accepts what its type encodes, and rejects a missing required member", .systemTier)
     func schemasAgreeWithCodable() throws {
         var rejections = 0
         for seed in 0..<60 as Range<UInt64> {

@@ -4,6 +4,7 @@ import ApusStorage
 import ApusTransport
 import Foundation
 import Synchronization
+import TestTiers
 import Testing
 
 @testable import ApusBackup
@@ -106,7 +107,7 @@ struct BackupPropertyTests {
         return false
     }
 
-    @Test("D65 to D69: every restore equals the model, or fails and names the cause", arguments: seeds)
+    @Test("D65 to D69: every restore equals the model, or fails and names the cause", .systemTier, arguments: seeds)
     func restoreIsExactOrNamesTheCause(seed: UInt64) async throws {
         var random = SplitMix64(seed: seed)
         let history = try await BackupHistory()

@@ -1,10 +1,11 @@
 import Foundation
+import TestTiers
 import Testing
 
 /// The tier of tests that is running.
 ///
-/// `make test-system` runs the tests of each file that uses this type, so use it only in the file that
-/// declares the affected tests.
+/// `make test-system` runs each test that uses this type, and all tests of a file that uses it outside a
+/// test. Therefore, use it only in the file that declares the affected tests.
 package enum TestTier: Sendable {
     /// `make test` and `swift test`, which need only Swift and the C libraries.
     case quick

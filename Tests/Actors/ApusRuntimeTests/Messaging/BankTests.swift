@@ -120,7 +120,7 @@ struct BankTests {
 
     @Test(
         "I20, I12, I13, W60: the total survives failovers and lost, duplicated or reordered messages",
-        arguments: 0..<12 as Range<UInt64>)
+        arguments: 0..<TestTier.choose(quick: 2 as UInt64, system: 12))
     func totalIsPreservedAcrossNodes(seed: UInt64) async throws {
         var random = SplitMix64(seed: seed &* 77 &+ 1)
         let idle: Duration = seed % 2 == 0 ? .zero : .seconds(1_000_000_000)

@@ -1,5 +1,6 @@
 import ApusBase
 import ApusClusterCore
+import TestTiers
 import Testing
 
 @Suite("Random commands")
@@ -86,7 +87,7 @@ struct RandomCommandTests {
 
     @Test(
         "I4, I9, I10, I19, R4, R5: random commands preserve invariants, deltas and snapshots",
-        arguments: 0..<12)
+        arguments: 0..<TestTier.choose(quick: 2, system: 12))
     func randomCommandsKeepInvariants(seed: Int) throws {
         var source = CommandGenerator(random: SplitMix64(seed: UInt64(seed)))
         var plane = ControlPlane()

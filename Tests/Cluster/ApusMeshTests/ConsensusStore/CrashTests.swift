@@ -39,7 +39,7 @@ import Testing
 
     @Test("A write is durable when it is acknowledged (R14)")
     func writeIsDurableWhenItIsAcknowledged() throws {
-        try forEachWrite(150, seed: 11, logBytesMax: 60_000) { _, new in
+        try forEachWrite(TestTier.choose(quick: 20, system: 150), seed: 11, logBytesMax: 60_000) { _, new in
             try #require(try contents(scratch.copy("after", to: "crash")) == new)
         }
     }

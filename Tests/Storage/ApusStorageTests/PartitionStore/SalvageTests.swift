@@ -62,12 +62,12 @@ struct SalvageTests {
         }
     }
 
-    @Test("One bad page of a state store costs few actors, and all of them are named")
+    @Test("One bad page of a state store costs few actors, and all of them are named", .systemTier)
     func badPageCostsFewActors() throws {
         let fixture = try SalvageFixture(seed: 7, crashes: true)
         let byteCount: Int = try RawFile(path: fixture.scratch.subpath("node/" + Self.stateStore)).byteCount
         var lostCount: Int = 0
-        for page in stride(from: 0, to: byteCount / 4_096, by: TestTier.choose(quick: 13, system: 1)) {
+        for page in 0..<byteCount / 4_096 {
             let result = try fixture.salvage(damaging: Self.stateStore, flipping(page * 4_096 + 2_000))
             fixture.expectIntactOrNamed(result, "page \(page)")
             #expect(!result.losses.mayLackUnnamedActors, "page \(page)")
