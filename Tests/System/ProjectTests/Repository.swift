@@ -18,7 +18,11 @@ enum Repository {
     /// The folders that are not checked, because they contain third-party, generated or frozen code.
     private static let excludedFolders: Set = ["node_modules", "results", "Released"]
 
-    static func sources() throws -> [SourceText] {
+    private static let cachedSources: Result<[SourceText], any Error> = Result { try readSources() }
+
+    static func sources() throws -> [SourceText] { try cachedSources.get() }
+
+    private static func readSources() throws -> [SourceText] {
         var paths = files.filter {
             FileManager.default.fileExists(atPath: root.appendingPathComponent($0).path)
         }

@@ -92,7 +92,11 @@ struct StockLedger: DurableActor {
     }
 }
 
-func fillerText(_ count: Int) -> String { String(repeating: "a", count: count) }
+func fillerText(_ count: Int) -> String {
+    // `String(repeating:count:)` appends one copy at a time, so repeat a long block.
+    let block = String(repeating: "a", count: 1_024)
+    return String(repeating: block, count: count / 1_024) + String(block.prefix(count % 1_024))
+}
 
 /// Runs `body` on a single node whose store uses the given format version.
 func inWarehouse(

@@ -64,7 +64,7 @@ struct PageLinks {
     }
 
     static func pageNames(in text: String) -> [String] {
-        guard text.contains(".md") else { return [] }
+        guard text.containsBytes(of: ".md") else { return [] }
         let isPart = { (character: Character) in
             character.isLetter || character.isNumber || "._-+/".contains(character)
         }

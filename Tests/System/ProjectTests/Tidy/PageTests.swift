@@ -4,10 +4,8 @@ import Testing
 /// Checks references to invariant codes, tests, pages and headings.
 @Suite("All references resolve")
 struct PageTests {
-    private static let sources = Result { try Repository.sources() }
-
     private func ruleTable() throws -> RuleTable {
-        let page = try Self.sources.get().first { $0.path == "docs/internals/invariants.md" }
+        let page = try Repository.sources().first { $0.path == "docs/internals/invariants.md" }
         return RuleTable(page: try #require(page))
     }
 
@@ -16,18 +14,18 @@ struct PageTests {
         let rules = try ruleTable()
         #expect(rules.entries.count > 100)
         for breach in rules.violations { Issue.record("\(breach)") }
-        for breach in try Self.sources.get().flatMap(rules.undefinedCodes) { Issue.record("\(breach)") }
+        for breach in try Repository.sources().flatMap(rules.undefinedCodes) { Issue.record("\(breach)") }
     }
 
     @Test("Every test that is named exists")
     func everyTestThatIsNamedExists() throws {
-        let tests = TestNames(try Self.sources.get())
+        let tests = TestNames(try Repository.sources())
         for breach in try ruleTable().unknownTests(among: tests) { Issue.record("\(breach)") }
     }
 
     @Test("Every link resolves")
     func everyLinkResolves() throws {
-        let sources = try Self.sources.get()
+        let sources = try Repository.sources()
         let pages = PageLinks(sources) { path in
             FileManager.default.fileExists(atPath: Repository.root.appendingPathComponent(path).path)
         }
@@ -40,7 +38,7 @@ struct PageTests {
 
     @Test("Every documented code path exists")
     func everyDocumentedCodePathExists() throws {
-        let sources = try Self.sources.get()
+        let sources = try Repository.sources()
         let page = try #require(sources.first { $0.path == "docs/internals/architecture.md" })
         let ways = WalkthroughReferences(page: page)
         #expect(ways.count >= 5, "a request, a step, a failover, a message to another actor, and a database")

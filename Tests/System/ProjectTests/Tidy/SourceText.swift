@@ -45,7 +45,7 @@ struct SourceText {
     /// Returns the zero-based numbers of the lines whose code contains the word.
     func codeLines(with word: String) -> [Int] {
         // Fast path: most files do not contain the word at all.
-        guard text.contains(word) else { return [] }
+        guard text.containsBytes(of: word) else { return [] }
         let bytes = Array(word.utf8)
         return code.indices.filter { code[$0].contains(word: bytes) }
     }
@@ -138,11 +138,20 @@ struct SourceText {
     }
 }
 
+extension String {
+    /// Searches the UTF-8 bytes of a text without NUL characters, which is much faster than `contains`.
+    func containsBytes(of other: String) -> Bool { strstr(self, other) != nil }
+}
+
 extension [UInt8] {
     /// Returns whether the bytes contain `word`, other than as part of a longer identifier.
     func contains(word: [UInt8]) -> Bool {
         guard let first = word.first, let last = word.last, count >= word.count else { return false }
-        for start in 0...(count - word.count) where self[start] == first {
+        let lastStart = count - word.count
+        var start = 0
+        while start <= lastStart {
+            defer { start += 1 }
+            guard self[start] == first else { continue }
             let end = start + word.count
             if self[start..<end].elementsEqual(word),
                 !(first.isWordByte && start > 0 && self[start - 1].isWordByte),
@@ -157,11 +166,8 @@ extension [UInt8] {
 
 extension UInt8 {
     var isWordByte: Bool {
-        switch self {
-        case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-            UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "_"):
-            true
-        default: false
-        }
+        if self >= UInt8(ascii: "a") { return self <= UInt8(ascii: "z") }
+        if self >= UInt8(ascii: "A") { return self <= UInt8(ascii: "Z") || self == UInt8(ascii: "_") }
+        return self >= UInt8(ascii: "0") && self <= UInt8(ascii: "9")
     }
 }

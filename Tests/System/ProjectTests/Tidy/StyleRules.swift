@@ -50,7 +50,7 @@ enum StyleRules {
         var violations: [RuleViolation] = []
         let mayHoldTabs = source.fileName == "Makefile"
         for (line, text) in source.lines.enumerated() {
-            if !mayHoldTabs, text.utf8.contains(UInt8(ascii: "\t")) {
+            if !mayHoldTabs, text.containsBytes(of: "\t") {
                 violations.append(RuleViolation(source, line, "a tab"))
             }
             if let last = text.utf8.last, last == UInt8(ascii: " ") || last == UInt8(ascii: "\r") {
@@ -95,7 +95,7 @@ enum StyleRules {
     static func unfinishedWork(_ source: SourceText) -> [RuleViolation] {
         guard source.folder == "Sources" || source.folder == "Examples" else { return [] }
         var violations: [RuleViolation] = []
-        for word in ["TODO", "FIXME", "XXX"] where source.text.contains(word) {
+        for word in ["TODO", "FIXME", "XXX"] where source.text.containsBytes(of: word) {
             for (line, text) in source.lines.enumerated()
             where Array(text.utf8).contains(word: Array(word.utf8)) {
                 violations.append(RuleViolation(source, line, word))
@@ -139,7 +139,7 @@ enum StyleRules {
     static func forbiddenWords(_ source: SourceText) -> [RuleViolation] {
         // Concatenated, so that this file does not violate the rule.
         let words = ["Cla" + "ude", "Chat" + "GPT", "Copi" + "lot", "AI-gen" + "erated", "AI gen" + "erated"]
-        return words.filter { source.text.contains($0) }.flatMap { word in
+        return words.filter { source.text.containsBytes(of: $0) }.flatMap { word in
             source.lines.indices.filter { source.lines[$0].contains(word) }
                 .map { RuleViolation(source, $0, "the word \(word)") }
         }

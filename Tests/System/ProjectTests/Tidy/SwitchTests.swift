@@ -16,10 +16,9 @@ struct SwitchTests {
         "ApusClusterCore/Control", "ApusClusterCore/MeshProtocol", "ApusCluster", "ApusTransport/Routing",
     ]
 
-    private static let sources = Result { try Repository.sources() }
 
     private func occurrences(of word: String) throws -> [(source: SourceText, line: Int)] {
-        try Self.sources.get().filter { $0.isSwift && ["Sources", "Examples"].contains($0.folder) }
+        try Repository.sources().filter { $0.isSwift && ["Sources", "Examples"].contains($0.folder) }
             .flatMap { source in source.codeLines(with: word).map { (source, $0) } }
     }
 
@@ -46,7 +45,7 @@ struct SwitchTests {
         let support = Repository.root.appendingPathComponent("Tests/Support").path
         let modules = Set(try FileManager.default.contentsOfDirectory(atPath: support))
         #expect(modules.contains("Simulator"))
-        for source in try Self.sources.get() where source.isSwift && !source.isTest {
+        for source in try Repository.sources() where source.isSwift && !source.isTest {
             for (line, module) in Layers.imports(of: source) where modules.contains(module) {
                 Issue.record("\(source.path):\(line + 1) imports \(module)")
             }
