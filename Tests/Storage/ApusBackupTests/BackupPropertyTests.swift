@@ -107,7 +107,9 @@ struct BackupPropertyTests {
         return false
     }
 
-    @Test("D65 to D69: every restore equals the model, or fails and names the cause", .systemTier, arguments: seeds)
+    @Test(
+        "D65 to D69: every restore equals the model, or fails and names the cause", .systemTier,
+        arguments: seeds)
     func restoreIsExactOrNamesTheCause(seed: UInt64) async throws {
         var random = SplitMix64(seed: seed)
         let history = try await BackupHistory()

@@ -53,7 +53,9 @@ import Testing
         }
     }
 
-    @Test("Damage to any file of a stopped node causes no wrong read, and an examination finds it (D100)", .systemTier)
+    @Test(
+        "Damage to any file of a stopped node causes no wrong read, and an examination finds it (D100)",
+        .systemTier)
     func damageWhileStoppedCausesNoWrongRead() throws {
         try forEachCase(in: "") { file, damage, comment in
             try damage()
@@ -68,7 +70,9 @@ import Testing
         }
     }
 
-    @Test("Damage to an open state store causes no wrong read, also after writes and a restart (D100)", .systemTier)
+    @Test(
+        "Damage to an open state store causes no wrong read, also after writes and a restart (D100)",
+        .systemTier)
     func damageWhileRunningCausesNoWrongRead() throws {
         try forEachCase(in: "parts/") { file, damage, comment in
             var node: ModeledStore? = try open()

@@ -16,7 +16,6 @@ struct SwitchTests {
         "ApusClusterCore/Control", "ApusClusterCore/MeshProtocol", "ApusCluster", "ApusTransport/Routing",
     ]
 
-
     private func occurrences(of word: String) throws -> [(source: SourceText, line: Int)] {
         try Repository.sources().filter { $0.isSwift && ["Sources", "Examples"].contains($0.folder) }
             .flatMap { source in source.codeLines(with: word).map { (source, $0) } }
