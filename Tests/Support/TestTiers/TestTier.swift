@@ -1,5 +1,4 @@
 import Foundation
-import TestTiers
 import Testing
 
 /// The tier of tests that is running.
