@@ -10,21 +10,26 @@ package struct MissedLogCheck: Hashable, Sendable {
 
     /// The epoch that began without all responses.
     var epoch: Epoch
-    /// The owner's log before that epoch.
-    var log: LogOutline
+    /// The end of the owner's log before that epoch.
+    var end: LogPosition
+    var lastEpoch: EpochStart?
 
     package var message: ReplicaMessage {
-        .mismatch(epoch: epoch, probe: Self.probe, end: log.end, epochs: log.epochs)
+        .mismatch(epoch: epoch, probe: Self.probe, end: end, epochs: lastEpoch.map { [$0] } ?? [])
     }
 
-    private var logEnd: (Epoch, LogPosition) { (log.epochs.last?.epoch ?? Epoch(rawValue: 0), log.end) }
+    private var logEnd: (Epoch, LogPosition) { (lastEpoch?.epoch ?? Epoch(rawValue: 0), end) }
 
     /// Returns whether the check would have found that a log with this end is ahead of the owner's.
-    func overlooked(_ end: LogMark) -> Bool { end.epoch < epoch && (end.epoch, end.position) > logEnd }
+    package func overlooked(_ end: LogMark) -> Bool {
+        end.epoch < epoch && (end.epoch, end.position) > logEnd
+    }
 
     /// Returns a value that covers every log that either check has overlooked.
     func merged(with other: Self?) -> Self {
         guard let other else { return self }
-        return Self(epoch: max(epoch, other.epoch), log: logEnd < other.logEnd ? log : other.log)
+        var result: Self = logEnd < other.logEnd ? self : other
+        result.epoch = max(epoch, other.epoch)
+        return result
     }
 }

@@ -69,17 +69,22 @@ extension Replica {
     mutating func expireLogCheck(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard isCheckingLogs, let grantedAt = owner?.grantedAt else { return }
         owner?.hasLogCheckTimedOut = now >= grantedAt &+ settings.logCheckTimeoutMicros
-        recordSilentMembers(now)
+        recordMissedLogCheck(now)
         startEpochIfReady(&effects)
     }
 
     /// Remembers that the log check has timed out, before the owner continues without a member (R270).
-    mutating func recordSilentMembers(_ now: UInt64) {
-        guard isCheckingLogs, !isRelay, let owner, now >= owner.grantedAt &+ settings.logCheckTimeoutMicros,
-            owner.inSync.contains(where: { owner.logCheckResults[$0] == nil })
+    mutating func recordMissedLogCheck(_ now: UInt64) {
+        guard isCheckingLogs, !isRelay, let owner, let configuration,
+            now >= owner.grantedAt &+ settings.logCheckTimeoutMicros
         else { return }
-        let outline = LogOutline(end: log.end.position, epochs: Array(log.epochs.suffix(1)))
-        missedLogCheck = MissedLogCheck(epoch: owner.epoch, log: outline).merged(with: missedLogCheck)
+        // One response is not enough, because several disks may have been restored together.
+        let hasSilentMember: Bool = owner.inSync.contains {
+            owner.logCheckResults[$0] == nil && !configuration.replacedReplicas.contains($0)
+        }
+        guard hasSilentMember, !owner.logCheckResults.values.contains(where: \.isAhead) else { return }
+        let missed = MissedLogCheck(epoch: owner.epoch, end: log.end.position, lastEpoch: log.epochs.last)
+        missedLogCheck = missed.merged(with: missedLogCheck)
     }
 
     /// Call this before any message that can make a peer truncate or replace its log.

@@ -241,6 +241,10 @@ extension Replica {
             else { continue }
             owner?.peers[index].startProbing()
         }
+        // A peer that restarts while it waits for a snapshot receives no probe.
+        for peer in owner?.peers ?? [] where peer.state == .snapshot {
+            sendMissedLogCheck(to: peer.replica.node, &effects)
+        }
         updateCaughtUp(now)
         advanceCommit(&effects)
         handOverIfBehind(now, &effects)
@@ -258,7 +262,7 @@ extension Replica {
         _ change: InSyncChange, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
         guard let configuration else { return }
-        recordSilentMembers(now)
+        recordMissedLogCheck(now)
         owner?.nextProposalAt = now + settings.shrinkAfterMicros
         if case .add(let instance) = change, owner?.pendingAdds.contains(instance) == false,
             rules.contains(.maximalInSync)

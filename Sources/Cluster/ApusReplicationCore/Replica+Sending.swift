@@ -108,6 +108,7 @@ extension Replica {
         guard let owner, let index = owner.peers.firstIndex(where: { $0.replica == replica }),
             owner.peers[index].state == .reading
         else { return }
+        sendMissedLogCheck(to: replica.node, &effects)
         guard let records, let first = records.first else {
             self.owner?.peers[index].state = .probe
             self.owner?.peers[index].waitingSince = now

@@ -342,7 +342,7 @@ package struct Replica: Sendable {
         case .mismatch(let epoch, Self.ownerLogProbe, let end, let epochs):
             if epoch == promisedEpoch { ownerLog = LogOutline(end: end, epochs: epochs) }
         case .mismatch(let epoch, MissedLogCheck.probe, let end, let epochs):
-            let missed = MissedLogCheck(epoch: epoch, log: LogOutline(end: end, epochs: epochs))
+            let missed = MissedLogCheck(epoch: epoch, end: end, lastEpoch: epochs.last)
             missedLogCheck = missed.merged(with: missedLogCheck)
         case .mismatch(let epoch, let probe, let end, let epochs):
             guard epoch == owner?.epoch else { return }

@@ -298,7 +298,7 @@ struct ReplicaWorld {
         case .readConfirmed, .readLost, .removeCopy: break
         case .damaged(let reason):
             // After a missed log check, a replica reports a conflict instead of truncating its log (R270).
-            if nodes[index].process?.replica.missedLogCheck != nil { break }
+            if process.replica.missedLogCheck?.overlooked(process.replica.log.end) == true { break }
             if !nodes[index].disk.isDamaged { failures.append("\(process.instance) is damaged: \(reason)") }
         }
     }

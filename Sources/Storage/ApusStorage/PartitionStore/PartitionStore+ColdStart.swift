@@ -15,7 +15,7 @@ extension PartitionStore {
     /// Empties the write-ahead logs of the state stores, which the next start would otherwise read in full
     /// (D241). A log that remains, for lack of time or after an error, is recovered as after a crash.
     /// Then saves the page ledgers (D270).
-    func emptyStateLogs() {
+    func prepareNextStart() {
         let deadline: Duration = applier.clock() + Self.checkpointTimeMax
         try? applier.workers.forEach(applier.storeSet.stores.filter { $0.logFileBytes > 0 }) {
             [applier] store in

@@ -194,7 +194,7 @@ package final class PartitionStore: Sendable {
         if !hasThreads { applier.run() }
         applier.waitForExit()
         let emptiesLogs: Bool = emptiesLogsOnClose && failureLatch.error == nil && !applier.disk.isLow()
-        if emptiesLogs { emptyStateLogs() }
+        if emptiesLogs { prepareNextStart() }
         applier.storeSet.shutDown()
         snapshots.shutDown()
         applier.scanPosition.save(version: applier.storeSet.markedVersion)

@@ -5,7 +5,7 @@ import Foundation
 /// and rejects an outdated page, which a disk returns after it has dropped a write (D270).
 ///
 /// The ledger is saved at a graceful stop and after damage. The saved file is deleted before the next
-/// checkpoint, so it is never outdated. Without it, the ledger starts empty and accepts every page.
+/// checkpoint. Without it, the ledger starts empty and accepts every page.
 package final class PageLedger {
     /// The offset of the `meta` table's only page.
     private static let stampOffset: Int = 2 * RawPages.pageBytes

@@ -221,6 +221,8 @@ final class StateStore: Sendable {
     ) throws(StoreError) -> Reclamation {
         let hasWorked: Bool = try file.performDeferredWork(isDiskLow: disk.isLow())
         if hasWorked {
+            // This work keeps the ledger's stamp, which then would not reveal another program's checkpoint.
+            try PageLedger.removeSaved(beside: path)
             if file.walBytes > logBytesMax { try file.checkpoint() }
             return .worked
         }
