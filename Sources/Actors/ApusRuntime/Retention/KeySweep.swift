@@ -101,7 +101,8 @@ final class KeySweep {
     private func sweep(_ id: ActorID, from first: [UInt8]) throws -> Int {
         let page: Page
         if let actor = partition.actors[id] {
-            guard actor.lifecycle.isActive, actor.turnSite == nil else { return 0 }
+            // The actor may be in a turn, because user code never accesses the entries.
+            guard actor.lifecycle.isActive else { return 0 }
             let start = first.isEmpty ? DeduplicationCore.firstKeyID : first
             page = try actor.parts.deduplication.sweepUnloadedKeys(from: start, actor)
         } else {
