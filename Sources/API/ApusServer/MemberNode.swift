@@ -170,6 +170,7 @@ package final class MemberNode: Sendable {
         storage.raiseOpenStoreLimit(
             spareFiles: OpenFiles.raiseLimit() - settings.configuration.gateway.connectionsMax,
             memoryBytes: storage.memoryBytes)
+        storage.threadPool = .readers
         storage.emptiesLogsOnClose = settings.configuration.ownsProcess
         storage.mayRequestRestart = settings.configuration.ownsProcess
         storage.keepsBallast = settings.configuration.ownsProcess

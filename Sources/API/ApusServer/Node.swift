@@ -169,6 +169,7 @@ package final class Node: Sendable {
         storage.spinsBeforeSleep = configuration.settings.usesBusyPolling
         storage.formatVersion = configuration.formatVersion
         storage.memoryBytes = configuration.settings.memoryBytesMax ?? .max
+        storage.threadPool = .readers
         storage.emptiesLogsOnClose = configuration.ownsProcess
         storage.mayRequestRestart = configuration.ownsProcess
         storage.keepsBallast = configuration.ownsProcess

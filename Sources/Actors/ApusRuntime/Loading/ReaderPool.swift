@@ -1,10 +1,11 @@
+import ApusStorage
 import DequeModule
 import Synchronization
 
-/// The threads that wait for the disk on behalf of the shards. They start on demand and exit when idle.
+/// The threads that wait for the disk for the shards and the store. They start on demand and exit when idle.
 ///
-/// Jobs start in the order of their arrival. Each caller has at most one job for each partition, which bounds
-/// the queue.
+/// Jobs start in the order of their arrival. Each caller on a shard has at most one job for each partition,
+/// and the store adds a few for each round that reads from the disk.
 final class ReaderPool: Sendable {
     typealias Job = @Sendable () -> Void
 
@@ -102,5 +103,12 @@ final class ReaderPool: Sendable {
             state.idleThreads.append(parker)
             return .wait
         }
+    }
+}
+
+extension ParallelWork {
+    /// Uses at most half of the process's readers, which leaves the others to load actors.
+    package static var readers: ParallelWork {
+        ParallelWork(threadCount: ReaderPool.shared.threadsMax / 2) { ReaderPool.shared.run($0) }
     }
 }

@@ -41,7 +41,8 @@ extension StateStore {
     /// Fills the page cache for a new owner, whose own reads report any error.
     func readAheadForTakeover() {
         _ = try? read { (file) throws(StoreError) -> Void? in
-            try file.mappingErrors { () throws(SQLiteError) in
+            _ = try file.detachedDatabase()
+            return try file.mappingErrors { () throws(SQLiteError) in
                 let spaces: String = Self.takeoverSpaces.map { String($0.rawValue) }.joined(separator: ",")
                 try file.connection.execute(
                     """

@@ -62,6 +62,8 @@ package struct StoreConfiguration: Sendable {
     package var keepsBallast: Bool = false
     /// The node's memory limit.
     package var memoryBytes: Int = .max
+    /// The threads that the store may borrow to open and update uncached state stores.
+    package var threadPool: ParallelWork = .serial
     /// Whether `close` empties all write-ahead logs, which shortens the next start.
     package var emptiesLogsOnClose: Bool = false
     /// Returns a counter that rises when the calling thread reads from the disk.
@@ -97,7 +99,7 @@ package struct StoreConfiguration: Sendable {
     /// beyond `openStateStoresMax`.
     var workers: ParallelWork {
         guard !isStepped else { return .serial }
-        return ParallelWork(threadCount: max(1, min(16, memoryBytes / (64 << 20), openStateStoresMax / 16)))
+        return threadPool.limited(to: min(memoryBytes / (64 << 20), openStateStoresMax / 16))
     }
 
     /// Raises `openStateStoresMax` to fit the available resources, because reopening a state store costs more

@@ -36,6 +36,7 @@ import Testing
     func coldRoundAppliesPartitionsInParallel() throws {
         let misses = Atomic<Int>(0)
         var configuration = StoreConfiguration.test(scratch.subpath("data"), partitions: 8)
+        configuration.threadPool = ParallelWork(threadCount: 8) { Thread.detachNewThread($0) }
         configuration.cacheMissCount = { misses.add(1, ordering: .relaxed).newValue }
         let store = try PartitionStore.open(configuration)
         let listener = Listener()
@@ -62,9 +63,22 @@ import Testing
         try store.close()
     }
 
+    @Test("Parallel work ends although its pool has no free thread, and late jobs do nothing (D280)")
+    func parallelWorkNeedsNoThread() throws {
+        let jobs = Mutex<[@Sendable () -> Void]>([])
+        let visited = Mutex<[Int]>([])
+        let workers = ParallelWork(threadCount: 3) { job in jobs.withLock { $0.append(job) } }
+        try workers.forEach([1, 2, 3, 4]) { number in visited.withLock { $0.append(number) } }
+        let lateJobs = jobs.withLock { $0 }
+        for job in lateJobs { job() }
+        let numbers = visited.withLock { $0 }
+        #expect(lateJobs.count == 2)
+        #expect(numbers == [1, 2, 3, 4])
+    }
+
     @Test("Parallel work keeps the order of its results, and reports a failure", arguments: [1, 4])
     func parallelWorkReturnsResultsAndFailures(threadCount: Int) throws {
-        let workers = ParallelWork(threadCount: threadCount)
+        let workers = ParallelWork(threadCount: threadCount) { Thread.detachNewThread($0) }
         let results: [Int?] = try workers.map([1, 2, 3, 4, 5]) { $0 == 2 ? nil : $0 }
         #expect(results == [1, nil, 3, 4, 5])
         #expect(throws: StoreError.closed) {
