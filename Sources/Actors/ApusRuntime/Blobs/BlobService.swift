@@ -118,9 +118,8 @@ struct BlobService {
     private func read(
         _ use: BlobRequest, of id: ActorID, at address: ActorAddress, _ done: @escaping Completion
     ) {
-        let offset: Int? = if case .read(_, let offset, _) = use { offset } else { nil }
         let finish = {
-            partition.loader.whenCached(.blob(use.readID ?? "", of: id, offset: offset)) {
+            partition.loader.whenCached(.blob(use.readID ?? "", of: id, offset: use.readOffset)) {
                 // The end of an epoch fails the open requests and calls.
                 guard !partition.hasEnded else { return }
                 done(catchingErrors(at: address) { try storedReply(to: use, of: id, at: address) })
@@ -183,6 +182,11 @@ struct BlobService {
 }
 
 extension BlobRequest {
+    fileprivate var readOffset: Int? {
+        guard case .read(_, let offset, _) = self else { return nil }
+        return offset
+    }
+
     /// The blob ID of a `get` or `read` request; nil for other requests.
     fileprivate var readID: String? {
         switch self {

@@ -78,7 +78,11 @@ final class ActorLoader {
 
     /// Like `wait`, but calls `work` immediately if the footprint is cached.
     func whenCached(_ footprint: Footprint, _ work: @escaping () -> Void) {
-        if mustWait(for: footprint) { wait(for: footprint, then: work) } else { work() }
+        if mustWait(for: footprint) {
+            wait(for: footprint, then: work)
+        } else {
+            work()
+        }
     }
 
     /// Wakes an actor whose timer has fired. A partition that resumes serving schedules its timers again.
@@ -213,7 +217,7 @@ final class ActorLoader {
     private func startNext() {
         phase = .idle
         isWakeNext.toggle()
-        let takesWake = calls.isEmpty || isWakeNext && !wakes.isEmpty
+        let takesWake = calls.isEmpty || (isWakeNext && !wakes.isEmpty)
         let next = takesWake ? wakes.popFirst() : calls.popFirst()
         guard let next else { return }
         if partition.isServing, mustWait(for: next.footprint) {
