@@ -4,7 +4,7 @@ package struct StreamCursor: Sendable {
     /// The offset of the last event delivered to the reader.
     package private(set) var offset: StreamOffset
     /// The index of the last event that was delivered or skipped.
-    private var index: UInt64
+    package private(set) var index: UInt64
     private let streamNumber: UInt64
 
     /// The maximum number of events in one read from the state store.

@@ -120,6 +120,13 @@ package struct StreamLog: Sendable {
         return entries
     }
 
+    /// Returns the indices of the committed events after `index` that are not in memory, if there are any.
+    package func storedIndices(after index: UInt64) -> ClosedRange<UInt64>? {
+        let lastStored = recentEntries.first.map { $0.offset.index - 1 } ?? .max
+        let last = min(lastStored, committedOffset.index)
+        return index < last ? (index + 1)...last : nil
+    }
+
     /// Returns whether `entry` is an `end` event that readers must skip, because the run resumed and
     /// continued the stream.
     package func isSuperseded(_ entry: StreamEntry) -> Bool {

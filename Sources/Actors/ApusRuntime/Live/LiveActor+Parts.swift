@@ -10,6 +10,7 @@ extension LiveActor: TurnHost {
     var logger: Logger { shard.logger }
     var isActive: Bool { lifecycle.isActive && !shard.isStopping }
     var storage: any ActorStorage { StoredItems(store: shard.store, actor: id, partition: partition.id) }
+    var loader: ActorLoader? { partition.loader }
     var pendingByteCount: Int { commit.byteCount }
     var turns: TurnRunner { TurnRunner(parts, self) }
     var logPosition: LogPosition { partition.position }

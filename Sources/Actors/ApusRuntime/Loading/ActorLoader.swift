@@ -64,6 +64,13 @@ final class ActorLoader {
     /// Whether work that needs a footprint must be passed to `wait`.
     func mustWait(for footprint: Footprint) -> Bool { residency(of: footprint) == .uncached }
 
+    /// Like `mustWait`, for work that cannot be rejected. That work reads on the shard if it cannot wait. It
+    /// must not ask again after its wait, because the footprint may keep changing.
+    func shouldWait(for footprint: Footprint) -> Bool {
+        guard partition.isServing, !partition.shard.isStopping, !isFull else { return false }
+        return mustWait(for: footprint)
+    }
+
     /// Calls `resume` in a later job, when the footprint is cached or the partition is no longer served.
     func wait(for footprint: Footprint, then resume: @escaping () -> Void) {
         let waiter = Waiter(footprint: footprint, resume: resume)

@@ -46,8 +46,12 @@ final class DiskPrefetcher: Prefetcher {
         case .wake(let id):
             guard let actor = try base.prefetchActor(id, in: partition) else { return .absent }
             try readLargeSpaces(of: actor, in: partition)
-        case .items(let space, let actor, let first, let bytes):
-            try base.prefetchItems(of: actor, in: partition, space: space, from: first, bytesMax: bytes)
+        case .items(let space, let actor, let first, let last, let bytes):
+            try base.prefetchItems(
+                of: actor, in: partition, space: space, from: first, through: last, bytesMax: bytes)
+        case .messages(let page, let actor):
+            let items = StoredItems(store: store, actor: actor, partition: partition)
+            try page.prefetch(from: StoredMailbox(items))
         case .blob(let id, let actor, let offset):
             try readBlob(id, at: offset, from: StoredItems(store: store, actor: actor, partition: partition))
         }

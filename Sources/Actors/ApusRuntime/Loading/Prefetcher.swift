@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusBase
 
 /// The stored data that some work on a shard is about to read.
@@ -10,8 +11,10 @@ package enum Footprint: Hashable, Sendable {
     case wake(ActorID)
     /// A blob's description, and its chunk at `offset`, if one is given.
     case blob(String, of: ActorID, offset: Int?)
-    /// About `bytes` bytes of an actor's items, starting at an identifier.
-    case items(ItemSpace, of: ActorID, from: [UInt8], bytes: Int)
+    /// An actor's items in a range of identifiers, up to about `bytes` bytes.
+    case items(ItemSpace, of: ActorID, from: [UInt8], through: [UInt8]? = nil, bytes: Int = .max)
+    /// The next messages of a long queue.
+    case messages(LanePage, of: ActorID)
 
     func includes(_ other: Footprint) -> Bool {
         if case .summary(let address) = other, self == .activation(address) { return true }

@@ -23,6 +23,8 @@ final class Outbox {
     private var chargedUsage: OutboxBudget.Usage = OutboxBudget.Usage()
     /// The streams that wait for memory or for the state store before their next page is read.
     private var streamsAwaitingPages: Set<OutboxCore.Stream> = []
+    /// The streams that have already waited for a reader to fetch their next page.
+    private var prefetchedStreams: Set<OutboxCore.Stream> = []
     /// The callbacks of `whenAcknowledged`.
     private var acknowledgementWaiters:
         [(numbers: [PartitionID: UInt64], flow: MessageFlow, then: () -> Void)] = []
@@ -176,9 +178,15 @@ final class Outbox {
 
     /// Reads the next batch of a stream from the state store, and sends it.
     func sendPage(of stream: OutboxCore.Stream, bytesMax: Int) {
+        let isPrefetched = prefetchedStreams.remove(stream) != nil
         guard streamsAwaitingPages.remove(stream) != nil, partition.isServing,
             let page = core.page(of: stream, bytesMax: bytesMax)
         else { return }
+        let footprint = Footprint.items(.outbox, of: .partition, from: page.firstID, through: page.lastID)
+        if !isPrefetched, partition.loader.shouldWait(for: footprint) {
+            requestPage(of: stream, afterFetching: footprint)
+            return
+        }
         let now = shard.reading.monotonic
         let position = min(page.position, partition.position)
         let isApplied = shard.store.appliedPosition(of: partition.id) >= position
@@ -196,6 +204,14 @@ final class Outbox {
             core.postpone(page, now: now)
         }
         armTimer()
+    }
+
+    private func requestPage(of stream: OutboxCore.Stream, afterFetching footprint: Footprint) {
+        streamsAwaitingPages.insert(stream)
+        partition.loader.wait(for: footprint) { [partition] in
+            partition.outbox.prefetchedStreams.insert(stream)
+            partition.shard.courier.requestPage(of: stream, in: partition.id)
+        }
     }
 
     private func requestPage(of stream: OutboxCore.Stream, afterApplying position: LogPosition) {

@@ -48,6 +48,8 @@ protocol PartHost: AnyObject {
     /// stopping.
     var isActive: Bool { get }
     var storage: any ActorStorage { get }
+    /// The partition's loader, or nil if the host has no partition.
+    var loader: ActorLoader? { get }
     /// Whether a node that stores the actor has less free disk space than its reserve.
     var isLowOnDisk: Bool { get }
     /// The actor's remote steps, whose streams and blobs outlast an activation.
@@ -81,6 +83,7 @@ protocol PartHost: AnyObject {
 
 extension PartHost {
     var isLowOnDisk: Bool { false }
+    var loader: ActorLoader? { nil }
 
     func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { increment(counter, by: 1) }
 

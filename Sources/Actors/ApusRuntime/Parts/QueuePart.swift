@@ -244,6 +244,13 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         mailbox.take(from: queues, upTo: limit, at: time)
     }
 
+    /// Returns the page for which the caller should wait before it takes messages, if there is one.
+    func uncachedPage(of queues: [String], taking limit: Int, at time: UInt64, _ host: any PartHost) -> Footprint? {
+        guard let page = mailbox.nextPage(of: queues, taking: limit, at: time) else { return nil }
+        let footprint = Footprint.messages(page, of: host.id)
+        return host.loader?.shouldWait(for: footprint) == true ? footprint : nil
+    }
+
     /// Makes a queue's delayed messages available if they are due.
     func promoteDue(in queue: String, at time: UInt64) { mailbox.promoteDue(in: queue, at: time) }
 

@@ -12,7 +12,6 @@ final class StoredMailbox: MailboxStorage {
 
     private let source: Source
     private let firstFailure: Mutex<(any Error)?> = Mutex(nil)
-    let readAhead: Mutex<QueueReadAhead> = Mutex(QueueReadAhead())
 
     init(_ storage: any ActorStorage) { source = .actor(storage) }
     init(of actor: ActorID, in index: any PartitionIndex) { source = .index(index, actor) }
@@ -31,22 +30,11 @@ final class StoredMailbox: MailboxStorage {
             case .index(let index, let actor):
                 try index.items(from: first, limit: limit, of: actor, in: space)
             }
-        if space == .queueIndex {
-            readAhead.withLock {
-                for item in items { $0.didRead(item.id, bodyBytes: item.body.count, in: space) }
-            }
-        }
         return items.map { ($0.id, $0.body) }
     }
 
     func body(of id: [UInt8], in space: ItemSpace) throws -> [UInt8]? {
-        if case .actor(let storage) = source {
-            let body = try storage.item(id, in: space)
-            if space == .message {
-                readAhead.withLock { $0.didRead(id, bodyBytes: body?.count ?? 0, in: space) }
-            }
-            return body
-        }
+        if case .actor(let storage) = source { return try storage.item(id, in: space) }
         return try page(from: id, limit: 1, in: space).first { $0.id == id }?.body
     }
 }

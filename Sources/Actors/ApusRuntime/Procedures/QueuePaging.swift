@@ -2,7 +2,6 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 import Logging
-import Synchronization
 
 /// Keeps the index of an actor's mailbox in step with its records, and frees the changes that the state store
 /// has applied.
@@ -27,18 +26,9 @@ struct QueuePaging: ActorProcedure {
     /// Arranges for the changes in the records so far to be freed.
     func didAppend() {
         guard let mark = queues.mailbox.unappliedMark else { return }
-        prefetchNextPage()
         requestApplyIfLarge()
         guard !exchange(&queues.awaitsApply, with: true) else { return }
         freeChanges(through: mark, at: actor.lastPosition)
-    }
-
-    private func prefetchNextPage() {
-        let id = actor.id
-        let footprints = queues.storage?.readAhead.withLock { $0.takeFootprints(of: id) } ?? []
-        for footprint in footprints where !partition.loader.isFull {
-            partition.loader.whenCached(footprint) {}
-        }
     }
 
     private func freeChanges(through mark: Int, at position: LogPosition) {

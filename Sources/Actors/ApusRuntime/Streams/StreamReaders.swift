@@ -11,6 +11,9 @@ import Logging
 /// the actor's memory if the actor is there, and otherwise from the state store. When the epoch ends, the
 /// open requests fail with `node.moved`, and their senders resume at the next owner.
 final class StreamReaders {
+    /// The progress of fetching a reader's next events into the page cache.
+    private enum Prefetch { case notStarted, pending, finished }
+
     /// One open read request. `@unchecked Sendable`: other threads only pass the reference back to the shard.
     private final class Reader: @unchecked Sendable {
         let request: ShardRequest
@@ -18,6 +21,7 @@ final class StreamReaders {
         var streamRequest = StreamRequest(name: "")
         /// The reader's position, or nil while the stream does not exist.
         var cursor: StreamCursor?
+        var prefetch: Prefetch = .notStarted
 
         init(_ request: ShardRequest, _ output: any ReplyStream) {
             self.request = request
@@ -47,11 +51,15 @@ final class StreamReaders {
 
     /// Access to an actor's streams, in memory or in the state store.
     private struct Source {
+        var actor: ActorID
         var stream: (_ name: String) throws -> StreamLog?
         var fetch: StreamLog.Fetch
         /// How the actor's run has ended; nil if the run can still create a stream, or the kind has no run.
         var runEnd: () throws -> StreamEnd?
     }
+
+    /// Twice the data that a reader's credit allows.
+    private static let prefetchBytes: Int = 128 << 10
 
     private unowned let partition: OwnedPartition
     private var readers: [ActorAddress: [ObjectIdentifier: Reader]] = [:]
@@ -115,7 +123,8 @@ final class StreamReaders {
     }
 
     private func advance(_ some: [Reader], of address: ActorAddress) {
-        guard !partition.hasEnded else { return }
+        let some = some.filter { $0.prefetch != .pending }
+        guard !partition.hasEnded, !some.isEmpty else { return }
         // If the actor is being destroyed, skip its started readers. `didDestroy` ends them after the commit.
         let isBeingDestroyed = partition.actors[address]?.run.record.status == .destroyed
         let source = Result { try self.source(of: address) }
@@ -148,9 +157,33 @@ final class StreamReaders {
             reader.cursor = try StreamCursor(at: streamRequest.position, in: log, source.fetch)
             if reader.cursor != nil { reader.request.yield(.opened) }
         }
+        if let events = uncachedEvents(for: reader, in: log, of: source.actor) {
+            advance(reader, afterFetching: events)
+            return false
+        }
         guard try reader.cursor == nil || reader.advance(in: log, source.fetch) else { return false }
         reader.request.reply(.success(.output(.null)))
         return true
+    }
+
+    private func uncachedEvents(for reader: Reader, in log: StreamLog, of actor: ActorID) -> Footprint? {
+        guard reader.prefetch == .notStarted, let cursor = reader.cursor,
+            let indices = log.storedIndices(after: cursor.index), reader.output.hasCredit
+        else { return nil }
+        let events = Footprint.items(
+            .stream, of: actor, from: log.header.id(ofEvent: indices.lowerBound),
+            through: log.header.id(ofEvent: indices.upperBound), bytes: Self.prefetchBytes)
+        return partition.loader.shouldWait(for: events) ? events : nil
+    }
+
+    private func advance(_ reader: Reader, afterFetching events: Footprint) {
+        reader.prefetch = .pending
+        partition.loader.wait(for: events) { [self] in
+            guard readers[reader.address]?[ObjectIdentifier(reader)] != nil else { return }
+            reader.prefetch = .finished
+            advance([reader], of: reader.address)
+            reader.prefetch = .notStarted
+        }
     }
 
     private func fail(_ reader: Reader, with error: any Error) {
@@ -177,6 +210,7 @@ final class StreamReaders {
             let part = actor.parts.streams
             let fetch = fetch(actor.id)
             return Source(
+                actor: actor.id,
                 stream: { part.isInUse ? part.stream(named: $0) : try StreamLog.load(named: $0, fetch) },
                 fetch: fetch, runEnd: { try actor.rejectsMessages ? StreamEnd(actor.run.record.status) : nil }
             )
@@ -192,6 +226,7 @@ final class StreamReaders {
             return hasNoRun ? nil : StreamEnd(status)
         }
         return Source(
+            actor: stored.id,
             stream: { try StreamLog.load(named: $0, fetch(stored.id)) }, fetch: fetch(stored.id),
             runEnd: runEnd)
     }

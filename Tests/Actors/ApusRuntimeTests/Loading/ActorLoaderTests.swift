@@ -139,36 +139,6 @@ struct ActorLoaderTests {
         #expect(cold.disk.pendingCount == 1)
     }
 
-    @Test("The pages of a long queue are read ahead of its consumer")
-    func queuePagesAreReadAhead() throws {
-        var settings = HostSettings(shards: 1)
-        settings.steppedSeed = 1
-        settings.queueWindowBytesMax = 64 << 10
-        let node = try MovingNode(settings: settings) { workflow, _ in
-            _ = try await workflow.next("start", from: \.numbers)
-            for number in 0..<30 { _ = try await workflow.next("order-\(number)", from: \.orders) }
-        }
-        defer { node.host.crashAndTearDown() }
-        let disk = HeldPrefetcher(node.store.base, reportsHits: false)
-        node.store.setPrefetcher(disk) { _ in }
-        node.store.becomeOwner(node.partition)
-        func send(_ body: Payload, to queue: String) throws {
-            try node.submit(queue, .send(queue: queue, body: body, options: MessageOptions()))
-            while node.host.step() || node.host.hasWork(0) || disk.pendingCount > 0 {
-                if disk.pendingCount > 0 { disk.complete() }
-            }
-        }
-        for _ in 0..<30 { try send(Payload(encoding: String(repeating: "x", count: 9_000)), to: "orders") }
-        #expect(disk.footprints.count == 1)
-        try send(Payload("1"), to: "numbers")
-        var starts: [UInt64] = []
-        for case .items(.message, _, let first, let bytes) in disk.footprints {
-            starts.append(try TurnOperation.itemNumber(first))
-            #expect(bytes >= 18_000)
-        }
-        #expect(starts.count >= 10 && starts == Set(starts).sorted())
-    }
-
     @Test("A request that is cancelled, late or beyond the limit during a load has no effect")
     func unstartedRequestsHaveNoEffect() throws {
         let cold = try ColdNode(waitersMax: 1)

@@ -89,7 +89,7 @@ final class HeldPrefetcher: Prefetcher {
     private func address(of footprint: Footprint, in partition: PartitionID) -> ActorAddress? {
         switch footprint {
         case .summary(let address), .activation(let address): address
-        case .wake(let id), .blob(_, let id, _), .items(_, let id, _, _):
+        case .wake(let id), .blob(_, let id, _), .items(_, let id, _, _, _), .messages(_, let id):
             store.actor(id, in: partition)?.address
         }
     }

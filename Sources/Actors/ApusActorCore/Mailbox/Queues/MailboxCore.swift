@@ -394,6 +394,24 @@ package struct MailboxCore: Sendable {
         return removed.sorted { $0.number < $1.number }
     }
 
+    private func nextReady(in names: [String]) -> (entry: QueueEntry, queue: String)? {
+        var next: (entry: QueueEntry, queue: String)?
+        for name in names {
+            guard let first = firstReady(in: name) else { continue }
+            if next.map({ first.isBefore($0.entry) }) ?? true { next = (first, name) }
+        }
+        return next
+    }
+
+    /// Returns the stored messages that `take` would read in the lane of the next message, if there are any.
+    package mutating func nextPage(of names: [String], taking limit: Int, at time: UInt64) -> LanePage? {
+        guard index.isPaged else { return nil }
+        for name in names { promoteDue(in: name, at: time) }
+        guard let next = nextReady(in: names) else { return nil }
+        let lane = queues[next.queue]?.lanes.first { $0.id == next.entry.lane }
+        return lane?.page(taking: limit, windowBytes: laneBytes)
+    }
+
     /// Dequeues messages across the given queues, by descending priority and then in arrival order (W31,
     /// W32).
     package mutating func take(from names: [String], upTo limit: Int, at time: UInt64) -> [QueuedMessage] {
@@ -401,12 +419,9 @@ package struct MailboxCore: Sendable {
         var taken: [QueuedMessage] = []
         var bytes = 0
         while taken.count < limit, bytes < Self.takenBytesMax {
-            var next: (entry: QueueEntry, queue: String)?
-            for name in names {
-                guard let first = firstReady(in: name) else { continue }
-                if next.map({ first.isBefore($0.entry) }) ?? true { next = (first, name) }
+            guard let next = nextReady(in: names), let message = message(next.entry, in: next.queue) else {
+                break
             }
-            guard let next, let message = message(next.entry, in: next.queue) else { break }
             remove(message)
             // Add 48 bytes for each message's overhead in the workflow history entry. This also keeps the
             // message count below the limit in `HistoryEntry.decode`.

@@ -48,6 +48,7 @@ struct MessageLane: Sendable {
         earliestArrival = counters.count > 0 ? 0 : .max
     }
 
+    private var averageSize: Int { max(1, counters.byteCount / max(1, counters.count)) }
     var isInMemory: Bool { boundary == nil }
     var first: QueueEntry? { window.first.map { QueueEntry($0, queue: id.queue) } }
 
@@ -106,10 +107,18 @@ struct MessageLane: Sendable {
         if wasOversized { window = Deque(Array(window)) }
     }
 
+    /// Returns the messages that `fill` reads while the first `count` are removed; nil if it reads none.
+    func page(taking count: Int, windowBytes: Int) -> LanePage? {
+        guard let boundary, count >= window.count else { return nil }
+        let takenCount = min(count - window.count, MailboxCore.takenBytesMax / averageSize)
+        return LanePage(
+            lane: id, boundary: boundary, countMax: takenCount + max(1, windowBytes / averageSize),
+            bytesMax: takenCount > 0 ? windowBytes + MailboxCore.takenBytesMax : windowBytes)
+    }
+
     /// Reads the next messages if the window is empty: at least one, and about `limit` bytes.
     mutating func fill(toBytes limit: Int, queue name: String, from index: MailboxIndex) {
         guard window.isEmpty, let position = boundary else { return }
-        let averageSize = max(1, counters.byteCount / max(1, counters.count))
         let entries = index.entries(in: id, after: position, limit: max(1, limit / averageSize))
         if entries.isEmpty {
             index.storage?.didFail(with: WireError.invalid("the index of queue \"\(name)\" lacks messages"))

@@ -54,10 +54,13 @@ struct RunSettlement {
     /// When the actor's timer must next fire. A catch-up handles waits and schedules itself, so its own
     /// deadline replaces theirs.
     var nextDeadline: UInt64 {
+        let attemptDeadline = min(shared.core.nextTimeout ?? .max, run.steps.attempts.deadline)
+        // No wait can end before the offer, so an overdue wait would make the timer fire in every round.
+        if shared.offers.isYielding { return attemptDeadline }
         let due =
             shared.catchUp?.deadline
             ?? min(nextEventTime ?? .max, run.host.nextScheduleTime?.rawValue ?? .max)
-        return min(due, shared.core.nextTimeout ?? .max, run.steps.attempts.deadline)
+        return min(due, attemptDeadline)
     }
 
     /// Delivers the available messages, and then ends the waits whose deadlines have passed.

@@ -82,7 +82,7 @@ struct RunMessages {
         let mayTakeNow = forkToStop != nil || !mustWait
         if mayTakeNow { offers.promoteDueMessages(of: batch, at: host.now) }
         if mayTakeNow, expiry == .unfinished {
-            offers.continueInNextRound(horizon: host.now)
+            offers.continueLater(horizon: host.now)
         } else if mayTakeNow, !offers.isCollecting(batch, at: host.now) {
             var pass = MessageSelector.Pass()
             let messages = offers.take(
@@ -96,7 +96,7 @@ struct RunMessages {
                 return
             }
             if pass.isUnfinished {
-                offers.continueInNextRound(horizon: host.now)
+                offers.continueLater(horizon: host.now, after: pass.uncachedPage)
             } else if isOverdue {
                 timeOut()
                 return

@@ -12,7 +12,7 @@ struct MessageOffers {
         fileprivate(set) var hasArrival: Bool = false
         /// Whether a job that runs the filters is already queued on the shard.
         fileprivate var isOfferScheduled: Bool = false
-        /// Whether a search or an expiry in a long queue continues in the shard's next round.
+        /// Whether a search, an expiry or a read in a long queue continues in a later job.
         fileprivate(set) var isYielding: Bool = false
     }
 
@@ -78,29 +78,38 @@ struct MessageOffers {
     }
 
     /// Lets the shard serve its other actors, and then serves the waits again. No wait ends meanwhile (W200).
-    /// - Parameter horizon: The time up to which messages are delivered if a catch-up is active.
-    func continueInNextRound(horizon: Timestamp?) {
+    /// - Parameters:
+    ///   - horizon: The time up to which messages are delivered if a catch-up is active.
+    ///   - page: The messages that a reader must fetch first (D281).
+    func continueLater(horizon: Timestamp?, after page: Footprint? = nil) {
         guard !shared.offers.isYielding else { return }
         shared.offers.isYielding = true
-        host.scheduleNextRound {
+        let resume = {
             shared.offers.isYielding = false
             guard host.isAwake else { return }
             catchUp.restartTimeout()
-            serveWaits(horizon: catchUp.isActive ? horizon : nil)
+            serveWaits(horizon: catchUp.isActive ? horizon : nil, hasAwaitedPage: page != nil)
             host.settleRun()
+            if host.isAwake { host.armTimer() }
+        }
+        if let page, let loader = host.loader {
+            loader.wait(for: page) { host.whenOutsideTurn(resume) }
+        } else {
+            host.scheduleNextRound(resume)
         }
     }
 
     /// Ends each wait that can take a message at `horizon`, or now if `horizon` is nil, oldest first.
-    private func serveWaits(horizon: Timestamp?) {
+    private func serveWaits(horizon: Timestamp?, hasAwaitedPage: Bool = false) {
         let servesOnlyStops = horizon == nil && catchUp.isActive
         let expiry = servesOnlyStops ? .finished : queues.expire(in: shared.core.waits.queues, host)
         guard expiry == .finished else {
-            continueInNextRound(horizon: horizon)
+            continueLater(horizon: horizon)
             return
         }
         let time = horizon ?? host.now
         var pass = MessageSelector.Pass()
+        pass.hasAwaitedPage = hasAwaitedPage
         var previous: RunCore.Ticket = 0
         while let ticket = receivers.nextCandidate(after: previous, at: time, horizon: horizon) {
             previous = ticket
@@ -111,7 +120,7 @@ struct MessageOffers {
             }
             serve(ticket, at: time, horizon: horizon, pass: &pass)
             if pass.isUnfinished {
-                continueInNextRound(horizon: horizon)
+                continueLater(horizon: horizon, after: pass.uncachedPage)
                 return
             }
         }
@@ -162,6 +171,12 @@ struct MessageOffers {
     ) -> [TakenMessage] {
         guard let selector else {
             let count = batch?.count(upTo: limit, in: queues.mailbox) ?? limit
+            if !pass.hasAwaitedPage,
+                let page = queues.uncachedPage(of: names, taking: count, at: time.rawValue, host)
+            {
+                pass.stop(until: page)
+                return []
+            }
             return queues.take(from: names, upTo: count, at: time.rawValue).map(TakenMessage.init)
         }
         let message = selector.select(at: time, recorder: recorder, pass: &pass)

@@ -7,14 +7,23 @@ import ApusBase
 final class MessageSelector {
     private enum Verdict { case match, mismatch, undecodable }
 
-    /// The work that the filters of one job share.
+    /// The work that the waits of one job share.
     struct Pass {
         /// The bodies by message number, so that each is decoded only once.
         fileprivate var bodies: [UInt64: MessageFilter.Candidate] = [:]
         fileprivate var byteCount: Int = 0
         fileprivate(set) var evaluationCount: Int = 0
-        /// Whether a filter has stopped before the end of its queue, and must continue in a later job.
+        /// Whether a wait has stopped before the end of its queue, and must continue in a later job.
         fileprivate(set) var isUnfinished: Bool = false
+        /// Whether the job follows a wait for a page. It then waits for no other, which guarantees progress.
+        var hasAwaitedPage: Bool = false
+        /// The page that must be cached before the work continues.
+        private(set) var uncachedPage: Footprint?
+
+        mutating func stop(until page: Footprint) {
+            uncachedPage = page
+            isUnfinished = true
+        }
     }
 
     /// Bounds the rejections and the decoded bodies that are kept in memory.

@@ -34,9 +34,9 @@ private struct Prefetch {
         return try actor(in: row)
     }
 
-    /// Returns the identifier at which to continue, or nil after the last item of the space.
+    /// Returns the identifier at which to continue, or nil after the last item of the range.
     func items(
-        of actor: ActorID, in space: ItemSpace, from first: [UInt8], budget: inout Int
+        of actor: ActorID, in space: ItemSpace, from first: [UInt8], through last: [UInt8]?, budget: inout Int
     ) throws(SQLiteError) -> [UInt8]? {
         let rows = try file.connection.statement(StateFile.selectItemsSQL)
         defer { rows.reset() }
@@ -45,6 +45,7 @@ private struct Prefetch {
         try rows.bind(copying: first, at: 3)
         let budgetAtEnd = max(0, budget - Self.bytesPerLock)
         while try rows.step() {
+            if let last, last.lexicographicallyPrecedes(rows.blob(at: 0)) { return nil }
             budget -= rows.byteCount(at: 0) + rows.byteCount(at: 1)
             if budget <= budgetAtEnd { return rows.blob(at: 0) + [0] }
         }
@@ -112,16 +113,16 @@ extension PartitionStore {
         try prefetch(in: partition) { (rows) throws(SQLiteError) in try rows.actor(id) }
     }
 
-    /// Caches about `bytesMax` bytes of an actor's items in one space, starting at the identifier `first`.
+    /// Caches about `bytesMax` bytes of an actor's items in one space, within a range of identifiers.
     package func prefetchItems(
         of actor: ActorID, in partition: PartitionID, space: ItemSpace, from first: [UInt8] = [],
-        bytesMax: Int = .max
+        through last: [UInt8]? = nil, bytesMax: Int = .max
     ) throws(StoreError) {
         var budget = bytesMax
         var next: [UInt8]? = first
         while let start = next, budget > 0 {
             next = try prefetch(in: partition) { (rows) throws(SQLiteError) in
-                try rows.items(of: actor, in: space, from: start, budget: &budget)
+                try rows.items(of: actor, in: space, from: start, through: last, budget: &budget)
             }
         }
     }
