@@ -36,6 +36,8 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
     private let sharedState: Mutex<SharedState> = Mutex(SharedState())
     private var pendingBlobs: [String: BlobRecord] = [:]
     private var isTrimScheduled: Bool = false
+    /// The reads of the actor's own steps and actions.
+    var readWaits: ReadWaits = ReadWaits()
 
     var wakeTime: Timestamp? {
         pendingBlobs.isEmpty

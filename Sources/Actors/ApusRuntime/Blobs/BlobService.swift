@@ -80,7 +80,11 @@ struct BlobService {
         } catch { return done(.failure(error)) }
         let service = Self(partition: actor.partition)
         guard use.definition.idempotency == .readOnly else { return service.applyChange(use, actor, done) }
-        service.read(use, of: actor.id, at: actor.address, done)
+        actor.parts.blobs.readWaits.begin(at: actor.now)
+        service.read(use, of: actor.id, at: actor.address) { result in
+            actor.parts.blobs.readWaits.end(at: actor.now)
+            done(result)
+        }
     }
 
     // MARK: Changes

@@ -11,6 +11,7 @@ extension LiveActor: TurnHost {
     var isActive: Bool { lifecycle.isActive && !shard.isStopping }
     var storage: any ActorStorage { StoredItems(store: shard.store, actor: id, partition: partition.id) }
     var loader: ActorLoader? { partition.loader }
+    var readWaitTime: Duration { parts.readWaitTime(self) }
     var pendingByteCount: Int { commit.byteCount }
     var turns: TurnRunner { TurnRunner(parts, self) }
     var logPosition: LogPosition { partition.position }

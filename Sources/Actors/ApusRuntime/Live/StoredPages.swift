@@ -18,6 +18,7 @@ final class StoredPages: PageSource {
     /// The actor's identifier; zero while the actor is being created and has no stored pages.
     private let actor = Atomic<UInt64>(0)
     private let readAhead = Mutex(ReadAheadCache())
+    private let totalReadMicros: Atomic<UInt64> = Atomic(0)
 
     init(_ store: any HostStore, _ partition: PartitionID) {
         self.store = store
@@ -27,6 +28,9 @@ final class StoredPages: PageSource {
     func setActorID(_ actor: ActorID) { self.actor.store(actor.rawValue, ordering: .relaxed) }
 
     var appliedPosition: LogPosition { store.appliedPosition(of: partition) }
+
+    /// The time for which the database has waited for the state store.
+    var readMicros: UInt64 { totalReadMicros.load(ordering: .relaxed) }
 
     /// Clears the read-ahead cache, because the state store may have changed.
     func resetReadAhead() { readAhead.withLock { $0 = ReadAheadCache() } }
@@ -52,14 +56,21 @@ final class StoredPages: PageSource {
 
     func pageCount() throws -> UInt32 {
         guard id != .partition else { return 0 }
-        return try PageItems.decodePageCount(
-            store.item(PageItems.countID, of: id, in: partition, space: .page))
+        let stored = try measuringWaits { try store.item(PageItems.countID, of: id, in: partition, space: .page) }
+        return try PageItems.decodePageCount(stored)
     }
 
     func readPage(_ page: UInt32, into bytes: UnsafeMutableRawBufferPointer) throws -> Bool {
         guard id != .partition else { return false }
-        guard let body = try body(of: page) else { return false }
+        let stored = try measuringWaits { try body(of: page) }
+        guard let body = stored else { return false }
         return try PageItems.copy(body, ofPage: page, into: bytes)
+    }
+
+    private func measuringWaits(_ read: () throws -> [UInt8]?) rethrows -> [UInt8]? {
+        let earlierMicros = ReadClock.current.micros
+        defer { totalReadMicros.add(ReadClock.current.micros - earlierMicros, ordering: .relaxed) }
+        return try read()
     }
 
     private func body(of page: UInt32) throws -> [UInt8]? {

@@ -50,6 +50,8 @@ protocol PartHost: AnyObject {
     var storage: any ActorStorage { get }
     /// The partition's loader, or nil if the host has no partition.
     var loader: ActorLoader? { get }
+    /// How long the actor's code has waited for stored data in this activation. Timeouts exclude it (D282).
+    var readWaitTime: Duration { get }
     /// Whether a node that stores the actor has less free disk space than its reserve.
     var isLowOnDisk: Bool { get }
     /// The actor's remote steps, whose streams and blobs outlast an activation.
@@ -84,6 +86,7 @@ protocol PartHost: AnyObject {
 extension PartHost {
     var isLowOnDisk: Bool { false }
     var loader: ActorLoader? { nil }
+    var readWaitTime: Duration { .zero }
 
     func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { increment(counter, by: 1) }
 

@@ -24,6 +24,9 @@ protocol ActionOwner: AnyObject {
 ///
 /// `@unchecked Sendable`: the mutable state is used only on the actor's shard.
 final class RunningAction: @unchecked Sendable {
+    /// The shortest extension after a read. A read in progress would otherwise keep the timer firing.
+    private static let extensionMin: Duration = .milliseconds(10)
+
     let name: String
     /// A sequence number that is unique within this activation of the actor.
     let number: UInt64
@@ -33,8 +36,10 @@ final class RunningAction: @unchecked Sendable {
     var keyBoundAt: UInt64?
     let scheduledAt: Timestamp?
     private(set) var deadline: Timestamp
-    /// The pauses of the process that `deadline` already includes (`HostSettings.pauseBaseline`).
-    private var pauseBaseline: UInt64
+    private let originalDeadline: Timestamp
+    /// The values of `HostSettings.pauseBaseline` and `PartHost.readWaitTime` at the start.
+    private let pauseBaseline: UInt64
+    private let readBaseline: Duration
     /// Shows in the `ExitLedger` that the action is in progress.
     var marker: ExitLedger.Marker?
     let caller: RequestContext?
@@ -60,6 +65,8 @@ final class RunningAction: @unchecked Sendable {
         self.number = number
         self.stream = stream
         deadline = host.now + host.kind.options.actionTimeout
+        originalDeadline = deadline
+        readBaseline = host.readWaitTime
         pauseBaseline = host.settings.pauseBaseline
         caller = request.request.context
         httpRequest =
@@ -80,13 +87,15 @@ final class RunningAction: @unchecked Sendable {
     var trace: TraceContext? { span?.trace }
     var hasTurns: Bool { unnamedTurnCount > 0 || !turnNames.isEmpty }
 
-    /// Returns whether the action has timed out, after extending its deadline by any pause of the process.
+    /// Returns whether the action has timed out, after extending its deadline by pauses and waits for reads.
     func isOverdue(at time: Timestamp, _ host: any PartHost) -> Bool {
         guard deadline <= time else { return false }
         let paused = host.settings.pausedMicros(since: pauseBaseline)
-        deadline = deadline + .microseconds(paused)
-        pauseBaseline += paused
-        return deadline <= time
+        let waited = host.readWaitTime - readBaseline
+        deadline = originalDeadline + (.microseconds(paused) + waited)
+        if deadline <= time { return true }
+        if waited > .zero { deadline = max(deadline, time + Self.extensionMin) }
+        return false
     }
 
     /// Assigns an identifier to the next turn. Returns nil if the action has already used `name`.

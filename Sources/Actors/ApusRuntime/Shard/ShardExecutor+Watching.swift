@@ -169,7 +169,7 @@ extension ShardExecutor {
         var slow: [DetachedThread] = []
         detachedThreads.withLock { detachedThreads in
             for (number, detached) in detachedThreads where !detached.hasReturned {
-                let held = now - min(now, detached.detachedAt)
+                let held = detached.heldMicros(at: now)
                 if apus_thread_has_trapped(detached.thread) {
                     // The signal handler has suspended the thread permanently.
                     detachedThreads[number] = nil
@@ -180,7 +180,7 @@ extension ShardExecutor {
                     lost.append((detached, .trapped(trap)))
                 } else if !detached.wasAbandoned,
                     let limit = detached.userCode.blockingTimeLimit(isTurn: detached.isTurn),
-                    detached.heldMicros(at: now) > UInt64(clamping: limit.wholeMicroseconds)
+                    held > UInt64(clamping: limit.wholeMicroseconds)
                 {
                     let isVictim = detachedThreads[number]?.deadlockCheck.examine(
                         detached.thread, initialTrapCount: initialTrapCount, now: now)

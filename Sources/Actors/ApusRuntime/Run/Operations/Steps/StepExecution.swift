@@ -35,6 +35,8 @@ final class StepExecution: @unchecked Sendable {
     var lastHeartbeat: Timestamp?
     /// The value of `HostSettings.pauseBaseline` at the attempt's start or last heartbeat.
     var pauseBaseline: UInt64 = 0
+    /// The value of `PartHost.readWaitTime` at the last heartbeat. Each read of a blob begins with one.
+    var readBaseline: Duration = .zero
     /// Shows in the `ExitLedger` that the attempt is suspended.
     var marker: ExitLedger.Marker?
     let exitMark: ExitMark
@@ -77,11 +79,12 @@ final class StepExecution: @unchecked Sendable {
     private var shared: SharedRunState { runner.context.shared }
     private var recorder: RunRecorder { RunRecorder(host, shared) }
 
-    /// Extends the running attempt's timeout by the time for which the process was paused (D56).
+    /// Extends the running attempt's timeout by pauses of the process (D56) and waits for reads (D282).
     func discountPauses() {
-        guard let timeout = request.timeout, host.settings.runningClock != nil else { return }
+        guard let timeout = request.timeout else { return }
         let paused = Duration.microseconds(host.settings.pausedMicros(since: pauseBaseline))
-        shared.core.setAttemptTimeout(ticket, to: timeout + paused, since: lastHeartbeat)
+        let waited: Duration = lastHeartbeat == nil ? .zero : host.readWaitTime - readBaseline
+        shared.core.setAttemptTimeout(ticket, to: timeout + paused + waited, since: lastHeartbeat)
     }
 
     /// Whether the step's `retryIf` closure forbids a retry after this error.

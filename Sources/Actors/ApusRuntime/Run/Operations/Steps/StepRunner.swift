@@ -377,6 +377,7 @@ struct StepRunner {
     func heartbeat(of step: StepExecution, attempt number: UInt64) {
         guard let timeout = step.request.timeout, isRunning(step, attempt: number) else { return }
         step.lastHeartbeat = host.now
+        step.readBaseline = host.readWaitTime
         step.pauseBaseline = host.executor.pauseBaseline
         shared.core.setAttemptTimeout(step.ticket, to: timeout, since: host.now)
     }
