@@ -56,7 +56,9 @@ final class StoredPages: PageSource {
 
     func pageCount() throws -> UInt32 {
         guard id != .partition else { return 0 }
-        let stored = try measuringWaits { try store.item(PageItems.countID, of: id, in: partition, space: .page) }
+        let stored = try measuringWaits {
+            try store.item(PageItems.countID, of: id, in: partition, space: .page)
+        }
         return try PageItems.decodePageCount(stored)
     }
 

@@ -245,7 +245,9 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     }
 
     /// Returns the page for which the caller should wait before it takes messages, if there is one.
-    func uncachedPage(of queues: [String], taking limit: Int, at time: UInt64, _ host: any PartHost) -> Footprint? {
+    func uncachedPage(
+        of queues: [String], taking limit: Int, at time: UInt64, _ host: any PartHost
+    ) -> Footprint? {
         guard let page = mailbox.nextPage(of: queues, taking: limit, at: time) else { return nil }
         let footprint = Footprint.messages(page, of: host.id)
         return host.loader?.shouldWait(for: footprint) == true ? footprint : nil

@@ -81,6 +81,11 @@ struct SlowDiskTests {
         gate.signal()
         try await load
         try await scan
+        let address = try MovingNode.address("reading", kind: "archive")
+        let excluded: Duration? = await executor.run {
+            host.shards[0].partitions[Self.partition]?.actors[address]?.readWaitTime
+        }
+        #expect(try #require(excluded) >= .microseconds(1_200_000))
         try await call("scan", of: "reading", on: host)
         try await host.stop()
     }
