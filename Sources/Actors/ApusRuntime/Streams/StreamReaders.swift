@@ -153,22 +153,26 @@ final class StreamReaders {
             partition.shard.whenCommitted(partition, .call { reader.end(end) })
             return true
         }
-        if reader.cursor == nil {
-            reader.cursor = try StreamCursor(at: streamRequest.position, in: log, source.fetch)
-            if reader.cursor != nil { reader.request.yield(.opened) }
-        }
-        if let events = uncachedEvents(for: reader, in: log, of: source.actor) {
+        let cursor = try reader.cursor ?? StreamCursor(at: streamRequest.position, in: log, source.fetch)
+        // A new reader opens only when its first events can follow.
+        if let cursor, let events = uncachedEvents(for: reader, after: cursor, in: log, of: source.actor) {
             advance(reader, afterFetching: events)
             return false
+        }
+        if reader.cursor == nil, cursor != nil {
+            reader.cursor = cursor
+            reader.request.yield(.opened)
         }
         guard try reader.cursor == nil || reader.advance(in: log, source.fetch) else { return false }
         reader.request.reply(.success(.output(.null)))
         return true
     }
 
-    private func uncachedEvents(for reader: Reader, in log: StreamLog, of actor: ActorID) -> Footprint? {
-        guard reader.prefetch == .notStarted, let cursor = reader.cursor,
-            let indices = log.storedIndices(after: cursor.index), reader.output.hasCredit
+    private func uncachedEvents(
+        for reader: Reader, after cursor: StreamCursor, in log: StreamLog, of actor: ActorID
+    ) -> Footprint? {
+        guard reader.prefetch == .notStarted, let indices = log.storedIndices(after: cursor.index),
+            reader.output.hasCredit
         else { return nil }
         let events = Footprint.items(
             .stream, of: actor, from: log.header.id(ofEvent: indices.lowerBound),
