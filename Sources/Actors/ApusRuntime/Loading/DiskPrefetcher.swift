@@ -45,7 +45,7 @@ final class DiskPrefetcher: Prefetcher {
             try readLargeSpaces(of: actor, in: partition)
         case .wake(let id):
             guard let actor = try base.prefetchActor(id, in: partition) else { return .absent }
-            try readLargeSpaces(of: actor, in: partition)
+            try readLargeSpaces(of: actor, in: partition, isWake: true)
         case .items(let space, let actor, let first, let last, let bytes):
             try base.prefetchItems(
                 of: actor, in: partition, space: space, from: first, through: last, bytesMax: bytes)
@@ -59,7 +59,9 @@ final class DiskPrefetcher: Prefetcher {
     }
 
     /// Reads as much of each large space as `Activation.load` does.
-    private func readLargeSpaces(of actor: PrefetchedActor, in partition: PartitionID) throws {
+    private func readLargeSpaces(
+        of actor: PrefetchedActor, in partition: PartitionID, isWake: Bool = false
+    ) throws {
         guard !actor.largeSpaces.isEmpty else { return }
         let storage = StoredItems(store: store, actor: actor.id, partition: partition)
         let run = try actor.run.map { try RunRecord.decode($0) }
@@ -75,7 +77,8 @@ final class DiskPrefetcher: Prefetcher {
             case .stateEdit, .history, .message, .event, .schedule, .connection, .actionTurn:
                 try base.prefetchItems(of: actor.id, in: partition, space: space)
             case .deduplication:
-                let bytesMax = run?.status == .destroyed ? .max : Self.deduplicationBytesMax
+                let isExpiringTombstone = isWake && run?.status == .destroyed
+                let bytesMax = isExpiringTombstone ? .max : Self.deduplicationBytesMax
                 try base.prefetchItems(of: actor.id, in: partition, space: space, bytesMax: bytesMax)
             case .stream:
                 var registry = StreamRegistry()

@@ -2,7 +2,8 @@ import ApusStorage
 import DequeModule
 import Synchronization
 
-/// The threads that wait for the disk for the shards and the store. They start on demand and exit when idle.
+/// The threads that perform blocking reads for the shards and the store.
+/// They start on demand and exit when idle.
 ///
 /// Jobs start in the order of their arrival. Each caller on a shard has at most one job for each partition,
 /// and the store adds a few for each round that reads from the disk.

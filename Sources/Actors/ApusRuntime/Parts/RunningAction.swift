@@ -24,9 +24,6 @@ protocol ActionOwner: AnyObject {
 ///
 /// `@unchecked Sendable`: the mutable state is used only on the actor's shard.
 final class RunningAction: @unchecked Sendable {
-    /// The shortest extension after a read. A read in progress would otherwise keep the timer firing.
-    private static let extensionMin: Duration = .milliseconds(10)
-
     let name: String
     /// A sequence number that is unique within this activation of the actor.
     let number: UInt64
@@ -91,11 +88,9 @@ final class RunningAction: @unchecked Sendable {
     func isOverdue(at time: Timestamp, _ host: any PartHost) -> Bool {
         guard deadline <= time else { return false }
         let paused = host.settings.pausedMicros(since: pauseBaseline)
-        let waited = host.readWaitTime - readBaseline
+        let waited = ReadWaits.timeoutExtension(for: host.readWaitTime - readBaseline)
         deadline = originalDeadline + (.microseconds(paused) + waited)
-        if deadline <= time { return true }
-        if waited > .zero { deadline = max(deadline, time + Self.extensionMin) }
-        return false
+        return deadline <= time
     }
 
     /// Assigns an identifier to the next turn. Returns nil if the action has already used `name`.

@@ -52,6 +52,22 @@ final class ColdPageTests {
         }
     }
 
+    private struct ObservedMailbox: MailboxStorage {
+        let base: StoredMailbox
+        let messageIDs: MovingNode.Replies = MovingNode.Replies()
+
+        func page(from first: [UInt8], limit: Int, in space: ItemSpace) throws -> [PagedItems.Item] {
+            try base.page(from: first, limit: limit, in: space)
+        }
+
+        func body(of id: [UInt8], in space: ItemSpace) throws -> [UInt8]? {
+            if space == .message { messageIDs.note("\(id)") }
+            return try base.body(of: id, in: space)
+        }
+
+        func didFail(with error: any Error) { Issue.record(error) }
+    }
+
     private let node: MovingNode
     private let disk: HeldPrefetcher
 
@@ -153,7 +169,7 @@ final class ColdPageTests {
         #expect(values.all == ["0", "1", "2", "0", "1", "2"])
     }
 
-    @Test("D282: an action's timeout excludes its read, and nothing else")
+    @Test("D282: an action's timeout is extended by the duration of its read")
     func actionTimeoutExcludesRead() throws {
         try call("readAndHang")
         advance(seconds: 100)
@@ -162,6 +178,34 @@ final class ColdPageTests {
         #expect(node.replies.all.count == 1)
         advance(seconds: 1)
         #expect(node.replies.all.last == "readAndHang: actor.action_timed_out")
+    }
+
+    @Test("D282: reads extend a timeout by at most five minutes")
+    func extensionIsBounded() throws {
+        try call("readAndHang")
+        advance(seconds: 359)
+        #expect(node.replies.all.count == 1)
+        advance(seconds: 1)
+        #expect(node.replies.all.last == "readAndHang: actor.action_timed_out")
+        completeAllReads()
+    }
+
+    @Test("D281: a page contains all messages that the next take reads", arguments: [1, 3, 10])
+    func pageCoversTake(limit: Int) throws {
+        for number in 10..<40 { try send("\(number)", to: "numbers") }
+        let address = try MovingNode.address("a", kind: "depot")
+        let actor = try #require(node.host.shards[0].partitions[node.partition]?.actors[address])
+        let taken = ObservedMailbox(base: StoredMailbox(actor.storage))
+        let fetched = ObservedMailbox(base: taken.base)
+        var mailbox = try MailboxCore(loading: taken) { $0 }
+        // Each lane gets a sixteenth of the window, which is four messages.
+        mailbox.loadFirstMessages(windowBytes: 16 * 4 * mailbox.byteCount / mailbox.count)
+        for _ in 0..<30 / limit {
+            try mailbox.nextPage(of: ["numbers"], taking: limit, at: 0)?.prefetch(from: fetched)
+            _ = mailbox.take(from: ["numbers"], upTo: limit, at: 0)
+            #expect(Set(fetched.messageIDs.all).isSuperset(of: taken.messageIDs.all.dropFirst()))
+        }
+        #expect(taken.messageIDs.all.count == 30)
     }
 
     @Test("D282: a step's timeout excludes its read")

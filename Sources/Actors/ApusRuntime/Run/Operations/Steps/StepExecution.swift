@@ -35,7 +35,7 @@ final class StepExecution: @unchecked Sendable {
     var lastHeartbeat: Timestamp?
     /// The value of `HostSettings.pauseBaseline` at the attempt's start or last heartbeat.
     var pauseBaseline: UInt64 = 0
-    /// The value of `PartHost.readWaitTime` at the last heartbeat. Each read of a blob begins with one.
+    /// The value of `PartHost.readWaitTime` at the last heartbeat. Each blob request sends a heartbeat.
     var readBaseline: Duration = .zero
     /// Shows in the `ExitLedger` that the attempt is suspended.
     var marker: ExitLedger.Marker?
@@ -80,11 +80,12 @@ final class StepExecution: @unchecked Sendable {
     private var recorder: RunRecorder { RunRecorder(host, shared) }
 
     /// Extends the running attempt's timeout by pauses of the process (D56) and waits for reads (D282).
-    func discountPauses() {
+    func extendTimeout() {
         guard let timeout = request.timeout else { return }
         let paused = Duration.microseconds(host.settings.pausedMicros(since: pauseBaseline))
         let waited: Duration = lastHeartbeat == nil ? .zero : host.readWaitTime - readBaseline
-        shared.core.setAttemptTimeout(ticket, to: timeout + paused + waited, since: lastHeartbeat)
+        let limit = timeout + paused + ReadWaits.timeoutExtension(for: waited)
+        shared.core.setAttemptTimeout(ticket, to: limit, since: lastHeartbeat)
     }
 
     /// Whether the step's `retryIf` closure forbids a retry after this error.

@@ -54,9 +54,9 @@ struct StepFailures {
     /// passed.
     func handleDeadlines(at time: Timestamp) {
         if attempts.deadline <= time.rawValue { attempts.record() }
-        // Extend the deadlines by the pauses of the process first. Fewer steps may then be overdue.
+        // Extend the deadlines by pauses and reads first. Fewer steps may then be overdue.
         for ticket in shared.core.overdueSteps(at: time) {
-            steps[ticket]?.discountPauses()
+            steps[ticket]?.extendTimeout()
         }
         for ticket in shared.core.overdueSteps(at: time) {
             guard let step = steps[ticket], step.isRunning else { continue }
