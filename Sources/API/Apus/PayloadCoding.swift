@@ -101,7 +101,8 @@ package enum PayloadCoding {
     }
 
     private static func encodeScalar(_ text: String) -> [UInt8]? {
-        guard text.utf8.allSatisfy(isUnescapedASCII) else { return nil }
+        var text = text
+        guard text.withUTF8({ isUnescapedASCII(UnsafeRawBufferPointer($0)) }) else { return nil }
         var bytes: [UInt8] = []
         bytes.reserveCapacity(text.utf8.count + 2)
         bytes.append(UInt8(ascii: "\""))
@@ -124,7 +125,7 @@ package enum PayloadCoding {
         }
         if type == String.self, bytes.count >= 2, bytes.first == UInt8(ascii: "\""),
             bytes.last == UInt8(ascii: "\""),
-            bytes[1..<bytes.count - 1].allSatisfy(isUnescapedASCII),
+            bytes[1..<bytes.count - 1].withUnsafeBytes(isUnescapedASCII),
             let value = String(decoding: bytes[1..<bytes.count - 1], as: UTF8.self) as? Value
         {
             return value
@@ -197,10 +198,16 @@ package enum PayloadCoding {
         }
     }
 
-    /// Whether the byte is ASCII and needs no escaping.
-    private static func isUnescapedASCII(_ byte: UInt8) -> Bool {
-        byte >= 0x20 && byte < 0x7F && byte != UInt8(ascii: "\"") && byte != UInt8(ascii: "\\")
-            && byte != UInt8(ascii: "/")
+    /// Whether all bytes are ASCII and need no escaping. `allSatisfy` is much slower in a debug build.
+    private static func isUnescapedASCII(_ bytes: UnsafeRawBufferPointer) -> Bool {
+        let quote = UInt8(ascii: "\"")
+        let backslash = UInt8(ascii: "\\")
+        let slash = UInt8(ascii: "/")
+        for byte in bytes {
+            guard byte >= 0x20, byte < 0x7F else { return false }
+            if byte == quote || byte == backslash || byte == slash { return false }
+        }
+        return true
     }
 
     private static func parseInt(_ bytes: [UInt8]) -> Int? {

@@ -74,7 +74,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     }
 
     /// Whether the mailbox has returned an incomplete result. The activation must then end without a record.
-    var hasFailedRead: Bool { hasFailedKeyRead || (mailbox.isPaged && storage?.failure != nil) }
+    var hasFailedRead: Bool { hasFailedKeyRead || (storage?.failure != nil && mailbox.isPaged) }
 
     /// Whether the actor's next record must be passed to `index`.
     func needsIndexing(windowBytes: Int) -> Bool {
