@@ -43,7 +43,7 @@ public struct Poison: DurableActor {
         }
     }
 
-    /// The default timeout is long, so that a deed ends the process first even on a busy machine.
+    /// The default timeout is long, so that the fault ends the process first even on a busy machine.
     public var options: ActorOptions {
         let millis = ProcessInfo.processInfo.environment["ROGUE_TURN_MILLIS"].flatMap { Int($0) } ?? 60_000
         return ActorOptions(turnTimeout: .milliseconds(millis))

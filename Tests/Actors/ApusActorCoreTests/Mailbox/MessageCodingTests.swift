@@ -219,7 +219,7 @@ struct ItemTable {
 
     /// The items, sorted by ID.
     var items: [(id: [UInt8], value: [UInt8])] {
-        values.sorted { $0.key.lexicographicallyPrecedes($1.key) }.map { ($0.key, $0.value) }
+        values.sorted { $0.key.sortsBefore($1.key) }.map { ($0.key, $0.value) }
     }
 
     mutating func perform(_ operations: [TurnOperation]) {
@@ -230,7 +230,7 @@ struct ItemTable {
             case .delete(_, let id): values[id] = nil
             case .deleteRange(_, let from, let through):
                 for id in values.keys
-                where !id.lexicographicallyPrecedes(from) && !through.lexicographicallyPrecedes(id) {
+                where !id.sortsBefore(from) && !through.sortsBefore(id) {
                     values[id] = nil
                 }
             default: Issue.record("\(operation) is of no item")

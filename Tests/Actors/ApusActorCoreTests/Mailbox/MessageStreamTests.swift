@@ -273,7 +273,7 @@ struct MessageStreamTests {
 extension ItemTable {
     func items(of page: OutboxCore.Page) -> [(id: [UInt8], value: [UInt8])] {
         let selected = values.filter {
-            !$0.key.lexicographicallyPrecedes(page.firstID) && !page.lastID.lexicographicallyPrecedes($0.key)
+            !$0.key.sortsBefore(page.firstID) && !page.lastID.sortsBefore($0.key)
         }
         return ItemTable(values: selected).items
     }

@@ -36,7 +36,7 @@ private final class LaggingStore: MailboxStorage {
     }
 
     private static func set(_ id: [UInt8], to body: [UInt8]?, in items: inout [PagedItems.Item]) {
-        let offset = items.prefixCount { $0.id.lexicographicallyPrecedes(id) }
+        let offset = items.prefixCount { $0.id.sortsBefore(id) }
         if offset < items.count, items[offset].id == id { items.remove(at: offset) }
         if let body { items.insert((id, body), at: offset) }
     }
@@ -44,7 +44,7 @@ private final class LaggingStore: MailboxStorage {
     func page(from first: [UInt8], limit: Int, in space: ItemSpace) -> [PagedItems.Item] {
         state.withLock { state in
             let items = state.items[space] ?? []
-            let page = items[items.prefixCount { $0.id.lexicographicallyPrecedes(first) }...].prefix(limit)
+            let page = items[items.prefixCount { $0.id.sortsBefore(first) }...].prefix(limit)
             state.readCount += page.count
             return Array(page)
         }

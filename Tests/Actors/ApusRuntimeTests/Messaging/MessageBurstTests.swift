@@ -104,7 +104,7 @@ struct MessageBurstTests {
         /// Waits until each message is received or reported, and checks what the stations have received.
         func expectArrival(at targets: [String]) async throws {
             let sentCount = bursts.last?.burst.numbers.upperBound ?? 0
-            try await nodes.runUntil("sent equals received plus reported") {
+            try await nodes.runUntil("sent equals received plus reported", roundsMax: 2_500) {
                 // Counting costs more than the stations' work, so let several minutes pass between counts.
                 for _ in 0..<8 {
                     nodes.clock.advance(by: .seconds(61))

@@ -111,9 +111,10 @@ final class TwoNodes: Sendable {
         return output.text
     }
 
-    /// Advances the simulation until the condition holds. Throws after 20,000 rounds.
-    func runUntil(_ what: String, _ condition: () async throws -> Bool) async throws {
-        for _ in 0..<20_000 {
+    /// Advances the simulation until the condition holds. Throws after `roundsMax` rounds.
+    func runUntil(_ what: String, roundsMax: Int = 20_000, _ condition: () async throws -> Bool) async throws
+    {
+        for _ in 0..<roundsMax {
             if try await condition() { return }
             await advanceSimulation()
         }

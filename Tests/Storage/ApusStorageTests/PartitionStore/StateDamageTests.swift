@@ -53,9 +53,7 @@ import Testing
         }
     }
 
-    @Test(
-        "Damage to any file of a stopped node causes no wrong read, and an examination finds it (D100)",
-        .systemTier)
+    @Test("Damage to any file of a stopped node causes no wrong read, and an examination finds it (D100)")
     func damageWhileStoppedCausesNoWrongRead() throws {
         try forEachCase(in: "") { file, damage, comment in
             try damage()
