@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <stdatomic.h>
+#include <stdint.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
@@ -51,11 +52,22 @@ ssize_t pread64(int file, void *buffer, size_t count, off64_t offset) {
     return pread(file, buffer, count, offset);
 }
 
+/// Counts the cached pages of a range with cachestat(2). Returns -1 before Linux 6.5.
+static long cached_page_count(int file, off_t offset, size_t count) {
+    enum { cachestat_call = 451 };
+    uint64_t range[2] = {(uint64_t)offset, count};
+    struct { uint64_t cached, dirty, writeback, evicted, recently_evicted; } pages;
+    return syscall(cachestat_call, file, range, &pages, 0L) == 0 ? (long)pages.cached : -1;
+}
+
 /// Whether a range of a file has a page that is not in the page cache. It starts no read.
 static int has_uncached_page(int file, off_t offset, size_t count) {
     long page_bytes = sysconf(_SC_PAGESIZE);
     off_t start = offset - offset % page_bytes;
     size_t length = (size_t)(offset - start) + count;
+    long cached_count = cached_page_count(file, start, length);
+    if (cached_count >= 0) return (size_t)(cached_count * page_bytes) < length;
+    // A mapping costs more than the read that it examines, which lowers the results for cold data.
     char *pages = mmap(NULL, length, PROT_READ, MAP_SHARED, file, start);
     if (pages == MAP_FAILED) return 0;
     unsigned char state = 1;

@@ -48,8 +48,9 @@ struct Customers: Codable {
     let count: Int
     let stateBytes: Int
 
-    /// The number of actors that one measurement wakes. It is small, so that most of the data stays uncached.
-    var sampleCount: Int { min(4_000, max(Self.concurrency, count / 10)) }
+    /// The number of actors that one measurement wakes. Most of the data must stay uncached, but the
+    /// measurement must last long enough to include hibernation and several rounds of the applier.
+    var sampleCount: Int { min(15_000, max(Self.concurrency, count / 10)) }
 
     /// Returns a customer's address. The order of the keys is unrelated to the order of creation.
     static func address(_ number: Int) throws -> ActorAddress {
