@@ -1,6 +1,6 @@
 import Apus
 
-/// The kinds with which `apus-load` and the long tests verify a cluster, and the examples.
+/// The examples, and the kinds with which `apus-load` and the long tests verify a cluster.
 package struct LoadTestRegistry: Registry {
     // A registry cannot contain another registry, so this one repeats the kinds of `ExampleRegistry`.
     let onboarding: Onboarding
