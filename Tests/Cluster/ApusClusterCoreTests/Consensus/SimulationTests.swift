@@ -23,7 +23,7 @@ struct SimulationTests {
             return
         }
         var tally = Simulation.Tally()
-        for seed in 1...(Self.setting("APUS_RAFT_SEEDS") ?? TestTier.choose(quick: 20, system: 120)) {
+        for seed in 1...(Self.setting("APUS_RAFT_SEEDS") ?? TestTier.choose(quick: 60, system: 120)) {
             let result = Simulation.run(seed: seed)
             tally.add(result.tally)
             guard let first = result.violations.first else { continue }
