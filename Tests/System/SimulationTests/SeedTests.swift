@@ -48,7 +48,7 @@ import Testing
 
     @Test("A failing plan shrinks to the faults that matter")
     func aFailingPlanShrinksToTheFaultsThatMatter() throws {
-        var failing = try #require(firstFailure(without: "R15", seeds: 288..<1_200))
+        var failing = try #require(firstFailure(without: "R15", seeds: 135..<1_000))
         let all = try #require(violation(of: failing)).faults
         let smallest = Simulation.shrink(failing)
         let kept = try #require(smallest.keptFaults)
