@@ -1,4 +1,5 @@
 import ApusBase
+import ApusRuntime
 import ApusStorage
 
 /// Fills a stopped node's store with copies of its first customer. The records pass through the journal and
@@ -17,6 +18,7 @@ struct CustomerCopier {
     static func fill(_ directory: String, to count: Int) async throws {
         var configuration = StoreConfiguration(directory: directory)
         configuration.emptiesLogsOnClose = true
+        configuration.threadPool = .readers
         let store = try PartitionStore.open(configuration)
         store.start(onDurable: { [weak store] in store?.commit($0) }, onFailure: { Bench.log("\($0)") })
         var numbers = [[Int]](repeating: [], count: configuration.partitionCount)
