@@ -67,7 +67,7 @@ public enum ApusNode {
         let configuration = try await options.loadConfiguration(logger: logger)
         try checkPausedKinds(configuration.settings.pausedKinds, of: registry)
         // Install the handlers before the node starts, so that an early signal is not lost.
-        let signals = StopSignals()
+        let signals = StopSignals { printError($0) }
         let data = "data in \(configuration.dataDirectory)"
         let (port, securePort, stop) = try await start(registry, configuration, logger)
         let address = ListenAddress(host: configuration.host, port: port).meshAddress

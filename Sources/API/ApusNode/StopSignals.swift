@@ -16,7 +16,11 @@ final class StopSignals: @unchecked Sendable {
     /// the shutdown timeouts, and is below the 45 seconds that the deployment files allow.
     private static let stopSecondsMax: UInt32 = 40
 
-    init() {
+    /// How long before the deadline the exit is announced, so that the line can still be written.
+    private static let warningSeconds: UInt32 = 2
+
+    /// - Parameter warn: Receives an explanation shortly before a stop misses its deadline.
+    init(warn: @escaping @Sendable (String) -> Void) {
         // Use a private serial queue, which gets a thread even if user code blocks the global pool.
         let queue = DispatchQueue(label: "apus-signals")
         let (stream, continuation) = AsyncStream<String>.makeStream(bufferingPolicy: .bufferingNewest(2))
@@ -30,7 +34,15 @@ final class StopSignals: @unchecked Sendable {
                 count += 1
                 if count > 1 { _exit(130) }
                 continuation.yield(name)
-                apus_process_set_deadline(Self.stopSecondsMax + StepAttempt.longestHandoverDelaySeconds)
+                let seconds: UInt32 = Self.stopSecondsMax + StepAttempt.longestHandoverDelaySeconds
+                apus_process_set_deadline(seconds)
+                queue.asyncAfter(deadline: .now() + .seconds(Int(seconds - Self.warningSeconds))) {
+                    warn(
+                        """
+                        the stop is about to exceed its limit of \(seconds) s, which ends the process; \
+                        check for a slow disk or a blocked thread
+                        """)
+                }
                 DispatchQueue(label: "apus-deadline").async { apus_process_await_deadline() }
             }
             source.resume()

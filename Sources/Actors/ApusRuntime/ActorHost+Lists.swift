@@ -3,6 +3,7 @@ import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore
 import Logging
+import Synchronization
 
 /// Paginated listing of a node's actors.
 extension ActorHost {
@@ -82,7 +83,10 @@ extension ActorHost {
                     texts.append(known)
                 } else {
                     let partition = ring.partition(of: address)
-                    texts.append(try store.listing(of: address, in: partition, fields: fields))
+                    let text: Payload? = try await readStore(of: partition) { [store] in
+                        try store.listing(of: address, in: partition, fields: fields)
+                    }
+                    texts.append(text)
                 }
             } catch { throw listingError(error) }
             bytes += texts[texts.count - 1]?.bytes.count ?? 0
@@ -90,7 +94,23 @@ extension ActorHost {
         return texts
     }
 
+    /// Calls `read`, on a reader if it needs the disk. Otherwise a few lists on a stalled disk would block
+    /// every task of the process, including health checks and metrics.
+    private func readStore<Value: Sendable>(
+        of partition: PartitionID, _ read: @escaping @Sendable () throws -> Value
+    ) async throws -> Value {
+        let shard: Shard = shard(of: partition)
+        guard store is any StoreOnDisk, shard.settings.steppedSeed == nil else { return try read() }
+        if let cached = CachedReads.attempt({ Result(catching: read) }) { return try cached.get() }
+        if isStopRequested.load(ordering: .relaxed) { throw ActorError.stopping }
+        return try await withCheckedThrowingContinuation { continuation in
+            let job: ReaderPool.Job = { continuation.resume(with: Result(catching: read)) }
+            ReaderPool.shared.run(job, for: shard) {}
+        }
+    }
+
     func listingError(_ error: any Error) -> ActorError {
+        if let error = error as? ActorError { return error }
         logger.error("cannot list actors: \(error)")
         return .hostFailure(error)
     }
@@ -101,7 +121,7 @@ extension ActorHost {
     /// is read again only if it may have more addresses within the first `count`.
     private func storedAddresses(
         in partitions: [PartitionID], kind: String?, count: Int, after: ActorAddress?
-    ) async throws(StoreError) -> [ActorAddress] {
+    ) async throws -> [ActorAddress] {
         let share = min(count, 2 * count / max(1, partitions.count) + 2)
         var found: [ActorAddress] = []
         /// The partitions that may have more actors, each with the last address read from it.
@@ -109,7 +129,9 @@ extension ActorHost {
         while !read.isEmpty {
             var next: [(partition: PartitionID, last: ActorAddress?)] = []
             for (partition, last) in read {
-                let page = try store.actorHeaders(in: partition, kind: kind, limit: share, after: last)
+                let page: [StoredActor] = try await readStore(of: partition) { [store] in
+                    try store.actorHeaders(in: partition, kind: kind, limit: share, after: last)
+                }
                 // Skip the tombstones of destroyed actors.
                 found += page.filter { !$0.isTombstone }.map(\.address)
                 if page.count == share { next.append((partition, page.last?.address)) }

@@ -6,8 +6,11 @@ import ApusWorkflowCore
 extension ActorHost {
     package func metrics() async -> [NodeMetric] {
         let now = shards[0].time.clock.reading().wall
-        return await countMetrics() + delayMetrics() + flowControlMetrics()
-            + runCounts.metrics(of: servedPartitions(), in: store, kinds: shards[0].kinds, at: now)
+        let inMemory: [NodeMetric] = await countMetrics() + delayMetrics() + flowControlMetrics()
+        let readLag: Duration = .microseconds(ReadMonitor.longestWaitMicros(of: shards))
+        let stored: [NodeMetric] = await runCounts.metrics(
+            of: servedPartitions(), in: store, kinds: shards[0].kinds, at: now, readLag: readLag)
+        return inMemory + ReadMonitor.metrics(of: shards) + stored
     }
 
     private func delayMetrics() async -> [NodeMetric] {

@@ -31,6 +31,8 @@ package final class ActorHost: ActorService {
     private let timeZonePollTask: Task<Void, any Error>?
     private let memoryMonitorTask: Task<Void, any Error>?
     private let clockMonitorTask: Task<Void, any Error>?
+    private let readMonitorTask: Task<Void, any Error>?
+    let isStopRequested: Atomic<Bool> = Atomic(false)
     private let startedAt: Timestamp
     private let stepStopTimeout: Duration
     private let requestedStopDelay = Mutex(Duration.zero)
@@ -49,7 +51,8 @@ package final class ActorHost: ActorService {
         if settings.tunesAllocator { apus_allocator_configure(settings.retainedBytesMax) }
         apus_traps_allow_handlers(settings.handlesTraps)
         var settings = settings
-        if clock.isRealTime, settings.steppedSeed == nil { settings.followRealTime(of: clock) }
+        let isRealTime: Bool = clock.isRealTime && settings.steppedSeed == nil
+        if isRealTime { settings.followRealTime(of: clock) }
         let clock = settings.adoptingClock ?? clock
         let definitions = Dictionary(kinds.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
         self.store = store
@@ -76,6 +79,7 @@ package final class ActorHost: ActorService {
         timeZonePollTask = clock.isRealTime ? ScheduleReview.poll(scheduleReviews) : nil
         memoryMonitorTask = MemoryMonitor.start(shards, settings: settings, logger: logger)
         clockMonitorTask = settings.adoptingClock?.monitor(shards, logger: logger)
+        readMonitorTask = isRealTime ? ReadMonitor.start(shards, logger: logger) : nil
         for (shard, review) in zip(shards, scheduleReviews) {
             shard.courier.sendBatch = { [weak self] batch, done in
                 guard let self else { return done(.unavailable) }
@@ -117,6 +121,7 @@ package final class ActorHost: ActorService {
         stateUpdates?.finish()
         memoryMonitorTask?.cancel()
         clockMonitorTask?.cancel()
+        readMonitorTask?.cancel()
     }
 
     private static func start(_ shards: [Shard]) {
@@ -295,6 +300,7 @@ package final class ActorHost: ActorService {
     /// Stops gracefully: waits for running steps (`HostSettings.stepStopTimeout`), records the status of
     /// every run, waits for the last commits, and closes the store. No accepted work is lost (A7).
     package func stop() async throws {
+        isStopRequested.store(true, ordering: .relaxed)
         backfillRequests?.finish()
         stateUpdates?.finish()
         await endSteps(within: stepStopTimeout)

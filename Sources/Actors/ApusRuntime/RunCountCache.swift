@@ -40,21 +40,27 @@ actor RunCountCache {
 
     /// A result is cached for this multiple of the time it took to compute, which bounds CPU usage.
     private static let cacheDurationFactor = 50
-    /// If the previous refresh took at least this long, a metrics request returns cached values instead of
-    /// waiting.
+    /// Keeps one refresh on a stalled disk from freezing the values for hours.
+    private static let cacheDurationMax: Duration = .seconds(600)
+    /// How long after the start of a refresh requests may wait for it: half of Prometheus's default timeout.
+    private static let refreshWaitMax: Duration = .seconds(5)
+    /// If the previous refresh or a pending read has taken this long, a metrics request returns cached values
+    /// instead of waiting.
     private static let waitLimit = Duration.seconds(1)
 
     private var countsByPartition: [PartitionID: PartitionCounts] = [:]
     private var lastRefreshDuration = Duration.zero
     private var validUntil = ContinuousClock.now
-    private var refreshTask: Task<Void, Never>?
+    /// Exists during a refresh. It finishes with the refresh, or after `refreshWaitMax`.
+    private var refreshWait: Task<Void, any Error>?
 
     func metrics(
         of partitions: [PartitionID], in store: any HostStore, kinds: [String: any ActorKindDefinition],
-        at now: Timestamp
+        at now: Timestamp, readLag: Duration
     ) async -> [NodeMetric] {
-        if refreshTask == nil, validUntil <= .now {
-            refreshTask = Task { [known = countsByPartition] in
+        if refreshWait == nil, validUntil <= .now {
+            refreshWait = Task { try await Task.sleep(for: Self.refreshWaitMax) }
+            Task { [known = countsByPartition] in
                 let began = ContinuousClock.now
                 let found = try? await Thread.run(name: "apus-census") {
                     // Skip unreadable partitions. Requests to their actors report the error.
@@ -64,11 +70,12 @@ actor RunCountCache {
                 }
                 countsByPartition = found ?? [:]
                 lastRefreshDuration = .now - began
-                validUntil = .now + lastRefreshDuration * Self.cacheDurationFactor
-                refreshTask = nil
+                validUntil = .now + min(lastRefreshDuration * Self.cacheDurationFactor, Self.cacheDurationMax)
+                refreshWait?.cancel()
+                refreshWait = nil
             }
         }
-        if lastRefreshDuration < Self.waitLimit { await refreshTask?.value }
+        if max(lastRefreshDuration, readLag) < Self.waitLimit { _ = await refreshWait?.result }
         return gauges(at: now.rawValue)
     }
 

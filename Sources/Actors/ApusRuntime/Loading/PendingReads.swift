@@ -10,6 +10,8 @@ final class PendingReads: Sendable {
     /// The start times, in microseconds of `RunningClock`, oldest first.
     private let startTimes: Mutex<[UInt64]> = Mutex([])
 
+    var count: Int { startTimes.withLock { $0.count } }
+
     func add(startedAt time: UInt64) { startTimes.withLock { $0.append(time) } }
 
     func remove(startedAt time: UInt64) {
@@ -20,8 +22,13 @@ final class PendingReads: Sendable {
 
     /// Whether a prefetch, or a read by the shard's user code, has exceeded `stalledMicros`.
     func isStalled(on executor: ShardExecutor) -> Bool {
-        if executor.pendingReadMicros > Self.stalledMicros { return true }
-        guard let oldest = startTimes.withLock({ $0.first }) else { return false }
-        return executor.runningClock.micros > oldest + Self.stalledMicros
+        longestWaitMicros(on: executor) > Self.stalledMicros
+    }
+
+    /// Returns the age of the oldest unfinished prefetch or read by user code; 0 if there is none.
+    func longestWaitMicros(on executor: ShardExecutor) -> UInt64 {
+        guard let oldest = startTimes.withLock({ $0.first }) else { return executor.pendingReadMicros }
+        let now: UInt64 = executor.runningClock.micros
+        return max(executor.pendingReadMicros, now - min(now, oldest))
     }
 }

@@ -41,7 +41,7 @@ extension ActorHost: ActorSearching {
                 }
                 return found
             }
-        } catch { throw error as? ActorError ?? listingError(error) }
+        } catch { throw listingError(error) }
         var result = try await page(of: found.page.positions, search)
         result.count = found.counter?.count ?? 0
         result.groups = found.counter?.groups ?? [:]

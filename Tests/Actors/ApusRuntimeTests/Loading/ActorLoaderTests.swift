@@ -179,9 +179,17 @@ struct ActorLoaderTests {
         try cold.write(1, to: 0)
         cold.runUntilIdle()
         #expect(cold.node.host.healthProblem == nil)
+        let shards: [Shard] = cold.node.host.shards
+        var monitor = ReadMonitor()
+        #expect(monitor.check(shards) == nil)
         cold.advance(seconds: 31)
         #expect(cold.node.host.healthProblem?.is(.nodeStandstill) == true)
+        #expect(monitor.check(shards)?.hasSuffix("blocked for 31 s; check the disk") == true)
+        #expect(monitor.check(shards) == nil)
+        #expect(ReadMonitor.metrics(of: shards).map(\.value) == [1, 31])
         cold.completeAllReads()
+        #expect(monitor.check(shards)?.hasSuffix("no longer blocked") == true)
+        #expect(ReadMonitor.metrics(of: shards).map(\.value) == [0, 0])
         #expect(cold.node.host.healthProblem == nil)
     }
 }

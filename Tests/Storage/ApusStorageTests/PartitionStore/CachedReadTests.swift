@@ -59,6 +59,20 @@ import Testing
         #expect(try node.store.prefetchActor(at: address("A", "b"), in: partition) == nil)
     }
 
+    @Test("D232: waiting for an isolated query advances the caller's read clock")
+    func isolatedReadAdvancesClock() throws {
+        final class NoPages: PageSource {
+            func pageCount() -> UInt32 { 0 }
+            func readPage(_ page: UInt32, into bytes: UnsafeMutableRawBufferPointer) -> Bool { false }
+        }
+        let database = ActorDatabase(source: NoPages(), limits: DatabaseLimits())
+        defer { database.close() }
+        let earlierMicros: UInt64 = ReadClock.current.micros
+        for _ in 0..<20 { _ = try database.readIsolated("SELECT 1") }
+        #expect(ReadClock.current.micros > earlierMicros)
+        #expect(ReadClock.current.pendingMicros == 0)
+    }
+
     @Test("D232: a statement's timeout excludes the waits for stored pages")
     func deadlineExcludesReads() {
         apus_read_clock_start()

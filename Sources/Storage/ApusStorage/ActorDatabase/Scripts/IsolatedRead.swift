@@ -1,13 +1,14 @@
 import ApusBase
 import CApusVFS
 import Foundation
+import Synchronization
 
 /// Runs a read-only script on its own thread and connection.
 ///
 /// SQLite cannot interrupt a single function call, such as `instr` on large values. When a read times out, it
 /// loses access to the pages and finishes in the background, and the actor continues.
 ///
-/// `@unchecked Sendable`: `lock` protects all mutable state.
+/// `@unchecked Sendable`: `lock` protects all mutable state that is not atomic.
 final class IsolatedRead: PageSource, @unchecked Sendable {
     /// The maximum number of concurrent reads in the process, including timed-out reads that are still
     /// running.
@@ -22,7 +23,7 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
     private var pages: CapturedPages?
     private var threadID: Int64?
     /// How long the worker has waited for stored pages, which extends its deadline (D232).
-    private var readMicros: UInt64 = 0
+    private let readMicros: Atomic<UInt64> = Atomic(0)
     private var outcome: Result<DatabaseDocuments.Result, DatabaseError>?
 
     init(of pages: CapturedPages) { self.pages = pages }
@@ -49,10 +50,7 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
         worker.name = "apus-sql-read"
         worker.stackSize = 8 << 20
         worker.start()
-        let deadline = RunningClock.shared.deadline(after: time + Self.gracePeriod)
-        while finishSignal.wait(timeout: .now() + 0.05) == .timedOut,
-            !RunningClock.shared.hasReached(deadline + lock.withLock { readMicros })
-        {}
+        waitForWorker(until: RunningClock.shared.deadline(after: time + Self.gracePeriod))
         let result = lock.withLock {
             pages = nil
             if let threadID { apus_thread_lower_priority(threadID) }
@@ -62,6 +60,25 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
             throw DatabaseError(.limit, "the statement timed out after \(time)", statement: sql.text)
         }
         return try result.get()
+    }
+
+    /// Waits with the caller's `ReadClock` running, because the watchdog cannot see the worker's clock. The
+    /// deadline bounds the time that the worker spends computing.
+    private func waitForWorker(until deadline: UInt64) {
+        apus_read_clock_start()
+        defer { apus_read_clock_stop() }
+        var earlierMicros: UInt64 = 0
+        while finishSignal.wait(timeout: .now() + 0.05) == .timedOut {
+            let isReading: Bool = !lock.try()
+            if !isReading { lock.unlock() }
+            let micros: UInt64 = readMicros.load(ordering: .relaxed)
+            if isReading, micros == earlierMicros { continue }
+            if !isReading, RunningClock.shared.hasReached(deadline + micros) { return }
+            // Begin a new wait, so that the health check does not take many reads for one stalled read.
+            earlierMicros = micros
+            apus_read_clock_stop()
+            apus_read_clock_start()
+        }
     }
 
     private func read(
@@ -83,7 +100,7 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
     private func withPages<Value>(_ body: (CapturedPages) throws -> Value) throws -> Value {
         try lock.withLock {
             guard let pages else { throw DatabaseError(.ended, "the query was abandoned") }
-            defer { readMicros = ReadClock.current.micros }
+            defer { readMicros.store(ReadClock.current.micros, ordering: .relaxed) }
             return try body(pages)
         }
     }
