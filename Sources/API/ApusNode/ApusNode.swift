@@ -66,6 +66,13 @@ public enum ApusNode {
         if NIOSingletons.singletonsEnabledSuggestion { _ = MultiThreadedEventLoopGroup.singleton }
         let configuration = try await options.loadConfiguration(logger: logger)
         try checkPausedKinds(configuration.settings.pausedKinds, of: registry)
+        let sharedLoopCount: Int =
+            NIOSingletons.singletonsEnabledSuggestion ? NIOSingletons.groupLoopCountSuggestion : 0
+        let threads = RequiredThreads(
+            shardCount: configuration.settings.shards,
+            eventLoopCount: configuration.gateway.threadCount + sharedLoopCount,
+            isMember: configuration.cluster != nil)
+        try threads.reserve(logger: logger)
         // Install the handlers before the node starts, so that an early signal is not lost.
         let signals = StopSignals { printError($0) }
         let data = "data in \(configuration.dataDirectory)"

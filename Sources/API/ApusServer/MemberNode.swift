@@ -37,6 +37,7 @@ package final class MemberNode: Sendable {
         var configuration: NodeConfiguration
         var cluster: ClusterConfiguration
         var kinds: [any ActorKindDefinition]
+        var files: FileBudget
         var logger: Logger
         var printLine: @Sendable (String) -> Void
         var onFailure: @Sendable (NodeFailure) -> Void
@@ -89,6 +90,9 @@ package final class MemberNode: Sendable {
         let kinds = try RegistryReader.kinds(of: registry)
         for diagnostic in NearMisses.warnings(in: registry, kinds: kinds) { logger.warning("\(diagnostic)") }
         let configuration = try await configuration.withAuditLog(logger).withMCPTools(of: kinds, in: registry)
+        let files = try FileBudget.ofProcess(
+            wantedStores: StoreConfiguration(directory: configuration.dataDirectory).openStateStoresMax,
+            gateway: configuration.gateway, logger: logger)
         let directory = try MemberDirectory.open(configuration.dataDirectory)
         let service = DeferredActorService(directory.membership == nil ? .notMember : .startingInCluster)
         func profile(_ port: Int) -> NodeProfile {
@@ -103,14 +107,15 @@ package final class MemberNode: Sendable {
         let gateway = try await ClientGateway.start(
             service: service, cluster: administrator, access: access, backups: backups,
             host: configuration.host,
-            port: configuration.port, configuration: try configuration.gatewayConfiguration(kinds, logger),
+            port: configuration.port,
+            configuration: try configuration.gatewayConfiguration(kinds, files, logger),
             logger: logger)
         administrator.advertise(clientAddress: profile(gateway.port).clientAddress)
         let node = MemberNode(
             administrator: administrator, gateway: gateway, service: service, access: access,
             backups: backups,
             settings: Settings(
-                configuration: configuration, cluster: cluster, kinds: kinds, logger: logger,
+                configuration: configuration, cluster: cluster, kinds: kinds, files: files, logger: logger,
                 printLine: announce,
                 onFailure: onFailure))
         node.phase.withLock { phase in
@@ -168,8 +173,9 @@ package final class MemberNode: Sendable {
         let host = settings.configuration.settings
         storage.memoryBytes = host.memoryBytesMax ?? host.memory.limitBytes
         storage.raiseOpenStoreLimit(
-            spareFiles: OpenFiles.raiseLimit() - settings.configuration.gateway.connectionsMax,
+            spareFiles: settings.files.limit - settings.configuration.gateway.connectionsMax,
             memoryBytes: storage.memoryBytes)
+        storage.openStateStoresMax = min(storage.openStateStoresMax, settings.files.storesMax)
         storage.threadPool = .readers
         storage.emptiesLogsOnClose = settings.configuration.ownsProcess
         storage.mayRequestRestart = settings.configuration.ownsProcess

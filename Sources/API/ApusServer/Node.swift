@@ -85,9 +85,10 @@ extension NodeConfiguration {
     /// Returns the gateway settings after adding the allowed hosts and the API documents, webhooks, aliases
     /// and authorization hooks of `kinds`.
     func gatewayConfiguration(
-        _ kinds: [any ActorKindDefinition], _ logger: Logger
+        _ kinds: [any ActorKindDefinition], _ files: FileBudget, _ logger: Logger
     ) throws -> GatewayConfiguration {
         var gateway = gateway.withAPIDocuments(of: kinds)
+        gateway.connectionsMax = files.connectionsMax
         gateway.deployBaseline = DeployBaseline(kinds)
         let webhooks = try WebhookRoute.all(of: kinds, logger: logger)
         gateway.webhooks = { webhooks }
@@ -166,6 +167,9 @@ package final class Node: Sendable {
         for diagnostic in NearMisses.warnings(in: registry, kinds: kinds) { logger.warning("\(diagnostic)") }
         let configuration = try await configuration.withAuditLog(logger).withMCPTools(of: kinds, in: registry)
         var storage = StoreConfiguration(directory: configuration.dataDirectory)
+        let files = try FileBudget.ofProcess(
+            wantedStores: storage.partitionCount, gateway: configuration.gateway, logger: logger)
+        storage.openStateStoresMax = min(storage.openStateStoresMax, files.storesMax)
         storage.spinsBeforeSleep = configuration.settings.usesBusyPolling
         storage.formatVersion = configuration.formatVersion
         storage.memoryBytes = configuration.settings.memoryBytesMax ?? .max
@@ -212,7 +216,7 @@ package final class Node: Sendable {
             let gateway = try await ClientGateway.start(
                 service: host, access: access, backups: backups, host: configuration.host,
                 port: configuration.port,
-                configuration: try configuration.gatewayConfiguration(kinds, logger), logger: logger)
+                configuration: try configuration.gatewayConfiguration(kinds, files, logger), logger: logger)
             backup?.start { (access.table, nil, nil) }
             return Node(
                 host: host, gateway: gateway, store: store, backup: backup, configuration: configuration)

@@ -55,8 +55,7 @@ package final class ClientGateway: Sendable {
         host: String, port: Int,
         configuration: GatewayConfiguration = .init(), logger: Logger
     ) async throws -> ClientGateway {
-        // Cap client connections so that 512 file descriptors remain for the node's own use.
-        let limit = max(64, OpenFiles.raiseLimit() - 512)
+        let limit = OpenFiles.raiseLimit()
         let connections = ConnectionRegistry(limit: min(configuration.connectionsMax, limit))
         let group = MultiThreadedEventLoopGroup(numberOfThreads: max(1, configuration.threadCount))
         var inboxes: [ObjectIdentifier: LoopWorkQueue] = [:]

@@ -81,7 +81,7 @@ enum Thread {
     static func start(name: String, stackBytes: Int? = nil, _ body: @escaping @Sendable () -> Void) {
         let result = create(name: name, stackBytes: stackBytes, body)
         // Crash, because the host cannot work without threads. No acknowledged data is lost.
-        precondition(result == 0, "cannot create a thread: error \(result)")
+        precondition(result == 0, "cannot create a thread: error \(result); check `ulimit -u` and `pids.max`")
     }
 
     /// Like `start`, but returns false if the system cannot create another thread.

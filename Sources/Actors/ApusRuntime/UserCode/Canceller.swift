@@ -12,13 +12,16 @@ final class Canceller: Sendable {
     private struct Queue: Sendable {
         var tasks = Deque<Task<Void, Never>>()
         var idleThreads: [Parker] = []
-        var threadCount = 0
+        var threadCount: Int = 1
         /// The `apus_actor_thread` addresses of the threads that are cancelling a task.
         var busyThreads: Set<UInt> = []
     }
 
     private let queue = Mutex(Queue())
-    private static let threadsMax = 32
+    private static let threadsMax: Int = min(32, max(2, ThreadBudget.shared.limit / 4))
+
+    /// Starts the first thread, so that no cancellation depends on a new one.
+    private init() { Thread.start(name: "apus-cancel") { [self] in run() } }
 
     func cancel(_ task: Task<Void, Never>) {
         let (idle, isNew) = queue.withLock { queue -> (Parker?, Bool) in
@@ -29,7 +32,9 @@ final class Canceller: Sendable {
             return (nil, true)
         }
         idle?.unpark()
-        if isNew { Thread.start(name: "apus-cancel") { [self] in run() } }
+        guard isNew else { return }
+        let isStarted = Thread.startIfPossible(name: "apus-cancel") { [self] in run() }
+        if !isStarted { queue.withLock { $0.threadCount -= 1 } }
     }
 
     private func run() {

@@ -30,8 +30,9 @@ final class ShardWatchdog: Sendable {
         }
         if apus_traps_install() { apus_traps_monitor() }
         guard mustStart else { return }
-        // Create the queue now, before memory can be corrupted or a thread's priority can be lowered.
+        // Create these now, before memory can be corrupted or a thread's priority can be lowered.
         _ = LogQueue.shared
+        _ = Canceller.shared
         Thread.start(name: "apus-watch") { [self] in run() }
     }
 

@@ -32,7 +32,10 @@ final class SpareThreads: Sendable {
     /// may the replacement of a trapped thread, whose share is about to be released.
     func start(name: String, replacesTrappedThread: Bool, _ body: @escaping @Sendable () -> Void) -> Bool {
         let isFirst = startedCount.add(1, ordering: .relaxed).oldValue == 0
-        let isStarted = budget.startThread(name: name, mayExceedLimit: isFirst || replacesTrappedThread, body)
+        let isStarted =
+            replacesTrappedThread
+            ? budget.startReplacement(name: name, body)
+            : budget.startThread(name: name, mayExceedLimit: isFirst, body)
         if !isStarted { startedCount.subtract(1, ordering: .relaxed) }
         return isStarted
     }

@@ -6,19 +6,28 @@ final class ThreadBudget: Sendable {
     static let shared: ThreadBudget = ThreadBudget(systemLimit: systemLimit)
     /// The budget if the system's limit is high.
     static let threadsMax: Int = 1_024
+    /// The threads that are allowed at any limit, so that traps and timeouts can still be isolated.
+    static let roomMin: Int = 2
 
-    let limit: Int
+    let systemLimit: Int
+    /// The number of threads that fit beside the `RequiredThreads`.
+    private let room: Atomic<Int> = Atomic(.max)
     private let usedCount: Atomic<Int> = Atomic(0)
 
-    /// Creates a budget that leaves half of the system's limit to the node's other threads and to libraries.
-    init(systemLimit: Int) { limit = min(Self.threadsMax, systemLimit / 2) }
+    init(systemLimit: Int) { self.systemLimit = systemLimit }
 
-    /// The lower of the thread limits of the process's cgroup and of its user.
+    /// The budget, which leaves at least half of the system's limit to other threads.
+    var limit: Int { min(Self.threadsMax, systemLimit / 2, room.load(ordering: .relaxed)) }
+
+    /// Keeps `count` threads of the system's limit out of the budget.
+    func reserve(_ count: Int) { room.store(max(Self.roomMin, systemLimit - count), ordering: .relaxed) }
+
+    /// The lower of the thread limits of the process's cgroup and of its user. Root has no user limit.
     private static var systemLimit: Int {
         let cgroupLimit = ProcessMemory().threadLimit
         #if canImport(Glibc)
         var userLimit = rlimit()
-        if getrlimit(__rlimit_resource_t(__RLIMIT_NPROC.rawValue), &userLimit) == 0 {
+        if getuid() != 0, getrlimit(__rlimit_resource_t(__RLIMIT_NPROC.rawValue), &userLimit) == 0 {
             return min(cgroupLimit, Int(clamping: userLimit.rlim_cur))
         }
         #endif
@@ -26,12 +35,20 @@ final class ThreadBudget: Sendable {
     }
 
     /// Starts a thread, unless the budget is used up or the system refuses.
-    /// - Parameter mayExceedLimit: whether to start the thread even if the budget is used up.
+    /// - Parameter mayExceedLimit: whether the thread may exceed the budget, if unreserved room remains.
     /// - Returns: whether the thread was started.
     func startThread(name: String, mayExceedLimit: Bool, _ body: @escaping @Sendable () -> Void) -> Bool {
-        let isWithinLimit = usedCount.add(1, ordering: .relaxed).newValue <= limit
-        let isStarted = (isWithinLimit || mayExceedLimit) && Thread.startIfPossible(name: name, body)
+        let countMax: Int = mayExceedLimit ? room.load(ordering: .relaxed) : limit
+        let isAllowed = usedCount.add(1, ordering: .relaxed).newValue <= countMax
+        let isStarted = isAllowed && Thread.startIfPossible(name: name, body)
         if !isStarted { release() }
+        return isStarted
+    }
+
+    /// Starts the replacement of a trapped thread. It may use reserved room, because its shard needs it.
+    func startReplacement(name: String, _ body: @escaping @Sendable () -> Void) -> Bool {
+        let isStarted = Thread.startIfPossible(name: name, body)
+        if isStarted { usedCount.add(1, ordering: .relaxed) }
         return isStarted
     }
 
