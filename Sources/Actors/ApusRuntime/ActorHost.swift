@@ -51,8 +51,7 @@ package final class ActorHost: ActorService {
         if settings.tunesAllocator { apus_allocator_configure(settings.retainedBytesMax) }
         apus_traps_allow_handlers(settings.handlesTraps)
         var settings = settings
-        let isRealTime: Bool = clock.isRealTime && settings.steppedSeed == nil
-        if isRealTime { settings.followRealTime(of: clock) }
+        if clock.isRealTime, settings.steppedSeed == nil { settings.followRealTime(of: clock) }
         let clock = settings.adoptingClock ?? clock
         let definitions = Dictionary(kinds.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
         self.store = store
@@ -79,7 +78,7 @@ package final class ActorHost: ActorService {
         timeZonePollTask = clock.isRealTime ? ScheduleReview.poll(scheduleReviews) : nil
         memoryMonitorTask = MemoryMonitor.start(shards, settings: settings, logger: logger)
         clockMonitorTask = settings.adoptingClock?.monitor(shards, logger: logger)
-        readMonitorTask = isRealTime ? ReadMonitor.start(shards, logger: logger) : nil
+        readMonitorTask = settings.adoptingClock == nil ? nil : ReadMonitor.start(shards, logger: logger)
         for (shard, review) in zip(shards, scheduleReviews) {
             shard.courier.sendBatch = { [weak self] batch, done in
                 guard let self else { return done(.unavailable) }

@@ -75,7 +75,8 @@ actor RunCountCache {
                 refreshWait = nil
             }
         }
-        if max(lastRefreshDuration, readLag) < Self.waitLimit { _ = await refreshWait?.result }
+        let lagLimit: Duration = countsByPartition.isEmpty ? Self.refreshWaitMax : Self.waitLimit
+        if lastRefreshDuration < Self.waitLimit, readLag < lagLimit { _ = await refreshWait?.result }
         return gauges(at: now.rawValue)
     }
 
