@@ -61,9 +61,6 @@ public enum ApusNode {
     private static func serve(_ registry: some Registry, _ options: NodeOptions) async throws {
         apus_process_buffer_lines()
         let logger = options.general.makeLogger()
-        // Start the threads of HTTP calls now. They would inherit the low priority of an abandoned thread
-        // that makes the first call (D57).
-        if NIOSingletons.singletonsEnabledSuggestion { _ = MultiThreadedEventLoopGroup.singleton }
         let configuration = try await options.loadConfiguration(logger: logger)
         try checkPausedKinds(configuration.settings.pausedKinds, of: registry)
         let sharedLoopCount: Int =
@@ -73,6 +70,9 @@ public enum ApusNode {
             eventLoopCount: configuration.gateway.threadCount + sharedLoopCount,
             isMember: configuration.cluster != nil)
         try threads.reserve(logger: logger)
+        // Start the threads of HTTP calls now. They would inherit the low priority of an abandoned thread
+        // that makes the first call (D57).
+        if NIOSingletons.singletonsEnabledSuggestion { _ = MultiThreadedEventLoopGroup.singleton }
         // Install the handlers before the node starts, so that an early signal is not lost.
         let signals = StopSignals { printError($0) }
         let data = "data in \(configuration.dataDirectory)"

@@ -12,6 +12,7 @@ struct FileBudget: Sendable {
 
     let limit: Int
     /// The files for the journal, event loops, peers, outgoing calls, and stores that are about to be closed.
+    /// Nothing confines outgoing calls or user code to it.
     let reserve: Int
     let isReserveReduced: Bool
     let connectionsMax: Int
@@ -36,7 +37,12 @@ struct FileBudget: Sendable {
             limit: OpenFiles.raiseLimit(),
             eventLoopCount: gateway.threadCount + ProcessInfo.processInfo.activeProcessorCount,
             wantedStores: wantedStores, wantedConnections: gateway.connectionsMax)
-        if budget.isReserveReduced { logger.warning("\(advice(for: budget.limit))") }
+        if budget.isReserveReduced {
+            logger.warning("\(advice(for: budget.limit))")
+        } else if budget.storesMax < wantedStores {
+            let shares: String = "\(budget.storesMax) open stores and \(budget.connectionsMax) connections"
+            logger.notice("the limit of \(budget.limit) open files allows only \(shares)")
+        }
         return budget
     }
 

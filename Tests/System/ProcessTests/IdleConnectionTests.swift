@@ -10,7 +10,7 @@ extension ProcessTests {
 
         @Test("A71: ten thousand idle connections do not affect other clients")
         func tenThousandIdleConnections() async throws {
-            guard OpenFileLimit.raise(to: Self.connectionCount + 1_000) else {
+            guard OpenFileLimit.raise(to: Self.connectionCount + 2_000) else {
                 return print("no ten thousand connections here: the system allows fewer open files")
             }
             try await ProcessFixture.with { fixture in

@@ -13,12 +13,15 @@ final class Canceller: Sendable {
         var tasks = Deque<Task<Void, Never>>()
         var idleThreads: [Parker] = []
         var threadCount: Int = 1
+        var trappedCount: Int = 0
         /// The `apus_actor_thread` addresses of the threads that are cancelling a task.
         var busyThreads: Set<UInt> = []
     }
 
     private let queue = Mutex(Queue())
-    private static let threadsMax: Int = min(32, max(2, ThreadBudget.shared.limit / 4))
+    private static let threadsMax: Int = 32
+    /// The maximum number of threads that have not trapped.
+    private static let liveThreadsMax: Int = min(threadsMax, max(2, ThreadBudget.shared.limit / 4))
 
     /// Starts the first thread, so that no cancellation depends on a new one.
     private init() { Thread.start(name: "apus-cancel") { [self] in run() } }
@@ -27,7 +30,8 @@ final class Canceller: Sendable {
         let (idle, isNew) = queue.withLock { queue -> (Parker?, Bool) in
             queue.tasks.append(task)
             if let idle = queue.idleThreads.popLast() { return (idle, false) }
-            guard queue.threadCount < Self.threadsMax else { return (nil, false) }
+            let countMax: Int = min(Self.threadsMax, Self.liveThreadsMax + queue.trappedCount)
+            guard queue.threadCount < countMax else { return (nil, false) }
             queue.threadCount += 1
             return (nil, true)
         }
@@ -72,6 +76,7 @@ final class Canceller: Sendable {
             }
             .filter { apus_thread_has_trapped($0) }
             for thread in trapped { queue.busyThreads.remove(UInt(bitPattern: thread)) }
+            queue.trappedCount += trapped.count
             return trapped.map { Trap(of: $0) }
         }
     }

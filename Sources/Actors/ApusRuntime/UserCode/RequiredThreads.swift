@@ -25,7 +25,7 @@ package struct RequiredThreads {
         let advisedLimit: Int = reservedCount + ThreadBudget.roomMin
         let advice: String = """
             the limit of \(budget.systemLimit) threads is too low; raise `ulimit -u` or `pids.max` to at \
-            least \(advisedLimit), or lower --shards and --client-threads
+            least \(advisedLimit), or lower --shards, --client-threads or NIO_SINGLETON_GROUP_LOOP_COUNT
             """
         guard budget.systemLimit >= startupCount else { throw SetupError(advice) }
         if budget.systemLimit < advisedLimit { logger.warning("\(advice)") }
