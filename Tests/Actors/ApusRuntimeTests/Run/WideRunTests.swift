@@ -178,7 +178,7 @@ struct WideRunTests {
                 "approval",
                 Branch("earlier") { branch in
                     for item in 0..<12 {
-                        if item == 6 { probe.onReplay.withLock { $0.take() }?() }
+                        if item >= 6 { probe.onReplay.withLock { $0.take() }?() }
                         _ = try await branch.step("load-\(item)") { String(repeating: "x", count: 300_000) }
                     }
                     return try await branch.next("wait", from: \.many).body
@@ -198,7 +198,8 @@ struct WideRunTests {
             probe.onReplay.withLock {
                 $0 = {
                     node.clock.advance(by: .milliseconds(10))
-                    node.host.submit(later) { _ in }
+                    // The shard reads its clock once in each round, so send after the next yield.
+                    probe.onReplay.withLock { $0 = { node.host.submit(later) { _ in } } }
                 }
             }
             try await node.send("lab", "a", "many", "1")
