@@ -96,6 +96,7 @@ struct FuzzTests {
         "ApusActorCore/Mailbox/RequestFingerprint": "DeduplicationEntry",
         "ApusStorage/PartitionStore/Formats/RetentionItem": "RetentionItem",
         "ApusRuntime/Exits/ExitLedger": "ExitLedger",
+        "ApusRuntime/Live/Tombstone": "DeduplicationEntry",
         "ApusRuntime/Admission/SplitRecord": "StagedPart",
         "ApusBase/Blobs/BlobRecord": "BlobRecord",
         "ApusBase/Blobs/Base64": "BlobRecord",
