@@ -38,7 +38,7 @@ extension RunCore {
         assert(waits.stepCount == steps.count { waits[$0.key] != nil })
         assert(forks.activeBranchCount == forks.all.values.reduce(1) { $0 + $1.runningCount - 1 })
         assert(history.crashedBranches == Set(history.branches.filter { $0.value.crashCount > 0 }.keys))
-        let nodes: [Node] = steps.map(\.value.scope) + waits.all.map(\.value.node) + forks.all.keys
+        let nodes: [Node] = steps.map(\.value.scope) + waits.all.map(\.value.node) + Array(forks.all.keys)
         assert(nodes.allSatisfy(history.isOpen), "a closed branch has no operations")
     }
 }
