@@ -18,7 +18,19 @@ enum MisnamedGroups {
         ]
         let typeName = String(reflecting: type)
         let hasSymbols = !TypeMember.protocols(of: typeName).isEmpty
+        let module = String(typeName.prefix { $0 != "." })
+        let symbols: [String] = hasSymbols ? ProgramSymbols.all(near: typeName, in: module) : []
+        let descriptor = "protocol conformance descriptor for"
+        let conformance = "\(descriptor) \(typeName) : Apus.DurableActor in "
+        let conformingModule = symbols.first { $0.hasPrefix(conformance) }?.dropFirst(conformance.count)
+        /// Finds a group in the module that makes an imported type an actor, where `nestedType` cannot.
+        func isGroupInExtension(_ name: String) -> Bool {
+            guard let conformingModule else { return false }
+            let group = "(extension in \(conformingModule)):\(typeName).\(name)"
+            return symbols.contains("\(descriptor) \(group) : Apus.Declarations in \(conformingModule)")
+        }
         func isGroup(_ name: String) -> Bool {
+            if isGroupInExtension(name) { return true }
             // The symbol table rules out a name much faster than a lookup does.
             if hasSymbols, TypeMember.protocols(of: "\(typeName).\(name)").isEmpty { return false }
             return nestedType(name, in: type) is any Declarations.Type
