@@ -34,8 +34,9 @@ extension Turn {
         scheduleNumber += 1
         func generateName() -> String {
             let actionName = (try? call.name.get()) ?? ""
-            // The counter restarts in each activation, and two activations can have the same time.
-            let suffix = String(UInt64.random(in: .min ... .max), radix: 36)
+            // The counter restarts in each activation, and two activations can have the same time. The
+            // message number distinguishes them, because each one starts it from the log position.
+            let suffix = String(instance.queues.mailbox.lastNumber, radix: 36)
             return "\(actionName.prefix(bytes: 64))@\(now.rawValue)-\(scheduleNumber)-\(suffix)"
         }
         let chosen = name ?? generateName()

@@ -57,8 +57,10 @@ final class ActorParts {
         try body(retention)
     }
 
-    func restore(_ host: any PartHost) throws {
+    func restore(_ host: any TurnHost) throws {
         try visit { try $0.restore(host) }
+        // Generated schedule names contain the last number, so it must advance even without messages.
+        queues.reserveNumbers(host)
         refreshTimes()
     }
 

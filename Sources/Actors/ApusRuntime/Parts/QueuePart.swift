@@ -106,6 +106,11 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 
     // MARK: Adding
 
+    /// Skips the message numbers that the log's records so far may have used.
+    func reserveNumbers(_ host: any TurnHost) {
+        mailbox.reserve(through: QueuedMessage.lastNumber(at: host.logPosition))
+    }
+
     /// Adds a message to the mailbox and returns it. Returns nil if the queue is full.
     /// - Parameter identity: The sending request, whose idempotency key distinguishes messages with equal
     ///   bodies.
@@ -117,7 +122,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         if case .key(let idempotencyKey) = identity { key = idempotencyKey }
         if host.admission.version < .v3 { key = nil }
         let now = host.now
-        mailbox.reserve(through: QueuedMessage.lastNumber(at: host.logPosition))
+        reserveNumbers(host)
         return mailbox.enqueue(
             message.body, to: message.queue, capacity: message.rules.capacity, at: now.rawValue,
             requester: requester, visibleAt: message.delay > .zero ? (now + message.delay).rawValue : 0,

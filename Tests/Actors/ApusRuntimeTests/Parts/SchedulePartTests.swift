@@ -86,6 +86,22 @@ struct SchedulePartTests {
         #expect(schedules.table.isEmpty)
     }
 
+    @Test("The same history generates the same distinct schedule names")
+    func generatedNamesAreReproducible() throws {
+        func generateNames() throws -> [String] {
+            var host = try FakeHost(Workshops())
+            for _ in 0..<4 {
+                host.result(of: "planOnce")
+                host.result(of: "planOnce")
+                host = try host.reactivated()
+            }
+            return host.parts.schedules.table.schedules.values.map(\.name).sorted()
+        }
+        let names: [String] = try generateNames()
+        #expect(names.count == 8)
+        #expect(try generateNames() == names)
+    }
+
     @Test("Unnamed schedules of two activations at the same time both fire")
     func unnamedSchedulesDoNotReplaceEachOther() throws {
         host.result(of: "planOnce")
