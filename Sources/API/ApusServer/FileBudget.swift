@@ -1,5 +1,6 @@
 import ApusBase
 import ApusGateway
+import ApusStorage
 import Foundation
 import Logging
 
@@ -17,6 +18,8 @@ struct FileBudget: Sendable {
     let isReserveReduced: Bool
     let connectionsMax: Int
     let storesMax: Int
+    /// The files beyond all wanted connections; negative if those do not fit.
+    private let spareFiles: Int
 
     /// If both demands cannot be met, stores and connections may each use half of the available files.
     init(limit: Int, eventLoopCount: Int, wantedStores: Int, wantedConnections: Int) throws(SetupError) {
@@ -29,6 +32,16 @@ struct FileBudget: Sendable {
         let storeFiles: Int = min(wantedStores * Self.filesPerStore, available / 2)
         connectionsMax = min(wantedConnections, available - storeFiles)
         storesMax = (available - connectionsMax) / Self.filesPerStore
+        spareFiles = limit - wantedConnections
+    }
+
+    /// Sets how many state stores stay open. A cluster member can have thousands, so it also uses spare files
+    /// as far as `storage.memoryBytes` allows.
+    func limitOpenStores(of storage: inout StoreConfiguration) {
+        if storage.memberIdentity != nil {
+            storage.raiseOpenStoreLimit(spareFiles: spareFiles, memoryBytes: storage.memoryBytes)
+        }
+        storage.openStateStoresMax = min(storage.openStateStoresMax, storesMax)
     }
 
     /// Raises the process's limit as far as possible, and divides it.

@@ -172,10 +172,7 @@ package final class MemberNode: Sendable {
         if let limit = settings.cluster.journalBytesMax { storage.journalBytesMax = limit }
         let host = settings.configuration.settings
         storage.memoryBytes = host.memoryBytesMax ?? host.memory.limitBytes
-        storage.raiseOpenStoreLimit(
-            spareFiles: settings.files.limit - settings.configuration.gateway.connectionsMax,
-            memoryBytes: storage.memoryBytes)
-        storage.openStateStoresMax = min(storage.openStateStoresMax, settings.files.storesMax)
+        settings.files.limitOpenStores(of: &storage)
         storage.threadPool = .readers
         storage.emptiesLogsOnClose = settings.configuration.ownsProcess
         storage.mayRequestRestart = settings.configuration.ownsProcess

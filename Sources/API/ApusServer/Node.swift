@@ -169,7 +169,7 @@ package final class Node: Sendable {
         var storage = StoreConfiguration(directory: configuration.dataDirectory)
         let files = try FileBudget.ofProcess(
             wantedStores: storage.partitionCount, gateway: configuration.gateway, logger: logger)
-        storage.openStateStoresMax = min(storage.openStateStoresMax, files.storesMax)
+        files.limitOpenStores(of: &storage)
         storage.spinsBeforeSleep = configuration.settings.usesBusyPolling
         storage.formatVersion = configuration.formatVersion
         storage.memoryBytes = configuration.settings.memoryBytesMax ?? .max

@@ -55,8 +55,9 @@ package final class ClientGateway: Sendable {
         host: String, port: Int,
         configuration: GatewayConfiguration = .init(), logger: Logger
     ) async throws -> ClientGateway {
-        let limit = OpenFiles.raiseLimit()
-        let connections = ConnectionRegistry(limit: min(configuration.connectionsMax, limit))
+        // A node has already raised and divided the limit, but the gateway of a test has no file budget.
+        _ = OpenFiles.raiseLimit()
+        let connections = ConnectionRegistry(limit: configuration.connectionsMax)
         let group = MultiThreadedEventLoopGroup(numberOfThreads: max(1, configuration.threadCount))
         var inboxes: [ObjectIdentifier: LoopWorkQueue] = [:]
         for loop in group.makeIterator() { inboxes[ObjectIdentifier(loop)] = LoopWorkQueue(loop: loop) }
