@@ -408,18 +408,15 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         )
     }
 
-    /// Whether a dead-letter queue accepts more messages. Only a default one is bounded, because it uses
-    /// space that the program has not asked for.
+    /// Whether a dead-letter queue accepts more messages.
     func canKeepDeadLetters(in queue: String, _ host: any PartHost) -> Bool {
-        if host.kind.queues[queue] != nil { return true }
-        return host.admission.version >= .v7 && mailbox.byteCount(in: queue) < host.backlogBytesMax
+        causeOfDeletion(insteadOfKeepingIn: queue, host) == nil
     }
 
     private func deadLetter(
         _ messages: [TakenMessage], in queue: String, _ host: any TurnHost
     ) -> [TurnOperation] {
-        guard canKeepDeadLetters(in: queue, host) else {
-            let cause = causeOfDeletion(insteadOfKeepingIn: queue, host)
+        if let cause = causeOfDeletion(insteadOfKeepingIn: queue, host) {
             for message in messages {
                 host.logger.warning(
                     """
@@ -441,10 +438,14 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         }
     }
 
-    /// Explains why `canKeepDeadLetters` is false.
-    private func causeOfDeletion(insteadOfKeepingIn queue: String, _ host: any PartHost) -> String {
+    /// Returns why a dead-letter queue rejects messages, or nil if it accepts them. Only a default one is
+    /// bounded, because it uses space that the program has not asked for.
+    private func causeOfDeletion(insteadOfKeepingIn queue: String, _ host: any PartHost) -> String? {
+        if host.kind.queues[queue] != nil { return nil }
         guard host.admission.version >= .v7 else { return "queue \"\(queue)\" needs format version 7" }
-        if mailbox.byteCount(in: queue) < host.settings.queueBacklogBytesMax {
+        let bytes: Int = mailbox.byteCount(in: queue)
+        if bytes < host.backlogBytesMax { return nil }
+        if bytes < host.settings.queueBacklogBytesMax {
             return "queue \"\(queue)\" is full while disk space is low"
         }
         return "queue \"\(queue)\" is full (--max-queue-size)"
