@@ -105,7 +105,8 @@ extension ActorHost {
         let shard: Shard = shard(of: partition)
         guard store is any StoreOnDisk, shard.settings.steppedSeed == nil else { return try read() }
         if let cached = CachedReads.attempt({ Result(catching: read) }) { return try cached.get() }
-        // Leave readers for loading actors, however many lists are waiting.
+        // Leave readers for loading actors, however many lists are waiting. `BackgroundReads` would use one
+        // for each shard, make lists wait behind sweeps, and never complete on a stopped shard.
         let share: Int = max(1, ReaderPool.shared.threadsMax / 4)
         while true {
             if isStopRequested.load(ordering: .relaxed) { throw ActorError.stopping }

@@ -51,18 +51,14 @@ package final class ActorHost: ActorService {
         if settings.tunesAllocator { apus_allocator_configure(settings.retainedBytesMax) }
         apus_traps_allow_handlers(settings.handlesTraps)
         var settings = settings
-        if clock.isRealTime, settings.steppedSeed == nil { settings.followRealTime(of: clock) }
+        let runsInRealTime: Bool = clock.isRealTime && settings.steppedSeed == nil
+        if runsInRealTime { settings.followRealTime(of: clock) }
         let clock = settings.adoptingClock ?? clock
         let definitions = Dictionary(kinds.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
         self.store = store
         self.logger = logger
         self.definitions = definitions
-        for kind in kinds {
-            kind.skippedHooks.setHandler { [audit = settings.replayAudit] warning in
-                logger.error("\(warning)")
-                audit?(warning)
-            }
-        }
+        Self.reportSkippedHooks(of: kinds, settings: settings, logger: logger)
         startedAt = clock.reading().wall
         stepStopTimeout = settings.stepStopTimeout
         let shards = (0..<settings.shards).map {
@@ -78,7 +74,7 @@ package final class ActorHost: ActorService {
         timeZonePollTask = clock.isRealTime ? ScheduleReview.poll(scheduleReviews) : nil
         memoryMonitorTask = MemoryMonitor.start(shards, settings: settings, logger: logger)
         clockMonitorTask = settings.adoptingClock?.monitor(shards, logger: logger)
-        readMonitorTask = settings.adoptingClock == nil ? nil : ReadMonitor.start(shards, logger: logger)
+        readMonitorTask = runsInRealTime ? ReadMonitor.start(shards, logger: logger) : nil
         for (shard, review) in zip(shards, scheduleReviews) {
             shard.courier.sendBatch = { [weak self] batch, done in
                 guard let self else { return done(.unavailable) }
@@ -121,6 +117,17 @@ package final class ActorHost: ActorService {
         memoryMonitorTask?.cancel()
         clockMonitorTask?.cancel()
         readMonitorTask?.cancel()
+    }
+
+    private static func reportSkippedHooks(
+        of kinds: [any ActorKindDefinition], settings: HostSettings, logger: Logger
+    ) {
+        for kind in kinds {
+            kind.skippedHooks.setHandler { [audit = settings.replayAudit] warning in
+                logger.error("\(warning)")
+                audit?(warning)
+            }
+        }
     }
 
     private static func start(_ shards: [Shard]) {
