@@ -5,17 +5,16 @@ import ApusBase
 /// A replica cannot tell which of its last records were committed. Normally the owner has all of those (R1),
 /// but an owner that skipped a member may have been restored from an old disk.
 package struct MissedLogCheck: Hashable, Sendable {
-    /// The probe number of `message`. Earlier releases ignore that message.
-    static let probe: UInt64 = Replica.logCheckProbe + 2
-
     /// The epoch that began without all responses.
     var epoch: Epoch
     /// The end of the owner's log before that epoch.
     var end: LogPosition
     var lastEpoch: EpochStart?
 
-    package var message: ReplicaMessage {
-        .mismatch(epoch: epoch, probe: Self.probe, end: end, epochs: lastEpoch.map { [$0] } ?? [])
+    package init(epoch: Epoch, end: LogPosition, lastEpoch: EpochStart?) {
+        self.epoch = epoch
+        self.end = end
+        self.lastEpoch = lastEpoch
     }
 
     private var logEnd: (Epoch, LogPosition) { (lastEpoch?.epoch ?? Epoch(rawValue: 0), end) }

@@ -89,7 +89,7 @@ extension Replica {
 
     /// Call this before any message that can make a peer truncate or replace its log.
     func sendMissedLogCheck(to node: NodeID, _ effects: inout [ReplicaEffect]) {
-        if let missedLogCheck { effects.append(.send(missedLogCheck.message, to: node)) }
+        if let missedLogCheck { effects.append(.send(.missedLogCheck(missedLogCheck), to: node)) }
     }
 
     /// Asks the other in-sync replicas where their logs end, once the new epoch is durable on this node

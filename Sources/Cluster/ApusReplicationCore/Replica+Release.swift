@@ -10,14 +10,10 @@ import ApusBase
 /// The owner can lack commits after a forced promotion, or if its disk was restored and its log check timed
 /// out. It therefore describes its log, and a copy that is ahead of that log is set aside (R212).
 extension Replica {
-    /// The probe number of `logDescription`. Earlier releases ignore that message.
-    static let ownerLogProbe: UInt64 = logCheckProbe + 1
-
     /// The message in which the owner describes its log.
     package var logDescription: ReplicaMessage {
         let epochs = Array(log.epochs.suffix(SnapshotHeader.epochsMax))
-        return .mismatch(
-            epoch: promisedEpoch, probe: Self.ownerLogProbe, end: log.end.position, epochs: epochs)
+        return .ownerLog(epoch: promisedEpoch, LogOutline(end: log.end.position, epochs: epochs))
     }
 
     /// Returns whether the owner provably has a record, or nil if it has not described its log.

@@ -339,11 +339,9 @@ package struct Replica: Sendable {
         case .acknowledged(let epoch, let position):
             guard epoch == owner?.epoch else { return }
             handleAck(position, from: sender, now, &effects)
-        case .mismatch(let epoch, Self.ownerLogProbe, let end, let epochs):
-            if epoch == promisedEpoch { ownerLog = LogOutline(end: end, epochs: epochs) }
-        case .mismatch(let epoch, MissedLogCheck.probe, let end, let epochs):
-            let missed = MissedLogCheck(epoch: epoch, end: end, lastEpoch: epochs.last)
-            missedLogCheck = missed.merged(with: missedLogCheck)
+        case .ownerLog(let epoch, let outline):
+            if epoch == promisedEpoch { ownerLog = outline }
+        case .missedLogCheck(let missed): missedLogCheck = missed.merged(with: missedLogCheck)
         case .mismatch(let epoch, let probe, let end, let epochs):
             guard epoch == owner?.epoch else { return }
             guard !isCheckingLogs else { return receiveLogEnd(end, epochs, from: sender, now, &effects) }

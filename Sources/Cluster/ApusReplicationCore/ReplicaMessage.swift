@@ -7,9 +7,12 @@ package enum ReplicaMessage: Hashable, Sendable {
     /// The sender's log matches the owner's and is synced up to `position` (R6).
     case acknowledged(epoch: Epoch, position: LogPosition)
     /// The sender's log does not contain `Append.previous`. `end` and `epochs` (in ascending order) describe
-    /// the sender's log, so that the owner can find where the two logs diverge. The owner describes its
-    /// own log in the same form to a replica that is about to discard its copy (R212).
+    /// the sender's log, so that the owner can find where the two logs diverge.
     case mismatch(epoch: Epoch, probe: UInt64, end: LogPosition, epochs: [EpochStart])
+    /// The owner's log, for a replica that is about to discard its copy or to take over (R211, R212).
+    case ownerLog(epoch: Epoch, LogOutline)
+    /// An owner has started an epoch without the log ends of all members (R270).
+    case missedLogCheck(MissedLogCheck)
     /// The sender's data is corrupt or conflicts with the owner's log, and needs a snapshot.
     case damaged(epoch: Epoch)
     /// The sender has adopted a higher epoch, so the receiver is no longer the owner.

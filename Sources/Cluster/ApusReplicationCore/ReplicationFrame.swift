@@ -55,6 +55,11 @@ package struct ReplicationFrame: Hashable, Sendable {
 }
 
 extension ReplicaMessage {
+    // Releases before 0.7 reject a whole frame with an unknown kind, but ignore a `mismatch` with an unknown
+    // probe number. These two messages use that encoding, so they also protect data during an upgrade.
+    private static let ownerLogProbe: UInt64 = Replica.logCheckProbe + 1
+    private static let missedLogCheckProbe: UInt64 = Replica.logCheckProbe + 2
+
     /// The approximate encoded size of the message's records, including their length prefixes.
     var recordBytes: Int {
         guard case .append(let append) = self else { return 0 }
@@ -81,6 +86,13 @@ extension ReplicaMessage {
             writer.varint(probe)
             writer.varint(end.rawValue)
             EpochStart.write(epochs, to: &writer)
+        case .ownerLog(let epoch, let log):
+            Self.mismatch(epoch: epoch, probe: Self.ownerLogProbe, end: log.end, epochs: log.epochs)
+                .write(to: &writer)
+        case .missedLogCheck(let check):
+            let epochs: [EpochStart] = check.lastEpoch.map { [$0] } ?? []
+            Self.mismatch(epoch: check.epoch, probe: Self.missedLogCheckProbe, end: check.end, epochs: epochs)
+                .write(to: &writer)
         case .damaged(let epoch):
             writer.byte(4)
             writer.varint(epoch.rawValue)
@@ -108,7 +120,12 @@ extension ReplicaMessage {
             let probe = try reader.varint()
             let end = try reader.position()
             let epochs = try EpochStart.readList(&reader, limit: 4_096)
-            return .mismatch(epoch: epoch, probe: probe, end: end, epochs: epochs)
+            switch probe {
+            case ownerLogProbe: return .ownerLog(epoch: epoch, LogOutline(end: end, epochs: epochs))
+            case missedLogCheckProbe:
+                return .missedLogCheck(MissedLogCheck(epoch: epoch, end: end, lastEpoch: epochs.last))
+            default: return .mismatch(epoch: epoch, probe: probe, end: end, epochs: epochs)
+            }
         case 4: return .damaged(epoch: try reader.epoch())
         case 5:
             let epoch = try reader.epoch()

@@ -58,6 +58,23 @@ import Testing
         #expect(try ReplicationFrame.decode(golden) == frame)
     }
 
+    @Test("The messages that describe an owner's log use a kind that every release decodes")
+    func logDescriptionsUseReleasedKind() throws {
+        let epoch = Epoch(rawValue: 2)
+        let end = LogPosition(rawValue: 5)
+        let start = EpochStart(epoch: Epoch(rawValue: 1), first: LogPosition(rawValue: 4))
+        let messagesByProbeByte: [UInt8: ReplicaMessage] = [
+            129: .ownerLog(epoch: epoch, LogOutline(end: end, epochs: [start])),
+            130: .missedLogCheck(MissedLogCheck(epoch: epoch, end: end, lastEpoch: start)),
+        ]
+        for (byte, message) in messagesByProbeByte {
+            let frame = ReplicationFrame([.init(partition: PartitionID(7), message: message)])
+            let golden: [UInt8] = [1, 1, 7, 3, 2, byte, 128, 128, 128, 128, 128, 128, 128, 64, 5, 1, 1, 4]
+            #expect(frame.encoded() == golden)
+            #expect(try ReplicationFrame.decode(golden) == frame)
+        }
+    }
+
     @Test("Every truncation is an error")
     func everyTruncationIsAnError() throws {
         let bytes = try Self.sample().encoded()

@@ -30,6 +30,8 @@ extension FuzzTarget {
                 Append(epoch: epoch, probe: 4, previous: previous, committed: .zero, records: records)),
             .acknowledged(epoch: epoch, position: LogPosition(rawValue: 1 << 40)),
             .mismatch(epoch: epoch, probe: 1, end: LogPosition(rawValue: 2_000), epochs: starts),
+            .ownerLog(epoch: epoch, LogOutline(end: LogPosition(rawValue: 2_000), epochs: starts)),
+            .missedLogCheck(MissedLogCheck(epoch: epoch, end: previous.position, lastEpoch: starts.first)),
             .damaged(epoch: epoch), .rejected(epoch: epoch, promised: Epoch(rawValue: 300)),
             .confirm(epoch: epoch, round: 1), .confirmed(epoch: epoch, round: .max),
         ]

@@ -52,7 +52,7 @@ package struct ReplicaRelease: Sendable {
                 replica.servingEpoch == epoch
             else { continue }
             if let missed = replica.missedLogCheck {
-                groups.append(.init(partition: group.partition, message: missed.message))
+                groups.append(.init(partition: group.partition, message: .missedLogCheck(missed)))
             }
             groups.append(.init(partition: group.partition, message: replica.logDescription))
             if replica.mayRelease(node, in: epoch) { groups.append(group) }
@@ -66,7 +66,7 @@ package struct ReplicaRelease: Sendable {
     ) {
         for group in response.groups {
             switch group.message {
-            case .mismatch:
+            case .ownerLog, .missedLogCheck:
                 process.handle(.received(group.message, from: owner), of: group.partition, now: now)
             case .confirm(let epoch, round): process.handle(.released(epoch), of: group.partition, now: now)
             default: break
