@@ -74,7 +74,8 @@ final class MemberEnvironment: ReplicaEnvironment {
         logger.critical(
             """
             the local replica of partition \(partition.rawValue) is corrupt (\(reason)); waiting for a \
-            snapshot
+            snapshot; if the partition stays unavailable, start the nodes that are down, and as a last \
+            resort stop all nodes and run `apus cluster recover` with all their data directories
             """)
     }
 

@@ -65,7 +65,8 @@ extension ClusterDocument {
         let names: String = affected.keys.sorted().map { "node \($0.rawValue)" }.joined(separator: ", ")
         let advice: String = """
             data is damaged on \(names); a partition is rebuilt if it has an intact replica; otherwise start \
-            the nodes that are down, and as a last resort stop all nodes and run `apus cluster recover`
+            the nodes that are down, and as a last resort stop all nodes and run `apus cluster recover` \
+            with all their data directories
             """
         message = message.map { "\(advice); \($0)" } ?? advice
     }
