@@ -4,9 +4,18 @@ import Foundation
 /// The checksums that checkpoints have written to a state store's pages. The verifying VFS maintains them,
 /// and rejects an outdated page, which a disk returns after it has dropped a write (D270).
 ///
-/// The ledger is saved at a graceful stop and after damage. The saved file is deleted before the next
-/// checkpoint. Without it, the ledger starts empty and accepts every page.
+/// The ledger is saved at a graceful stop, after damage, and when the scan finds its store idle. The saved
+/// file is deleted before the next checkpoint. Without it, the ledger starts empty and accepts every page.
 package final class PageLedger {
+    /// A reason why a ledger does not cover its state store.
+    package enum Gap: Hashable, Sendable {
+        /// The store was opened with checkpointed pages, but without a usable ledger.
+        case missing
+        /// The store is larger than `coveredBytesMax`.
+        case outgrown
+    }
+
+    package static let coveredBytesMax: Int = Int(apus_ledger_count_max) * RawPages.pageBytes
     /// The offset of the `meta` table's only page.
     private static let stampOffset: Int = 2 * RawPages.pageBytes
 
@@ -30,6 +39,8 @@ package final class PageLedger {
         entries.deallocate()
     }
 
+    var isEmpty: Bool { entries.pointee.count == 0 }
+
     /// Returns false if a checkpoint has written other contents to this page, counted from 1.
     func accepts(_ page: [UInt8], number: Int) -> Bool {
         apus_ledger_accepts(entries, UInt32(clamping: number - 1), RawPages.claimedChecksum(of: page))
@@ -38,7 +49,7 @@ package final class PageLedger {
     /// Saves the ledger of a closed state store, unless no checkpoint has followed the last save.
     func save(beside store: String) throws(StoreError) {
         let path: String = Self.path(beside: store)
-        guard entries.pointee.count > 0, !StoreFile.exists(path) else { return }
+        guard !isEmpty, !StoreFile.exists(path) else { return }
         let checksums = UnsafeBufferPointer(
             start: entries.pointee.checksums, count: Int(entries.pointee.count))
         let saved = SavedLedger(stamp: try Self.stamp(of: store), checksums: Array(checksums))

@@ -74,7 +74,7 @@ extension StateStore {
             if pages.lowerBound == 0 {
                 // Reopen an idle file to verify its write-ahead log. Checkpoints verify that of a busy one.
                 let position: LogPosition? = contents.file?.appliedEnd.position
-                if position == contents.scannedPosition { close(&contents) }
+                if position == contents.scannedPosition { closeAndSaveLedger(&contents) }
                 contents.scannedPosition = position
             }
             do throws(StoreError) {
@@ -109,6 +109,9 @@ extension StateStore {
         let checkpointed: LogPosition? = StateFile.checkpointedPosition(at: path)
         let file: StateFile? = try ensureOpen(&contents)
         try file?.verifyLog(continues: checkpointed)
+        if file?.hasChecksums == true, checkpointed != .zero, contents.ledger.isEmpty {
+            sharedUsage.damage.recordLedgerGap(.missing, in: partition)
+        }
         return file
     }
 
