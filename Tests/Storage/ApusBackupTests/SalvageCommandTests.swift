@@ -34,6 +34,11 @@ struct SalvageCommandTests {
 
         try StoreFile.replace(old + "/lanes/0/witness", with: Array("damaged".utf8))
         try await run("salvage", old, "--data", directory + "/new")
+        await #expect(throws: ExitCode.self) {
+            try await run(
+                "salvage", directory + "/new", "--data", directory + "/again", "--backup",
+                directory + "/recovered", "--accept-data-loss")
+        }
         try await Notebook.serve(directory + "/new") { client in
             for key in keys {
                 let text: String = try await client.note(key).read()

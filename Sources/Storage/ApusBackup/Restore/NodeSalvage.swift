@@ -57,13 +57,18 @@ package struct NodeSalvage {
             throw OperatorFailure.ended(
                 "\(directory) belongs to a cluster member; start it, or use `apus cluster recover`")
         }
+        if identity == nil, try StagedBackup(directory: directory).origin() != nil {
+            throw OperatorFailure.ended(
+                "\(directory) is the unused result of a restore or a salvage; start a node on it")
+        }
         let own = identity.map { StagedBackup.Origin(cluster: $0.cluster, ring: $0.ring) }
         guard let backup else {
             if let own { return own }
             throw OperatorFailure.ended(
                 """
-                \(directory) has no readable identity file; check the path, or pass a restored backup of \
-                this node with --backup
+                \(directory) has no readable identity file, without whose hash seed no actor can be found; \
+                check the path, put back `identity` or `identity.copy` from a copy of any age, or pass a \
+                restored backup of this node with --backup
                 """)
         }
         guard let restored = try StagedBackup(directory: backup).origin() else {

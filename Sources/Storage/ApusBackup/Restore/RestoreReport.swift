@@ -30,7 +30,11 @@ package struct RestoreReport: Sendable {
     }
 
     static func phrase(_ partitions: [Int]) -> String {
-        (partitions.count == 1 ? "partition " : "partitions ")
-            + partitions.sorted().map(String.init).joined(separator: ", ")
+        let listedRunMax: Int = 8
+        let runs = RangeSet<Int>(partitions.map { $0..<$0 + 1 }).ranges
+        let names: [String] = runs.flatMap { run -> [String] in
+            run.count > listedRunMax ? ["\(run.lowerBound) to \(run.upperBound - 1)"] : run.map { "\($0)" }
+        }
+        return (partitions.count == 1 ? "partition " : "partitions ") + names.joined(separator: ", ")
     }
 }

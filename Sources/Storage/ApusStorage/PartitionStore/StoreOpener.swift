@@ -28,6 +28,7 @@ struct StoreOpener {
         try StoreFile.createDirectory(directory)
         let lock = if let lock { lock } else { try DirectoryLock(directory: directory) }
         let (identity, isNew) = try loadOrCreateIdentity()
+        try replaceLostPartitionsFolder(version: identity.markedVersion)
         let incoming = IncomingSnapshots(directory: directory + "/incoming", parts: partitionsPath)
         try incoming.removeIncompleteFiles()
         let spareBytes = DiskGauge(configuration).bytesAboveReserve(backlogBytes: 0)
@@ -86,6 +87,15 @@ struct StoreOpener {
                 queue: SnapshotQueue(isStepped: configuration.isStepped), pins: pins, incoming: incoming,
                 chunkBytes: configuration.snapshotChunkBytes, random: configuration.random),
             failureLatch: failureLatch, lock: lock, configuration: configuration, isNew: isNew)
+    }
+
+    /// From format version 6, the journal either rebuilds or reveals each missing state store (D102).
+    private func replaceLostPartitionsFolder(version: FormatVersion?) throws(StoreError) {
+        guard try !StoreFile.isPresent(partitionsPath) else { return }
+        guard let version, version >= .v6 else {
+            throw .damaged(what: partitionsPath, detail: "it is missing")
+        }
+        try StoreFile.createDirectory(partitionsPath)
     }
 
     /// Opens the existing state stores.

@@ -33,6 +33,12 @@ struct SalvageTests {
     ]
     private static let dataFiles: [String] = [stateStore, "lanes/0/journal.db", "lanes/0/journal.db-wal"]
 
+    private func key(in partition: Int, of ring: HashRing) throws -> String {
+        let keys: [String] = (0..<999).map { "k\($0)" }
+        let key: String? = keys.first { ring.partition(of: address("A", $0)) == PartitionID(partition) }
+        return try #require(key)
+    }
+
     private func flipping(_ offset: Int) -> ([UInt8]) -> [UInt8]? {
         { bytes in
             var bytes: [UInt8] = bytes
@@ -160,6 +166,48 @@ struct SalvageTests {
             fixture.expectIntactOrNamed(result, "\(name)")
             #expect(!result.contents.actors.isEmpty, "\(name)")
         }
+    }
+
+    @Test(
+        "D107: another partition's state store is never taken for the right one", arguments: 1...3,
+        [true, false])
+    func misplacedStoreIsNoticed(foreignWrites: Int, isTrimmed: Bool) throws {
+        let scratch = Scratch()
+        let node = try ModeledStore(scratch.subpath("data"))
+        let ring: HashRing = node.store.identity.ring
+        for (number, writes) in [2, foreignWrites].enumerated() {
+            for _ in 0..<writes { try node.write(key(in: number, of: ring), in: number) }
+        }
+        if isTrimmed { try node.turnOverJournal(rows: 16) }
+        let directory: String = scratch.copy("data", to: "copy")
+        scratch.copy("data/parts/0001", to: "copy/parts/0000")
+        var salvage = try DirectorySalvage(directory: directory, ring: ring, version: .current)
+        let losses = try salvage.salvage(PartitionID(0), into: scratch.subpath("0.db"), keepsDoubtful: true)
+        let actors = try SalvageFixture.contents(of: scratch.subpath("0.db")).actors
+        let expected: [ActorAddress] = isTrimmed ? [] : node.model[0].keys.map { address("A", $0) }
+        #expect(Array(actors.keys) == expected)
+        #expect(losses.isEmpty == !isTrimmed)
+    }
+
+    @Test("D107: one state store reveals an outdated journal for all partitions", arguments: [true, false])
+    func outdatedJournalIsReported(usesBackup: Bool) throws {
+        let scratch = Scratch()
+        let node = try ModeledStore(scratch.subpath("data"))
+        let ring: HashRing = node.store.identity.ring
+        for name in ["old", "new"] {
+            for number in 0..<2 { try node.write(key(in: number, of: ring), in: number) }
+            scratch.copy("data", to: name)
+        }
+        scratch.copy("new/parts/0001", to: "old/parts/0001")
+        try FileManager.default.removeItem(atPath: scratch.subpath("old/parts/0000"))
+        var salvage = try DirectorySalvage(directory: scratch.subpath("old"), ring: ring, version: .current)
+        let target: String = scratch.subpath("0.db")
+        let backup: String? = usesBackup ? scratch.subpath("new/" + Self.stateStore) : nil
+        let losses: PartitionLosses = try salvage.salvage(PartitionID(0), into: target, backup: backup)
+        #expect(Array(losses.actors.values) == [.stale])
+        let state: [UInt8]? = try SalvageFixture.contents(of: target).actors.values.first?.actor.state
+        let isNewest: Bool = state == node.model[0].values.first
+        #expect(isNewest == usesBackup)
     }
 
     @Test(

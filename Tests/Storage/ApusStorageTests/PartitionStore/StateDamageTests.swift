@@ -115,6 +115,14 @@ import Testing
         node.expectNoWrongRead("after the scan")
     }
 
+    @Test("A node that has lost the folder of all state stores starts, and reports the damage")
+    func lostPartitionsFolderIsDamage() throws {
+        try FileManager.default.removeItem(atPath: scratch.copy("intact", to: "data") + "/parts")
+        let node = try open()
+        #expect(node.store.damage.contains(idle))
+        node.expectNoWrongRead("without the folder")
+    }
+
     @Test("No flipped bit in the file header disables the checksums")
     func headerDamageIsFound() throws {
         for (offset, mask): (Int, UInt8) in [

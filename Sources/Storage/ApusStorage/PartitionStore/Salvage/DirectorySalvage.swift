@@ -5,21 +5,36 @@ import Foundation
 /// directory's lock.
 package struct DirectorySalvage {
     /// Problems that `PartitionLosses` does not describe.
-    package private(set) var warnings: [String]
+    package private(set) var warnings: [String] = []
     private let directory: String
+    private let ring: HashRing
     private let version: FormatVersion?
-    private let journal: SalvagedJournal
+    private var journal: SalvagedJournal
 
     /// Reads the journal.
     /// - Parameter version: the directory's format version, if it is known.
     package init(directory: String, ring: HashRing, version: FormatVersion?) throws {
         self.directory = directory
+        self.ring = ring
         self.version = version
         journal = try SalvagedJournal(directory: directory + "/lanes/0", partitionCount: ring.partitionCount)
+        if let number = journal.logs.indices.first(where: isStoreAheadOfJournal) {
+            journal.recordLoss("the journal is older than the state store of partition \(number)")
+        }
         warnings = journal.faults
         // From format version 6, the journal always mentions each partition that has data (D102).
         let mentionsAllPartitions: Bool = !journal.isTrimmed || version.map { $0 >= .v6 } == true
         if !mentionsAllPartitions { warnOfAbsentPartitions() }
+    }
+
+    /// Returns whether a state store proves that the journal has lost its last rows, which may have belonged
+    /// to any partition. `salvage` reports the errors of an unreadable store.
+    private func isStoreAheadOfJournal(_ number: Int) -> Bool {
+        let log: SalvagedLog = journal.logs[number]
+        guard log.isEndCertain, log.end > .zero else { return false }
+        let store = try? RawStateStore(path: home(of: PartitionID(number)) + "/state.db")
+        guard let store, let end = store.end, end.position > log.end else { return false }
+        return (try? store.hasOnlyActors(outside: PartitionID(number), of: ring)) != true
     }
 
     private mutating func warnOfAbsentPartitions() {
@@ -76,6 +91,10 @@ package struct DirectorySalvage {
         do {
             var salvage = try PartitionSalvage(
                 path: home + "/state.db", log: log, backup: backupPath, version: version, targetPath: target)
+            let isIgnored: Bool = try salvage.ignoreStore(ifNotOf: partition, in: ring)
+            if isIgnored {
+                warnings.append("ignored \(home), whose actors belong to another partition or deployment")
+            }
             let note: String = "some state stores predate page checksums, so their values cannot be verified"
             if salvage.isUnverifiable, !warnings.contains(note) { warnings.append(note) }
             return try salvage.run(keepsDoubtful: keepsDoubtful)

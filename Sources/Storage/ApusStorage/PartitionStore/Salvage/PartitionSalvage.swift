@@ -13,7 +13,8 @@ struct PartitionSalvage {
     private static let unknownEndMargin: UInt64 = 1 << 40
 
     private let path: String
-    private let own: RawStateStore
+    private var own: RawStateStore
+    private var isMisplaced: Bool = false
     private let log: SalvagedLog
     private let backup: RawStateStore?
     private let target: RebuiltStore
@@ -36,6 +37,14 @@ struct PartitionSalvage {
     /// Whether the state store is known to predate page checksums.
     var isUnverifiable: Bool { own.version != nil && !own.hasChecksums }
 
+    /// Ignores the state store if it belongs to another partition or deployment, and returns whether it does.
+    mutating func ignoreStore(ifNotOf partition: PartitionID, in ring: HashRing) throws -> Bool {
+        guard let end = own.end, log.chain(through: end).isEmpty else { return false }
+        isMisplaced = try own.hasOnlyActors(outside: partition, of: ring)
+        if isMisplaced { own.ignoreContents() }
+        return isMisplaced
+    }
+
     /// Writes the new file.
     /// - Parameter keepsDoubtful: whether to keep what is readable of damaged actors, even on pages that fail
     ///   their checksum.
@@ -50,7 +59,7 @@ struct PartitionSalvage {
         if let store = base.store {
             let isMixed: Bool = store.isMixed || base.end == nil && log.hasLostRows
             try copy(store, before: firstID, isMixed: isMixed)
-            if keepsDoubtful {
+            if keepsDoubtful, !isMisplaced {
                 try fill(from: RawStateStore(path: path, ignoresChecksums: true), as: .doubtful)
             }
         }
@@ -72,7 +81,7 @@ struct PartitionSalvage {
             try target.wakeUnfinishedRun(of: id)
         }
         try target.finish(at: newEnd(after: reached))
-        let isCurrent: Bool = log.isEndCertain && reached.map { $0.position >= log.end } ?? true
+        let isCurrent: Bool = log.isEndCertain && reached.map(log.mayEnd(at:)) ?? true
         return losses(isCurrent: isCurrent)
     }
 
@@ -88,8 +97,9 @@ struct PartitionSalvage {
             return reach.position == newest?.position && reach.hash == newest?.hash
                 && reach.position >= log.end
         }
-        if let end = backup?.end, let ownReach, !log.isEndCertain || ownReach.position < log.end,
-            log.reach(from: end).position > ownReach.position
+        let localReach: LogEnd? = isComplete(.empty) ? newest : ownReach
+        if let end = backup?.end, let localReach, !log.isEndCertain || localReach.position < log.end,
+            log.reach(from: end).position > localReach.position
         {
             return Base(store: backup, end: end)
         }

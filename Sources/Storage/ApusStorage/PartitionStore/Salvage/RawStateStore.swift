@@ -64,6 +64,24 @@ struct RawStateStore {
         return try trees.forEachRow(under: root, hasRowIDs: tree.hasRowIDs, visit)
     }
 
+    /// Returns whether the store has actors, none of which belongs to `partition`.
+    func hasOnlyActors(outside partition: PartitionID, of ring: HashRing) throws -> Bool {
+        var partitions: Set<PartitionID> = []
+        try forEachRow(of: .actor) { row in
+            if row.key > 0, let address = row.address(at: 1) {
+                partitions.insert(ring.partition(of: address))
+            }
+        }
+        return !partitions.isEmpty && !partitions.contains(partition)
+    }
+
+    /// Treats the store as if its file were missing.
+    mutating func ignoreContents() {
+        end = nil
+        roots = [:]
+        knowsAllRoots = false
+    }
+
     // MARK: The write-ahead log
 
     /// Returns the transactions before the first damaged frame. The journal has the records of the others.

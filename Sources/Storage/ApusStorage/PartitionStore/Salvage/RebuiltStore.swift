@@ -195,7 +195,7 @@ extension ActorID {
 
 extension RawRow {
     /// Reads a kind and a key from two adjacent columns.
-    fileprivate func address(at column: Int) -> ActorAddress? {
+    func address(at column: Int) -> ActorAddress? {
         guard let name = text(column), let kind = try? ActorKind(name),
             let key = bytes(column + 1).flatMap(KeyCoding.decode)
         else { return nil }

@@ -29,14 +29,14 @@ struct SalvagedJournal {
         isTrimmed = expected > 1
         // Free pages can still contain deleted rows.
         for (sequence, row) in rows.filter({ $0.key >= expected }).sorted(by: { $0.key < $1.key }) {
-            if sequence > expected { recordLoss(of: "rows \(expected) to \(sequence - 1)") }
+            if sequence > expected { recordLoss(of: expected...sequence - 1) }
             try add(row)
             expected = sequence + 1
         }
         if let witness, witness.sequence >= expected {
-            recordLoss(of: "rows \(expected) to \(witness.sequence)")
+            recordLoss(of: expected...witness.sequence)
         } else if witness == nil, newest == nil {
-            recordLoss(of: "all rows")
+            recordLoss("all rows of the journal are damaged")
         }
     }
 
@@ -65,8 +65,16 @@ struct SalvagedJournal {
         return rows
     }
 
-    private mutating func recordLoss(of rows: String) {
-        faults.append("\(rows) of the journal are damaged")
+    private mutating func recordLoss(of rows: ClosedRange<UInt64>) {
+        if rows.lowerBound == rows.upperBound {
+            recordLoss("row \(rows.lowerBound) of the journal is damaged")
+        } else {
+            recordLoss("rows \(rows.lowerBound) to \(rows.upperBound) of the journal are damaged")
+        }
+    }
+
+    mutating func recordLoss(_ fault: String) {
+        faults.append(fault)
         for number in logs.indices { logs[number].recordLostRow() }
     }
 

@@ -61,6 +61,12 @@ struct SalvagedLog {
         return match ?? []
     }
 
+    /// Returns false if the journal ends the log at another record than `mark`.
+    func mayEnd(at mark: LogEnd) -> Bool {
+        if let certainLastRecord { return certainLastRecord.hash == mark.hash }
+        return end == .zero || end == mark.position
+    }
+
     /// Returns the last record that a state store reaches if it starts at `mark`.
     func reach(from mark: LogEnd) -> LogEnd { chain(through: mark).last?.end ?? mark }
 }
