@@ -69,7 +69,7 @@ extension NodeOptions {
         for rule in settings.flatMap(\.rules) {
             let named: [String] =
                 switch rule {
-                case .requires(let flags): flags
+                case .requires(let flags), .requiresAtFirstStart(let flags): flags
                 case .usedWith(let flag), .usedByClientsOrWith(let flag), .excludes(let flag, _): [flag]
                 }
             #expect(Set(named).isSubset(of: Self.examples.keys))
@@ -131,8 +131,11 @@ extension NodeOptions {
     @Test("An error names the flag or variable that caused it")
     func errorNamesItsSource() {
         let cases: [(flags: [String], environment: [String: String], message: String)] = [
-            ([], ["APUS_JOIN": "n:1", "APUS_TOKEN_FILE": "t"], "APUS_JOIN requires --mesh or APUS_MESH"),
-            ([], ["APUS_JOIN": "n:1", "APUS_MESH": ""], "APUS_JOIN requires --mesh"),
+            (
+                ["--data=new"], ["APUS_JOIN": "n:1", "APUS_TOKEN_FILE": "t"],
+                "APUS_JOIN requires --mesh or APUS_MESH"
+            ),
+            (["--data=new"], ["APUS_JOIN": "n:1", "APUS_MESH": ""], "APUS_JOIN requires --mesh"),
             (["--mesh=127.0.0.1:1"], ["APUS_TOKEN_FILE": "t"], "APUS_TOKEN_FILE requires --join"),
             (["--zone=b"], [:], "--zone requires --mesh"),
             (["--dev"], ["APUS_MESH": "127.0.0.1:1"], "--dev cannot be combined with APUS_MESH"),

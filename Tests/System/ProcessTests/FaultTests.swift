@@ -127,6 +127,15 @@ extension ProcessTests {
             }
         }
 
+        @Test("An existing single node starts despite APUS_JOIN, and warns")
+        func existingSingleNodeIgnoresJoin() async throws {
+            try await ProcessFixture.with(program: "shop-node") { fixture in
+                try await fixture.startNode().terminateAtOnce()
+                let node = try await fixture.startNode(environment: ["APUS_JOIN": "127.0.0.1:1"])
+                _ = try await node.line(containing: "APUS_JOIN is ignored without --mesh")
+            }
+        }
+
         @Test("An unusable directory is reported with a clear message")
         func unusableDirectoryIsReported() async throws {
             try await ProcessFixture.with { fixture in

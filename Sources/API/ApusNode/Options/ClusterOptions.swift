@@ -46,10 +46,10 @@ struct ClusterOptions: SettingGroup {
                 zones.
                 """
         ) { $0.node.cluster?.zone = $1 },
-        // A node that ignored this setting would accept writes as a separate single node.
+        // A new node that ignored this setting would accept writes as a separate single node.
         Setting(
             "--join", .clientURL, variables: [.value("APUS_JOIN")],
-            rules: [.requires(["--mesh"]), .requires(["--token-file"])],
+            rules: [.requiresAtFirstStart(["--mesh"]), .usedWith("--mesh"), .requires(["--token-file"])],
             help: """
                 If the data directory is empty, join the cluster through the member with this client \
                 address: HOST:PORT or https://HOST:PORT.

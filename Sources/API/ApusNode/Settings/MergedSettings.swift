@@ -1,5 +1,6 @@
 import ApusProtocol
 import ArgumentParser
+import Foundation
 
 /// The parsed values of a node's settings, after flags have overridden variables.
 ///
@@ -33,11 +34,13 @@ struct MergedSettings {
         options.warnings += misspellings
         for assignment in assignments {
             let input = assignment.input
-            let brokenRule = assignment.setting.rules.first { !holds($0) }
+            // `--data` is the first setting, so it has already been applied.
+            let directory: String = options.node.dataDirectory
+            let brokenRule = assignment.setting.rules.first { !holds($0, dataDirectory: directory) }
             switch brokenRule {
             case nil:
                 for change in assignment.changes { change(&options) }
-            case .requires(let flags):
+            case .requires(let flags), .requiresAtFirstStart(let flags):
                 throw ValidationError("\(input.name) requires \(names(of: flags))")
             case .usedWith(let flag) where input.origin != .flag:
                 options.warnings.append(
@@ -53,9 +56,12 @@ struct MergedSettings {
         }
     }
 
-    private func holds(_ rule: Setting.Rule) -> Bool {
+    private func holds(_ rule: Setting.Rule, dataDirectory: String) -> Bool {
         switch rule {
         case .requires(let flags): flags.contains { firstInput(of: $0) != nil }
+        case .requiresAtFirstStart(let flags):
+            flags.contains { firstInput(of: $0) != nil }
+                || FileManager.default.fileExists(atPath: dataDirectory + "/identity")
         case .usedWith(let flag), .usedByClientsOrWith(let flag): firstInput(of: flag) != nil
         case .excludes(let flag, _): firstInput(of: flag) == nil
         }

@@ -22,6 +22,8 @@ struct Setting: Sendable {
     enum Rule: Sendable {
         /// One of the other settings must be set, because ignoring this setting would be harmful.
         case requires([String])
+        /// Like `requires`, but only for a data directory that no node has used yet.
+        case requiresAtFirstStart([String])
         /// The setting has no effect without the other one. Its flag is then rejected. Its variable only
         /// causes a warning, because differently configured nodes can share an environment.
         case usedWith(String)

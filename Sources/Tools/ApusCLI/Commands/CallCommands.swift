@@ -38,22 +38,28 @@ struct CallArguments: ParsableArguments {
         return text
     }
 
-    /// Throws if the last key part is a JSON object, array or string, which is probably a misplaced input.
-    func rejectInputInKey() throws {
+    /// Warns about data that may be meant as the input of a command without `--input`.
+    func warnAboutMisplacedInput() {
+        warnIfKeyEndsWithJSON()
+        Self.warnIfInputIsPiped()
+    }
+
+    /// Warns if the last key part is a JSON object, array or string. Such a key is unusual, but valid.
+    private func warnIfKeyEndsWithJSON() {
         guard let part = target.key.last, let first = part.first(where: { !$0.isWhitespace }),
             "{[\"".contains(first)
         else { return }
         let isJSON: Bool = (try? Self.json(part)) != nil
         guard isJSON else { return }
-        throw ValidationError(
+        Console.printError(
             """
-            the key part \(part) is JSON; pass an input with --input, or, if the JSON belongs to the key, \
-            write the actor as KIND/KEY with percent-encoded parts
+            warning: \(part) is used as a key part, not as the input; pass an input with --input, or write \
+            the actor as KIND/KEY with percent-encoded parts to avoid this warning
             """)
     }
 
     /// Warns if a pipe or a file provides data. The data can belong to a shell loop, so it is not consumed.
-    static func warnIfInputIsPiped() {
+    private static func warnIfInputIsPiped() {
         var status = stat()
         guard fstat(STDIN_FILENO, &status) == 0 else { return }
         let type = status.st_mode & S_IFMT
@@ -68,14 +74,14 @@ struct CallArguments: ParsableArguments {
     /// Sends a request to a route of the actor, and prints the JSON response. Retries take effect once.
     func send(
         _ method: HTTPMethod, to route: String, body: Payload?,
-        check: @Sendable ([UInt8], NodeConnection) throws -> Void = { _, _ in }
+        check: @Sendable ([UInt8], NodeConnection) -> Void = { _, _ in }
     ) async throws {
         let path = try target.address.requestPath + route
         let key = idempotencyKey ?? UUID().uuidString
         try await common.perform { node in
             let response = try await node.sendWithRetries(method, path, body?.bytes ?? [], key: key)
             Console.print(json: response)
-            try check(response, node)
+            check(response, node)
         }
     }
 }
@@ -93,6 +99,11 @@ extension Payload {
 
 extension ActorsCommand {
     struct Create: AsyncParsableCommand {
+        private struct ExistingInput: Decodable {
+            let input: JSONValue?
+            let inputDiscarded: Bool?
+        }
+
         static let configuration = CommandConfiguration(
             abstract: "Create an actor and start its run, unless the actor exists.")
 
@@ -104,22 +115,19 @@ extension ActorsCommand {
             transform: CallArguments.json)
         var input: Payload?
 
-        func validate() throws {
-            if input == nil { try call.rejectInputInKey() }
-        }
-
         func run() async throws {
-            if input == nil { CallArguments.warnIfInputIsPiped() }
+            if input == nil { call.warnAboutMisplacedInput() }
             try await call.send(.PUT, to: "", body: input) { [input] response, node in
                 guard let input, input != .null else { return }
-                let actor: ActorDocument = try node.decode(from: response)
-                let given = try JSONDecoder().decode(JSONValue.self, from: Data(input.bytes))
-                let hasOtherInput: Bool = actor.input != nil && actor.input != given
-                guard hasOtherInput || actor.inputDiscarded == true else { return }
-                throw OperatorFailure.ended(
+                // A caller that may not read the actor receives only `inputDiscarded`.
+                let actor = try? node.decode(ExistingInput.self, from: response)
+                let given = try? JSONDecoder().decode(JSONValue.self, from: Data(input.bytes))
+                let hasOtherInput: Bool = actor?.input != nil && actor?.input != given
+                guard hasOtherInput || actor?.inputDiscarded == true else { return }
+                Console.printError(
                     """
-                    the input was not used, because the actor already exists; to replace its input, use \
-                    `apus runs restart` with --input
+                    warning: the input was not used, because the actor already exists; to replace its \
+                    input, use `apus runs restart` with --input
                     """)
             }
         }
@@ -140,12 +148,8 @@ extension ActorsCommand {
             transform: CallArguments.json)
         var input: Payload?
 
-        func validate() throws {
-            if input == nil { try call.rejectInputInKey() }
-        }
-
         func run() async throws {
-            if input == nil { CallArguments.warnIfInputIsPiped() }
+            if input == nil { call.warnAboutMisplacedInput() }
             try await call.send(.POST, to: "/actions/" + ActorKey.percentEncoded(action), body: input)
         }
     }
