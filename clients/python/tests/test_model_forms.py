@@ -7,7 +7,9 @@ import random
 import zlib
 from datetime import UTC, datetime
 from decimal import Decimal
-from typing import Annotated, Any, Self
+from enum import Enum
+from types import MappingProxyType
+from typing import Annotated, Any, Literal, Self
 
 import pydantic
 import pytest
@@ -16,6 +18,10 @@ import apus
 from apus._codec import check_type, decode, decode_checkpoint, encode, encode_checkpoint, parse
 
 CONTENT: bytes = b"\xfb\xff\0\1"
+
+
+class Magic(Enum):
+    GIF = b"GIF8"
 
 
 def model_of(annotation: Any, **config: Any) -> Any:
@@ -41,11 +47,15 @@ def from_base64(value: Any) -> bytes:
         (model_of(Annotated[bytes, pydantic.PlainSerializer(hex_in_json)]), CONTENT, "fbff0001"),
         (model_of(Annotated[bytes, pydantic.PlainSerializer(lambda value: value)]), b"a", "YQ=="),
         (model_of(bytes, ser_json_bytes="utf8"), b"test", "test"),
+        (model_of(Magic), Magic.GIF, "R0lGOA=="),
+        (model_of(Literal[b"GIF8"]), b"GIF8", "R0lGOA=="),
+        (model_of(Any), [range(2), {1: 2}.keys(), {1: 2}.values()], [[0, 1], [1], [2]]),
+        (model_of(Any), MappingProxyType({"a": Magic.GIF}), {"a": "R0lGOA=="}),
         (model_of(pydantic.NaiveDatetime), datetime(2026, 7, 1), "2026-07-01T00:00:00"),
         (model_of(datetime), datetime(2026, 7, 1, tzinfo=UTC), "2026-07-01T00:00:00Z"),
     ],
 )
-def test_a_model_sends_its_own_form(model: Any, value: object, text: str) -> None:
+def test_a_model_sends_its_own_form(model: Any, value: object, text: object) -> None:
     assert json.loads(encode(model(item=value))) == {"item": text}
 
 
@@ -114,6 +124,37 @@ def test_every_content_is_decoded_once(target: Any, config: dict[str, str]) -> N
     contents = [random.Random(size).randbytes(size) for size in range(20)]
     for content in [*contents, *map(to_base64, contents)]:
         assert decode({"item": [to_base64(content).decode()]}, model).item == [content]
+
+
+@pytest.mark.parametrize("config", [{}, {"ser_json_bytes": "base64"}])
+def test_a_validator_that_needs_the_real_value_decodes_once(config: dict[str, str]) -> None:
+    def checked(content: bytes) -> bytes:
+        assert content.startswith(b"GIF8")
+        return content
+
+    class Whole(pydantic.BaseModel, **config):
+        item: bytes
+        plain: bytes
+        note: str | None
+
+        @pydantic.model_validator(mode="after")
+        def unpack(self) -> Self:
+            self.item = from_base64(self.item)
+            return self
+
+    class Album(pydantic.BaseModel, **config):
+        checking: Annotated[bytes, pydantic.AfterValidator(checked)]
+        decoding: Annotated[bytes, pydantic.AfterValidator(lambda text: checked(from_base64(text)))]
+        rows: list[Whole]
+
+    endings = [random.Random(size).randbytes(size) for size in range(20)]
+    for ending in [*endings, *map(to_base64, endings)]:
+        content = b"GIF8" + ending
+        text = to_base64(content).decode()
+        rows = [{"item": text, "plain": text}] * 2
+        album = decode({"checking": text, "decoding": text, "rows": rows}, Album)
+        assert album.checking == album.decoding == content
+        assert [(row.item, row.plain) for row in album.rows] == [(content, content)] * 2
 
 
 def test_a_validator_that_may_decode_twice_causes_a_warning() -> None:

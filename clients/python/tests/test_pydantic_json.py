@@ -18,7 +18,9 @@ from typing_extensions import TypedDict
 from value_strategies import seeded
 
 import apus
-from apus._codec import decode, encode, parse
+from apus._codec import decode, encode, parse, prepare
+from apus._codec.schema import Schema
+from apus.testing import FakeStep
 
 # A type, and one of its values.
 Example: TypeAlias = tuple[Any, Any]
@@ -28,6 +30,7 @@ Cents: TypeAlias = Annotated[
     pydantic.BeforeValidator(lambda value: Decimal(value) / 100 if isinstance(value, int) else value),
     pydantic.PlainSerializer(lambda amount: int(amount * 100), when_used="json"),
 ]
+ANY_MEMBERS: dict[str, Any] = {"type": "object", "additionalProperties": {}}
 NOON: datetime = datetime(2026, 7, 1, 12, tzinfo=UTC)
 LEAVES: list[Example] = [
     (Cents, Decimal("40.00")),
@@ -126,6 +129,15 @@ def model_around(example: Example, wrappers: list[Wrapper]) -> Any:
     return model.model_construct(item=example[1])
 
 
+def declaration(value: Any) -> dict[str, Any]:
+    """Describes a Swift type that has the shape of a JSON value, and a `String` for each scalar."""
+    if isinstance(value, dict):
+        return {"type": "object", "properties": {name: declaration(item) for name, item in value.items()}}
+    if isinstance(value, list):
+        return {"type": "array", "items": declaration(value[0])}
+    return {"type": "string"}
+
+
 @seeded(400)
 @given(st.sampled_from(LEAVES), WRAPPERS)
 def test_a_model_has_the_json_of_pydantic(example: Example, wrappers: list[Wrapper]) -> None:
@@ -149,6 +161,7 @@ def test_bytes_are_base64_at_every_depth(target: Any, wrappers: list[Wrapper]) -
     )
 
 
+@pytest.mark.filterwarnings("ignore:.*is a String in Swift")
 @seeded(100)
 @given(
     st.sampled_from(
@@ -164,10 +177,41 @@ def test_bytes_are_base64_at_every_depth(target: Any, wrappers: list[Wrapper]) -
     ),
     WRAPPERS,
 )
-def test_a_masked_secret_is_always_rejected(target: Any, wrappers: list[Wrapper]) -> None:
+def test_a_masked_secret_is_rejected_unless_swift_ignores_it(target: Any, wrappers: list[Wrapper]) -> None:
     secret = target(b"k") if target is pydantic.SecretBytes else pydantic.SecretStr("k")
+    model = model_around((target, secret), wrappers)
     with pytest.raises(TypeError, match=r"the value\.item.*asterisks"):
-        encode(model_around((target, secret), wrappers))
+        encode(model)
+    for reading in (declaration(model.model_dump(mode="json", by_alias=True)), ANY_MEMBERS):
+        with pytest.raises(TypeError, match=r"the value\.item.*asterisks"):
+            prepare(model).as_declared(Schema([reading], {}))
+    assert b"*" not in prepare(model).as_declared(Schema([declaration({"data": ""})], {}))
+
+
+def test_a_fake_step_accepts_an_output_with_a_secret() -> None:
+    output = in_model(pydantic.SecretStr, pydantic.SecretStr("k"))[1]
+    assert FakeStep().run(lambda job, _: job.emit(output) or output) is output
+
+
+@pytest.mark.filterwarnings("ignore:.*is a String in Swift")
+@seeded(100)
+@given(st.sampled_from([(bytes, b"good"), (Any, b"good"), (Any, [b"good", "Z29vZA=="])]), WRAPPERS)
+def test_bytes_for_a_string_are_text_at_every_depth(example: Example, wrappers: list[Wrapper]) -> None:
+    model = model_around(example, wrappers)
+    expected = model.model_dump(mode="json", by_alias=True)
+    encoded = prepare(model)
+    assert encoded.needs_types
+    assert json.loads(encoded.as_declared(Schema([declaration(expected)], {}))) == expected
+
+
+def test_bytes_keys_of_a_declared_object_are_text() -> None:
+    target, model = in_model(dict[bytes, str], {b"good": "a"})
+    members = {"it": {"good": "a"}}
+    swift = Schema([declaration(members)], {})
+    with pytest.warns(FutureWarning, match=r"Model\.item"):
+        assert json.loads(prepare(model).as_declared(swift)) == members
+        assert decode(members, target, swift) == model
+    assert json.loads(prepare(in_model(Any, model.item)[1]).as_declared(swift)) == members
 
 
 @pytest.mark.parametrize("document", ["available", "failing", "hanging"])

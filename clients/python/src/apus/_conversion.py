@@ -18,7 +18,7 @@ def _operation(request: Request) -> Location:
 
 def with_body(session: Session, request: Request, value: object) -> Request:
     encoded = prepare(value)
-    if not encoded.has_model_bytes:
+    if not encoded.needs_types:
         return replace(request, body=encoded.content)
     location = (*_operation(request), "requestBody", "content", *_JSON)
     return replace(

@@ -2,13 +2,12 @@
 
 import dataclasses
 import threading
-import warnings
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from functools import lru_cache
 from typing import Any, Protocol, Self, TypeAlias, TypeVar
 
 from .hints import json_name
-from .model_bytes import ENCODERS, ENCODING_KEY, SAMPLE, validated_sample
+from .model_bytes import ENCODERS, ENCODING_KEY, SAMPLE, validated_sample, warn_about_text_bytes
 from .schema import UNKNOWN, Schema
 
 Node: TypeAlias = dict[str, Any]
@@ -104,8 +103,11 @@ class ModelSchema:
         self.plain_bytes: dict[int, Scope] = {}
         # The encoding of each `bytes` node that no validator decodes.
         self.read_encodings: dict[int, str | None] = {}
+        # The `bytes` nodes with `val_json_bytes`, whose validators always receive the content.
+        self._declared_encodings: set[int] = set()
         # The validators of bytes that may or may not decode: they need a whole model, or reject the sample.
-        self.unknown_validators: set[int] = set()
+        # The values are the `bytes` nodes whose results they receive.
+        self.unknown_validators: dict[int, set[int]] = {}
         self._rewritten(self._root, self._scope, self._record)
         for only_written in self.read_encodings.keys() - bytes_leaves(self._root):
             del self.read_encodings[only_written]
@@ -116,6 +118,8 @@ class ModelSchema:
         if node.get("type") == "bytes":
             encoding = (node.get("metadata") or {}).get(ENCODING_KEY, scope.bytes_encoding)
             self.read_encodings[id(original)] = encoding
+            if "val_json_bytes" in scope.config:
+                self._declared_encodings.add(id(original))
             if not encoding:
                 self.plain_bytes[id(original)] = scope
         if node.get("type") in ("function-after", "function-wrap") and "val_json_bytes" not in scope.config:
@@ -137,8 +141,10 @@ class ModelSchema:
         if result == [SAMPLE] or (scope.has_serializer and not only_checks):
             for leaf in leaves:
                 del self.read_encodings[leaf]
-        elif not result and bytes_leaves(node) & self.plain_bytes.keys():
-            self.unknown_validators.add(id(node))
+        elif not result:
+            encoded = {leaf for leaf, encoding in self.read_encodings.items() if encoding != "utf8"}
+            if received := (bytes_leaves(node) & encoded) - self._declared_encodings:
+                self.unknown_validators[id(node)] = received
 
     def build(self, builder: Callable[[Any, Any], Any], change: Change) -> Any:
         """Builds a serializer or a validator from a changed copy. Returns `None` if nothing has changed."""
@@ -227,7 +233,9 @@ class ModelSchema:
         """Returns the `bytes` nodes for which Swift declares a `String`, and warns about each."""
         if swift is UNKNOWN or not self.plain_bytes:
             return NO_LEAVES
-        pairs = [(id(node), part) for node, part in self.walk(swift, alias) if id(node) in self.plain_bytes]
+        parts = list(self.walk(swift, alias))
+        parts += [(node["keys_schema"], part.key()) for node, part in parts if "keys_schema" in node]
+        pairs = [(id(node), part) for node, part in parts if id(node) in self.plain_bytes]
         texts = frozenset(leaf for leaf, part in pairs if part.is_string)
         for leaf, part in pairs:
             scope = self.plain_bytes[leaf]
@@ -238,8 +246,7 @@ class ModelSchema:
                 raise TypeError(
                     f"{name} is both a String and Data in Swift; use apus.Utf8Bytes for the String"
                 )
-            advice = f"{name} is a String in Swift, for which bytes is deprecated; use apus.Utf8Bytes or str"
-            warnings.warn(advice, FutureWarning, stacklevel=1)
+            warn_about_text_bytes(name)
         return texts
 
 

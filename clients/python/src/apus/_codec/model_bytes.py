@@ -6,6 +6,7 @@ and they also encode the result of a serializer that has already produced base64
 
 import base64
 import json
+import warnings
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -48,6 +49,16 @@ class _Utf8:
 
 # The type for a field of a Pydantic model that is `bytes` in Python and a `String` in Swift.
 Utf8Bytes: TypeAlias = Annotated[bytes, _Utf8()]
+
+
+def warn_about_text_bytes(field: str) -> None:
+    advice = f"{field} is a String in Swift, for which bytes is deprecated; use apus.Utf8Bytes or str"
+    warnings.warn(advice, FutureWarning, stacklevel=1)
+
+
+def encoded_forms(content: bytes) -> set[bytes]:
+    digits = base64.b16encode(content)
+    return {base64.b64encode(content), base64.urlsafe_b64encode(content), digits, digits.lower()}
 
 
 def bytes_in(value: object, depth: int = 6) -> list[bytes]:

@@ -4,9 +4,10 @@ import copy
 import dataclasses
 import math
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Set, ValuesView
 from contextvars import ContextVar
 from datetime import UTC, datetime
+from enum import Enum
 from functools import lru_cache, partial
 from types import SimpleNamespace
 from typing import Any, TypeAlias
@@ -25,18 +26,32 @@ from .scalars import (
 
 Function: TypeAlias = Callable[..., Any]
 
-SECRET_ADVICE: str = "would arrive as asterisks; send its get_secret_value(), or exclude it"
+MASKED_SECRET: str = rejection_placeholder(
+    "would arrive as asterisks; add a serializer that reveals it, or exclude it", TypeError
+)
 # Pydantic serializes the values of these nodes according to their class.
 _UNTYPED: tuple[str, ...] = ("any", "function-plain", "is-instance", "call")
 _UNCHANGED: frozenset[type] = frozenset({str, int, bool, type(None)})
+
+
+@dataclasses.dataclass(frozen=True)
+class WrittenBytes:
+    """Bytes without a configured encoding that were written as base64."""
+
+    field: str
+    content: bytes
+    text: str
 
 
 @dataclasses.dataclass
 class Findings:
     """Facts about the models of one value."""
 
-    # Whether `bytes` without a configured encoding were written as base64.
-    has_bytes: bool = False
+    # The key is the `id` of the text, because an equal text can be an ordinary `str`.
+    written_bytes: dict[int, WrittenBytes] = dataclasses.field(default_factory=dict)
+    # Whether the value has a declared Swift type, in which the keys of all objects are text.
+    is_declared: bool = False
+    has_text_bytes: bool = False
     naive_fields: set[str] = dataclasses.field(default_factory=set)
 
 
@@ -77,7 +92,7 @@ def _adapted(texts: Leaves, node: Node, scope: Scope, original: Node) -> Node:
     leaves = bytes_leaves(original)
     is_text = bool(leaves) and leaves <= texts
     encodes_bytes = not is_text and "ser_json_bytes" not in scope.config
-    leaf = _Leaf(scope, encodes_bytes, may_be_string=bool(leaves) and not scope.bytes_encoding)
+    leaf = _Leaf(scope, encodes_bytes)
     own = node.pop("serialization", None)
     match own:
         case None:
@@ -123,8 +138,6 @@ class _Leaf:
 
     scope: Scope
     encodes_bytes: bool
-    # Whether the Swift type can change the encoding.
-    may_be_string: bool
 
     def adapted(self, node: Node) -> Node:
         config = self.scope.config
@@ -132,6 +145,8 @@ class _Leaf:
         match node.get("type"):
             case "bytes" if self.encodes_bytes:
                 serializer = _plain(self.encoded)
+            case "enum" | "literal" if self.encodes_bytes and _has_bytes_constant(node):
+                serializer = _plain(partial(self.constant, _constants(node)))
             case "datetime" if has_iso_dates and node.get("tz_constraint") != "naive":
                 serializer = _plain(self.date)
             case "set" | "frozenset":
@@ -163,7 +178,7 @@ class _Leaf:
             result = function(*arguments)
             if type(result) in _UNCHANGED:
                 is_mask = type(result) is str and _is_mask(result, arguments)
-                return rejection_placeholder(SECRET_ADVICE, TypeError) if is_mask else result
+                return MASKED_SECRET if is_mask else result
             received: set[int] = set()
 
             def is_final(content: bytes) -> bool:
@@ -181,9 +196,16 @@ class _Leaf:
             return value.decode()
         if not isinstance(value, bytes | bytearray | memoryview):
             raise _mismatch(value)
-        if self.may_be_string and (findings := current_findings.get()):
-            findings.has_bytes = True
-        return ENCODERS[self.scope.bytes_encoding](bytes(value))
+        content = bytes(value)
+        text = ENCODERS[self.scope.bytes_encoding](content)
+        if content and not self.scope.bytes_encoding and (findings := current_findings.get()):
+            findings.written_bytes[id(text)] = WrittenBytes(self.scope.name, content, text)
+        return text
+
+    def constant(self, constants: list[Any], value: object) -> object:
+        if value not in constants:
+            raise _mismatch(value)
+        return self.untyped(value)
 
     def date(self, value: Any) -> object:
         if type(value) is datetime and value.utcoffset() in USUAL_OFFSETS:
@@ -210,10 +232,12 @@ class _Leaf:
                 return float(value)
             case dict():
                 return {self._key(key): self.untyped(item) for key, item in value.items()}
-            case list() | tuple() | deque():
+            case list() | tuple() | deque() | range() | ValuesView():
                 return list(map(self.untyped, value))
-            case set() | frozenset():
-                return self.untyped(_sorted(value))
+            case Set():
+                return self.untyped(sorted(value, key=repr))
+            case Enum(value=bytes(content)):
+                return self.untyped(content)
             case bytes() | bytearray() | memoryview() if self.encodes_bytes:
                 return self.encoded(value)
             case datetime():
@@ -222,14 +246,29 @@ class _Leaf:
                 return dump_model(value)
             case _ if dataclasses.is_dataclass(type(value)):
                 return self.untyped(dataclass_members(value))
+            case Mapping():
+                return self.untyped(dict(value))
             case _ if hasattr(value, "get_secret_value"):
-                return rejection_placeholder(SECRET_ADVICE, TypeError)
+                return MASKED_SECRET
             case _ if hasattr(value, "tolist"):
                 return self.untyped(array_items(value))
         return value
 
     def _key(self, key: object) -> object:
+        is_plain_bytes = isinstance(key, bytes) and not self.scope.bytes_encoding
+        if is_plain_bytes and (findings := current_findings.get()) and findings.is_declared:
+            # Pydantic writes the key as text.
+            findings.has_text_bytes = True
+            return key
         return key if isinstance(key, str | tuple) else self.untyped(key)
+
+
+def _constants(node: Node) -> list[Any]:
+    return list(node.get("members") or node.get("expected", ()))
+
+
+def _has_bytes_constant(node: Node) -> bool:
+    return any(isinstance(getattr(each, "value", each), bytes) for each in _constants(node))
 
 
 def _is_mask(text: str, arguments: tuple[Any, ...]) -> bool:

@@ -1,4 +1,4 @@
-"""The Swift types in a node's OpenAPI document. Only the deprecated `bytes` for a `String` depend on them."""
+"""The Swift types in a node's OpenAPI document. Only the bytes and secrets of models depend on them."""
 
 from collections.abc import Hashable, Iterator
 from typing import Any, TypeAlias
@@ -10,25 +10,47 @@ Location: TypeAlias = tuple[str, ...]
 class Schema:
     """The declared alternatives for one part of a value. An undescribed part has none."""
 
-    def __init__(self, nodes: list[Any], components: dict[str, Any]) -> None:
+    def __init__(self, nodes: list[Any], components: dict[str, Any], *, is_unread: bool = False) -> None:
+        # Whether the part is inside a member that its Swift type does not declare.
+        self.is_unread: bool = is_unread
+        self._members: dict[str | int, Schema] = {}
         self._components: dict[str, Any] = components
         self._alternatives: list[Any] = list(self._expanded(nodes))
         self.identity: Hashable = tuple(map(id, self._alternatives))
 
     @property
+    def is_declared(self) -> bool:
+        return bool(self._alternatives)
+
+    @property
     def is_string(self) -> bool:
-        return bool(self._alternatives) and all(map(_is_string, self._alternatives))
+        return self.is_declared and all(map(_is_string, self._alternatives))
 
     @property
     def is_data(self) -> bool:
         return any(node.get("format") == "byte" for node in self._alternatives)
 
+    @property
+    def is_object(self) -> bool:
+        return self.is_declared and all(node.get("type") == "object" for node in self._alternatives)
+
     def member(self, name: str | int) -> "Schema":
         """Returns the schema of an object's member, or of an array's item."""
-        if self is UNKNOWN:
+        if not self.is_declared:
             return self
-        nodes = [node for parent in self._alternatives if (node := _member(parent, name))]
-        return Schema(nodes, self._components) if nodes else UNKNOWN
+        if name not in self._members:
+            self._members[name] = self._find(name)
+        return self._members[name]
+
+    def _find(self, name: str | int) -> "Schema":
+        nodes = [node for parent in self._alternatives if (node := _member(parent, name)) is not None]
+        if nodes:
+            return Schema(nodes, self._components)
+        return UNREAD if self.is_object and isinstance(name, str) else UNKNOWN
+
+    def key(self) -> "Schema":
+        """Swift encodes a dictionary with `Data` keys as an array, so the keys of an object are text."""
+        return _STRING if self.is_object else UNKNOWN
 
     def members(self) -> list["Schema"]:
         names = {name for node in self._alternatives for name in node.get("properties", ())}
@@ -46,6 +68,8 @@ class Schema:
 
 
 UNKNOWN: Schema = Schema([], {})
+UNREAD: Schema = Schema([], {}, is_unread=True)
+_STRING: Schema = Schema([{"type": "string"}], {})
 
 
 def schema_at(document: dict[str, Any], location: Location) -> Schema:

@@ -6,8 +6,8 @@ import math
 import re
 import warnings
 from collections import deque
-from collections.abc import Callable, Mapping, Set, ValuesView
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Set, ValuesView
+from contextlib import contextmanager, suppress
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from enum import Enum
@@ -17,7 +17,8 @@ from uuid import UUID
 
 from .core_schemas import NO_LEAVES, is_model, schema_of
 from .hints import dataclass_members
-from .model_writing import SECRET_ADVICE, Findings, current_findings, dump_model, dumper
+from .model_bytes import warn_about_text_bytes
+from .model_writing import MASKED_SECRET, Findings, WrittenBytes, current_findings, dump_model, dumper
 from .scalars import (
     EXACT_FORM,
     NUMBER_PREFIX,
@@ -33,11 +34,15 @@ from .scalars import (
     number_placeholder,
     rejection_placeholder,
 )
-from .schema import UNKNOWN, Schema
+from .schema import UNKNOWN, UNREAD, Schema
 
 # Swift's `Decimal` is a 128-bit integer times a power of ten.
 SIGNIFICAND_LIMIT: int = 1 << 128
 EXPONENTS: range = range(-128, 128)
+SECRET_ADVICE: str = "would arrive as asterisks; send its get_secret_value(), or exclude it"
+# Replaces a secret that Swift does not declare. The declarations can be outdated or incomplete, and a node
+# that reads the member after all rejects an object, whereas it would accept asterisks or a missing member.
+WITHHELD_SECRET: dict[str, str] = {"apus:secret": "withheld"}
 _NUMBER: re.Pattern[str] = re.compile(f'"{NUMBER_PREFIX}([^"]*)"')
 
 
@@ -50,29 +55,44 @@ class Encoded:
     place: str
     # Whether it has bytes of a model, which are text if Swift declares a `String`.
     has_model_bytes: bool
+    # Whether it has a masked secret of a model, which is rejected unless Swift ignores it.
+    has_secret: bool
+
+    @property
+    def needs_types(self) -> bool:
+        return self.has_model_bytes or self.has_secret
 
     def as_declared(self, schema: Schema) -> bytes:
-        walker = _Walker()
-        content = self.content if schema is UNKNOWN else walker.encode(self.value, self.place, schema)
-        return content if walker.has_text_bytes else self.content
+        if schema is UNKNOWN and not self.has_secret:
+            return self.content
+        walker = _Walker(findings=Findings(is_declared=schema.is_declared))
+        with _recording(walker.findings):
+            content = walker.encode(self.value, self.place, schema)
+        return content if walker.findings.has_text_bytes else self.content
 
 
 def encode(value: object, place: str = "the value") -> bytes:
     """Raises a `TypeError` or a `ValueError` that names the field."""
-    return prepare(value, place).content
+    return prepare(value, place).as_declared(UNKNOWN)
 
 
 def prepare(value: object, place: str = "the value") -> Encoded:
-    findings = Findings()
-    token = current_findings.set(findings)
-    try:
-        content = _encode_directly(value) or _Walker().encode(value, place, UNKNOWN)
-    finally:
-        current_findings.reset(token)
-    for name in findings.naive_fields:
+    walker = _Walker()
+    with _recording(walker.findings):
+        content = _encode_directly(value) or walker.encode(value, place, UNREAD)
+    for name in walker.findings.naive_fields:
         advice = f"{name} has no time zone, so a Swift Date reads it as UTC; set tzinfo, or use NaiveDatetime"
         warnings.warn(advice, stacklevel=1)
-    return Encoded(content, value, place, findings.has_bytes)
+    return Encoded(content, value, place, bool(walker.findings.written_bytes), walker.has_secret)
+
+
+@contextmanager
+def _recording(findings: Findings) -> Iterator[None]:
+    token = current_findings.set(findings)
+    try:
+        yield
+    finally:
+        current_findings.reset(token)
 
 
 def encode_checkpoint(value: object) -> bytes:
@@ -125,7 +145,8 @@ class _Walker:
     """Converts a value part by part, so that it knows the place and the Swift type of each part."""
 
     is_checkpoint: bool = False
-    has_text_bytes: bool = False
+    has_secret: bool = False
+    findings: Findings = dataclasses.field(default_factory=Findings)
 
     def encode(self, value: object, place: str, schema: Schema) -> bytes:
         try:
@@ -135,6 +156,11 @@ class _Walker:
 
     def _plain(self, value: Any, place: str, schema: Schema) -> object:
         match value:
+            case str() if value == MASKED_SECRET and schema.is_unread:
+                self.has_secret = True
+                return WITHHELD_SECRET
+            case str() if id(value) in self.findings.written_bytes and schema.is_string:
+                return self._text(self.findings.written_bytes[id(value)], place)
             case str():
                 check_text(value, place)
                 return value
@@ -152,8 +178,17 @@ class _Walker:
                 items = schema.member(0)
                 return [self._plain(item, f"{place}[{index}]", items) for index, item in enumerate(value)]
             case _ if is_model(type(value)):
-                return self._plain(self._dumped(value, place, schema), place, UNKNOWN)
+                return self._plain(self._dumped(value, place, schema), place, schema)
         return self._plain(_simplified(value), place, schema)
+
+    def _text(self, written: WrittenBytes, place: str) -> str:
+        """Converts bytes that the model's own schema does not show, such as those of an `Any` field."""
+        warn_about_text_bytes(written.field)
+        self.findings.has_text_bytes = True
+        try:
+            return written.content.decode()
+        except UnicodeDecodeError:
+            raise ValueError(f"{place} is a String in Swift, but its bytes are not UTF-8") from None
 
     def _members(self, members: dict[Any, Any], place: str, schema: Schema) -> dict[str, object]:
         result: dict[str, object] = {}
@@ -175,7 +210,7 @@ class _Walker:
                     return dump_model(model, frozenset(declared.plain_bytes))
                 return {EXACT_FORM: dump_model(model)}
             texts = declared.text_leaves(schema, "serialization_alias")
-            self.has_text_bytes |= bool(texts)
+            self.findings.has_text_bytes |= bool(texts)
             return dump_model(model, texts)
         except ValueError as error:
             raise ValueError(
