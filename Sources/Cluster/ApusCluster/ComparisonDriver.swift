@@ -73,17 +73,21 @@ actor ComparisonDriver {
         let differs: Bool = !differing.isEmpty
         guard differs != store.damage.differingPartitions.contains(partition) else { return }
         store.setDiffers(differs, partition) { [logger] error in
-            logger.error("cannot store the result of comparing partition \(partition.rawValue): \(error)")
+            logger.error("cannot store the verdict or a copy of partition \(partition.rawValue): \(error)")
         }
         guard differs else {
-            logger.notice("the replicas of partition \(partition.rawValue) are equal again")
+            logger.notice(
+                """
+                the replicas of partition \(partition.rawValue) are equal again; writes may have spread a \
+                wrong value, so check the set-aside copies
+                """)
             return
         }
         let names: String = differing.map { "node \($0.rawValue)" }.joined(separator: ", ")
         logger.critical(
             """
             the contents of partition \(partition.rawValue) on \(names) differ from those on its owner, node \
-            \(owner.rawValue); all copies are kept; see "Replicas differ" in the recovery runbook
+            \(owner.rawValue); each node sets a copy aside; see "Replicas differ" in the recovery runbook
             """)
     }
 

@@ -104,6 +104,24 @@ import Testing
         #expect(try received == digests(of: reference))
     }
 
+    @Test("D291: a new difference sets one copy aside, which later writes and verdicts do not change")
+    func differenceSetsCopyAside() throws {
+        let node = try ModeledStore(scratch.subpath("data")) { $0.snapshotChunkBytes = 8_192 }
+        try node.write("k", in: 1)
+        let disputed: [UInt8]? = node.model[1]["k"]
+        for differs in [true, true, false] {
+            node.store.setDiffers(differs, PartitionID(1)) { Issue.record($0) }
+            while node.store.stepSnapshots() {}
+            try node.write("k", in: 1)
+            node.checkpoint()
+        }
+        let copies: [String] = node.store.oldCopies.findSetAsideCopies()
+        try #require(copies.count == 1)
+        #expect(try StoreExamination(of: copies[0]).faults.isEmpty)
+        let copy = try StateStoreCopy(path: copies[0] + "/parts/0001/state.db")
+        #expect(try copy.actors(limit: 9, after: nil).first?.state == disputed)
+    }
+
     @Test("A restart remembers a difference, and the comparison's position")
     func differenceSurvivesRestart() throws {
         for differs in [true, false] {

@@ -15,15 +15,33 @@ extension PartitionStore {
         applier.requestApply([partition])
     }
 
-    /// Records whether a partition differs from another replica. `onFailure` is called if a restart would
-    /// forget the change.
+    /// Records whether a partition differs from another replica. A new difference sets a copy aside, because
+    /// later turns can write wrong values to all replicas (D291). `onFailure` is called if that copy fails,
+    /// or if a restart would forget the change.
     package func setDiffers(
-        _ differs: Bool, _ partition: PartitionID, onFailure: @escaping @Sendable (StoreError) -> Void
+        _ differs: Bool, _ partition: PartitionID, onFailure: @escaping @Sendable (any Error) -> Void
     ) {
         let store: StateStore = applier.storeSet[Int(partition.rawValue)]
-        snapshots.queue.async {
+        snapshots.queue.async { [self] in
+            if differs, !damage.differingPartitions.contains(partition) {
+                do { try setCopyAside(of: partition) } catch { onFailure(error) }
+            }
             do throws(StoreError) { try store.setDiffers(differs) } catch { onFailure(error) }
         }
+    }
+
+    private func setCopyAside(of partition: PartitionID) throws {
+        let snapshot: SnapshotReader = try export(partition, Epoch(rawValue: 0), [])
+        defer {
+            snapshot.end()
+            snapshot.journalPin.release()
+        }
+        applier.disk.measure()
+        let byteCount: Int = snapshot.header.byteCount
+        guard byteCount <= applier.disk.bytesAboveReserve(backlogBytes: backlogBytes) / 2 else {
+            throw SnapshotError.noSpace(byteCount: byteCount)
+        }
+        try oldCopies.setAside(snapshot)
     }
 
     package var scanPosition: ScanPosition { applier.scanPosition.current }

@@ -81,6 +81,29 @@ package final class OldCopies: Sendable {
         try StoreFile.syncDirectory(setAsideFolder)
     }
 
+    /// Sets aside a copy of a state store that stays in service. Call it on the snapshot thread.
+    func setAside(_ snapshot: SnapshotReader) throws {
+        let partition: PartitionID = snapshot.header.partition
+        let image = UInt64.random(in: 1 ... .max)
+        let root = path(in: setAsideFolder, partition, image: image)
+        let pending = root + Self.pendingSuffix
+        try prepare(partition, image: image, records: [])
+        defer { try? FileManager.default.removeItem(atPath: pending) }
+        // After a crash, `removeLeftovers` would keep a partial file in the partition's folder.
+        let partial: String = pending + "/state.db"
+        let descriptor: Int32 = try StoreFile.open(partial, O_WRONLY | O_CREAT | O_CLOEXEC)
+        defer { StoreFile.close(descriptor) }
+        for index in 0..<snapshot.header.chunkCount {
+            let offset: Int = snapshot.header.range(of: index).lowerBound
+            try StoreFile.writeAll(descriptor, snapshot.chunk(index).bytes, at: offset, path: partial)
+        }
+        try StoreFile.sync(descriptor, path: partial)
+        try StoreFile.rename(partial, to: home(of: partition, in: pending) + "/state.db")
+        try StoreFile.syncDirectory(home(of: partition, in: pending))
+        try StoreFile.rename(pending, to: root)
+        try StoreFile.syncDirectory(setAsideFolder)
+    }
+
     private func createFolder(
         in parent: String, _ partition: PartitionID, image: UInt64, isDurable: Bool
     ) throws(StoreError) {

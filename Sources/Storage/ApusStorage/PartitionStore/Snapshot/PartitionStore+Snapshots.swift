@@ -27,7 +27,8 @@ extension PartitionStore {
         }
     }
 
-    private func export(
+    /// Opens a snapshot on the snapshot thread.
+    func export(
         _ partition: PartitionID, _ epoch: Epoch, _ epochs: [EpochStart]
     ) throws(SnapshotError) -> SnapshotReader {
         guard partition.rawValue < applier.storeSet.count else { throw .unknownPartition }

@@ -51,7 +51,8 @@ package final class SnapshotReader: Sendable {
         image.removeReader()
     }
 
-    private func chunk(_ index: Int) throws(SnapshotError) -> SnapshotChunk {
+    /// Reads one chunk on the snapshot thread.
+    func chunk(_ index: Int) throws(SnapshotError) -> SnapshotChunk {
         guard !isEnded.load(ordering: .acquiring) else { throw .ended }
         guard journalPin.isHeld else { throw .outgrown }
         let known = hashes.withLock { $0 }
