@@ -73,7 +73,7 @@ final class MemberEnvironment: ReplicaEnvironment {
     func reportDamage(_ partition: PartitionID, _ reason: String) {
         logger.critical(
             """
-            the local replica of partition \(partition.rawValue) is corrupt (\(reason)); waiting for a \
+            the local replica of partition \(partition.rawValue) is unusable (\(reason)); waiting for a \
             snapshot; if the partition stays unavailable, start the nodes that are down, and as a last \
             resort stop all nodes and run `apus cluster recover` with all their data directories
             """)

@@ -1,5 +1,6 @@
 import ApusBase
 import ApusCLI
+import ApusMesh
 import ApusProtocol
 import ApusTransport
 import ArgumentParser
@@ -135,6 +136,8 @@ struct LostWriteTests {
             let owner: Int = try await counter.soleReplica()
             try await counter.add(100)
             await deployment.crash([owner - 1])
+            let outdated: String = deployment.newPath()
+            try FileManager.default.copyItem(atPath: deployment.directories[owner - 1], toPath: outdated)
             let promotion: String =
                 #"{"partition":\#(try counter.partition()),"node":\#(owner % 3 + 1),"acceptDataLoss":true}"#
             try await counter.command("/cluster/promote", promotion)
@@ -148,6 +151,19 @@ struct LostWriteTests {
             let salvaged = StagedBackup(directory: try await counter.salvage(folder + copy))
             let file = URL(filePath: salvaged.path(of: PartitionID(try counter.partition())))
             #expect(try Data(contentsOf: file).range(of: Data(Counter.state(100).utf8)) != nil)
+
+            await deployment.crash(deployment.nodes)
+            let others: [String] = deployment.directories.filter { !folder.hasPrefix($0) }
+            let complete: [Bool] = try ClusterRecovery(directories: others).choices.map {
+                $0.condition == .complete
+            }
+            for old in [outdated, folder + copy] {
+                let choices = try ClusterRecovery(directories: others + [old]).choices
+                #expect(choices.map { $0.condition == .complete } == complete, "\(old)")
+            }
+            let warnings = try ClusterRecovery(directories: deployment.directories + [outdated]).warnings
+            #expect(warnings.contains { $0.hasPrefix(folder + copy) })
+            #expect(warnings.contains { $0.hasPrefix(outdated) })
         } catch { Issue.record(error) }
         await deployment.remove()
     }

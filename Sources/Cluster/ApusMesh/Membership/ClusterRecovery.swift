@@ -65,6 +65,36 @@ package struct ClusterRecovery: Sendable {
         for (directory, source) in zip(directories, sources) { addDamagedCopies(in: directory, source) }
         // Without a fault, each node's state stores already reach the end of its journal.
         if sources.contains(where: { !$0.faults.isEmpty }) { addAssembledReplicas(from: sources) }
+        for (directory, source) in zip(directories, sources) { warnOfOmittedData(in: directory, source) }
+    }
+
+    /// Names the copies that a running cluster has set aside, or might set aside (R212).
+    private mutating func warnOfOmittedData(in directory: String, _ source: StoreExamination) {
+        for path in source.setAsidePaths {
+            warnings.append("\(path) may have data that the cluster lacked; keep it, and use `apus salvage`")
+        }
+        guard let identity = source.identity else { return }
+        for (number, choice) in choices.enumerated() {
+            let partition = PartitionID(number)
+            guard let state = map?[partition], state.dataLossGeneration > 0,
+                !isInSync(identity, in: partition), let end = source.replicas[partition]?.end,
+                end.position > .zero, end.epoch != choice.replica?.end.epoch
+            else { continue }
+            warnings.append(
+                """
+                \(directory) may have changes to partition \(number) that a forced promotion discarded; \
+                keep it, and recover it separately to read them
+                """)
+        }
+    }
+
+    /// Returns whether the map counts a directory as in sync. A set-aside copy, or a copy from before the
+    /// node's last start (R15), has the member's IDs but not its later records.
+    private func isInSync(_ identity: StoreIdentity, in partition: PartitionID) -> Bool {
+        guard identity.role == .member, let disk = map?[identity.node]?.disk,
+            identity.incarnation >= disk.persistedIncarnation
+        else { return false }
+        return map?[partition]?.inSync.contains(ReplicaID(node: identity.node, store: identity.store)) == true
     }
 
     /// Chooses again, now also among the combinations of one node's state store and other nodes' journals.
@@ -83,8 +113,7 @@ package struct ClusterRecovery: Sendable {
         guard let identity = source.identity else { return }
         for partition in source.damagedPartitions {
             let number = Int(partition.rawValue)
-            let replica = ReplicaID(node: identity.node, store: identity.store)
-            let isInSync: Bool = map?[partition]?.inSync.contains(replica) == true
+            let isInSync: Bool = isInSync(identity, in: partition)
             let condition: Condition = choices[number].condition
             guard condition == .missing || condition == .stale && isInSync else { continue }
             choices[number].damagedCopies.append((directory, isInSync))
@@ -160,7 +189,7 @@ package struct ClusterRecovery: Sendable {
         if let tokens = try staged.accessTokens() {
             tokenSources.append((directory, tokens, nil, found.replicas.values.map(\.end.time).max() ?? 0))
         }
-        warnings += found.faults
+        warnings += found.faults.map { "in \(directory), \($0)" }
         guard let identity = found.identity, identity.role == .member else { return found }
         adoptIfNewer(try MemberFiles(directory).savedMap())
         do {
@@ -204,7 +233,7 @@ package struct ClusterRecovery: Sendable {
         }
         for (identity, replica) in members + assembled {
             if let state = map?[partition], replica.hasJournal, replica.end.epoch <= state.epoch,
-                state.inSync.contains(ReplicaID(node: identity.node, store: identity.store))
+                isInSync(identity, in: partition)
             {
                 inSync.append(replica)
             } else if replica.end.position > .zero {

@@ -160,8 +160,8 @@ package struct StagedBackup {
         guard !StoreFile.exists(markerPath), !hasLeftovers else {
             throw .configuration(
                 """
-                the restore into \(dataDirectory) has not finished: run the restore \
-                again, or empty the directory
+                the restore or salvage into \(dataDirectory) has not finished: run that command again, with \
+                --accept-data-loss if you accept the losses that it lists
                 """
             )
         }

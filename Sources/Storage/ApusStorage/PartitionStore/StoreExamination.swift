@@ -28,6 +28,9 @@ package struct StoreExamination: Sendable {
     /// The intact state stores without any records, including those that this journal does not continue.
     private(set) var stateStores: [PartitionID: OfflineReplica] = [:]
 
+    /// The folders of the copies that the node has set aside (R212).
+    package var setAsidePaths: [String] { OldCopies(directory: directory).findSetAsideCopies() }
+
     let directory: String
     private let scratchDirectory: String
 

@@ -71,6 +71,9 @@ struct DirectoryDiagnosis {
         if store.hasInterruptedInstall {
             lines.append("snapshots   transfers were interrupted and will resume at the next start")
         }
+        for path in store.setAsidePaths {
+            lines.append("set aside   \(path) may have data that the cluster lacks; use `apus salvage`")
+        }
         return lines
     }
 

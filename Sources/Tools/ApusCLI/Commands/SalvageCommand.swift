@@ -62,8 +62,9 @@ struct SalvageCommand: AsyncParsableCommand {
         for warning in report.warnings { Console.printError("warning: \(warning)") }
         Console.print(report.isComplete ? ["no data was found to be lost"] : report.lines)
         guard report.isComplete || acceptDataLoss else {
+            let remedy: String = backup == nil ? "add --backup" : "use a newer backup"
             throw OperatorFailure.ended(
-                "\(data) was not completed, because of these losses; add --backup, or pass --accept-data-loss"
+                "\(data) was not completed, because of these losses; \(remedy), or pass --accept-data-loss"
             )
         }
         let nextStep: String = BackupCommand.Restore.nextStep(in: data, partitions: report.partitionCount)

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusReplicationCore
 
 /// The store's part in the comparison of replicas. No method waits for the disk.
 extension PartitionStore {
