@@ -184,6 +184,10 @@ extension Payload {
             let end = bytes.lastIndex(of: UInt8(ascii: "}"))
         else { return self }
         let added: Payload = .object([name: list])
-        return members.isEmpty ? added : Payload(Array(bytes[..<end]) + ",".utf8 + added.bytes.dropFirst())
+        guard !members.isEmpty else { return added }
+        var merged: [UInt8] = Array(bytes[..<end])
+        merged.append(UInt8(ascii: ","))
+        merged.append(contentsOf: added.bytes.dropFirst())
+        return Payload(merged)
     }
 }
