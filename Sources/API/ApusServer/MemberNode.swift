@@ -194,7 +194,7 @@ package final class MemberNode: Sendable {
         let settings = settings
         let repair = StoreRepair(directory, membership, member, logger: settings.logger)
         let store: PartitionStore = try await repair.open(with: openStore)
-        LedgerGapLog.attach(to: store, logger: settings.logger)
+        MissingLedgers.announce(in: store, logger: settings.logger)
         // Use the certificate authority's public key to identify the cluster in the backup. That key changes
         // when the cluster is restored, but not when certificates are renewed.
         let backup = settings.configuration.continuousBackup(

@@ -181,7 +181,7 @@ package final class Node: Sendable {
         storage.indexesJournal = configuration.backup != nil
         let store = try PartitionStore.open(storage)
         if store.isNew { NewDeployment.announce(store.identity.cluster, configuration, logger: logger) }
-        LedgerGapLog.attach(to: store, logger: logger)
+        MissingLedgers.announce(in: store, logger: logger)
         store.damage.observe { logger.critical("\(StoreError.partitionDamaged($0, detail: $1))") }
         store.damage.observeRecoveries { partition, _ in
             logger.warning("partition \(partition.rawValue) has recovered without loss; check the disk")

@@ -11,8 +11,8 @@ enum {
     apus_read_status_control = 0x41707501,
     /// The file control that attaches an `apus_ledger` to a database. The ledger must outlive the connection.
     apus_ledger_control = 0x41707502,
-    /// The most entries of a ledger, which cover 4 GiB of pages.
-    apus_ledger_count_max = 1 << 20,
+    /// The most entries of a ledger, which cover 4 TiB of pages. A ledger grows with its file.
+    apus_ledger_count_max = 1 << 30,
 };
 
 /// The checksum that was last written to each page of a file, counted from 0. The value 0 means unknown.

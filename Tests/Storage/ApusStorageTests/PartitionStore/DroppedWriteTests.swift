@@ -1,6 +1,6 @@
 import ApusBase
+import CApusVFS
 import Foundation
-import Synchronization
 import Testing
 
 @testable import ApusStorage
@@ -79,39 +79,32 @@ import Testing
         #expect(try StoreExamination(of: scratch.copy("data", to: "crashed")).faults.isEmpty)
     }
 
-    private func gaps(of node: ModeledStore) -> [PageLedger.Gap: [PartitionID]] {
-        let found: Mutex<[PageLedger.Gap: [PartitionID]]> = Mutex([:])
-        node.store.damage.observeLedgerGaps { gap, partitions in found.withLock { $0[gap] = partitions } }
-        return found.withLock { $0 }
-    }
-
     @Test("D290: a crash keeps the ledger of an idle store, and the next start reports a lost one")
     func lostLedgerIsReported() throws {
-        func gapsAfterCrash() throws -> [PageLedger.Gap: [PartitionID]] {
+        func gapsAfterCrash() throws -> Set<PartitionID> {
             let restarted = try ModeledStore(scratch.copy("data", to: "crashed"))
             _ = try restarted.snapshot(of: 0)
-            return gaps(of: restarted)
+            return restarted.store.damage.partitionsLackingLedger
         }
         let node: ModeledStore = try open()
         try node.write("k0", in: 0)
         #expect(try gapsAfterCrash().isEmpty, "no page has been checkpointed")
         for _ in 0..<2 {
             try writeAll(node)
-            #expect(try gapsAfterCrash() == [.missing: [partition]])
+            #expect(try gapsAfterCrash() == [partition])
             node.run(rounds: 3 * (DamageScan.pauseRounds + 1))
             try node.write("k0", in: 0)
             #expect(try gapsAfterCrash().isEmpty)
         }
     }
 
-    @Test("D290: a store that is larger than its ledger is reported", arguments: [0, 4_096])
-    func outgrownLedgerIsReported(excessBytes: Int) throws {
-        let node: ModeledStore = try open()
-        try writeAll(node)
-        try node.store.close()
-        try #require(truncate(path, off_t(PageLedger.coveredBytesMax + excessBytes)) == 0)
-        let expected: [PageLedger.Gap: [PartitionID]] = excessBytes > 0 ? [.outgrown: [partition]] : [:]
-        #expect(try gaps(of: open(node.model)) == expected)
+    @Test("D270: a ledger covers a store of 16 GiB")
+    func largeStoreIsCovered() {
+        let ledger = PageLedger()
+        let number: Int = (16 << 30) / RawPages.pageBytes
+        apus_ledger_set(ledger.entries, UInt32(number - 1), 7)
+        let isAccepted: Bool = ledger.accepts(Array(repeating: 1, count: RawPages.pageBytes), number: number)
+        #expect(!isAccepted)
     }
 
     @Test("A saved ledger has a fixed encoding")

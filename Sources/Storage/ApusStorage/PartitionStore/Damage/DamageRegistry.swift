@@ -17,8 +17,7 @@ package final class DamageRegistry: Sendable {
         var replacedCountAtRelapse: Int = 0
         var recoveryObservers: [@Sendable (PartitionID, LogEnd) -> Void] = []
         var observers: [@Sendable (PartitionID, String) -> Void] = []
-        var ledgerGaps: [PageLedger.Gap: Set<PartitionID>] = [:]
-        var gapObservers: [@Sendable (PageLedger.Gap, [PartitionID]) -> Void] = []
+        var lackingLedger: Set<PartitionID> = []
     }
 
     private let state: Mutex<State> = Mutex(State())
@@ -60,22 +59,11 @@ package final class DamageRegistry: Sendable {
         state.withLock { $0.recoveryObservers.append(observer) }
     }
 
-    /// Reports the partitions in which an outdated page can go unnoticed, now and later, once for each gap.
-    /// The rules of `observe` apply.
-    package func observeLedgerGaps(_ observer: @escaping @Sendable (PageLedger.Gap, [PartitionID]) -> Void) {
-        let known: [PageLedger.Gap: Set<PartitionID>] = state.withLock { state in
-            state.gapObservers.append(observer)
-            return state.ledgerGaps
-        }
-        for (gap, partitions) in known { observer(gap, partitions.sorted()) }
-    }
+    /// The partitions whose state store was opened with checkpointed pages, but without a `PageLedger`.
+    package var partitionsLackingLedger: Set<PartitionID> { state.withLock { $0.lackingLedger } }
 
-    func recordLedgerGap(_ gap: PageLedger.Gap, in partition: PartitionID) {
-        let observers = state.withLock { state in
-            let isNew: Bool = state.ledgerGaps[gap, default: []].insert(partition).inserted
-            return isNew ? state.gapObservers : []
-        }
-        for observer in observers { observer(gap, [partition]) }
+    func recordMissingLedger(of partition: PartitionID) {
+        state.withLock { _ = $0.lackingLedger.insert(partition) }
     }
 
     /// Allows a damaged partition to recover. Call it once no record that may depend on a failed read can
@@ -92,7 +80,6 @@ package final class DamageRegistry: Sendable {
         state.withLock { state in
             state.observers = []
             state.recoveryObservers = []
-            state.gapObservers = []
         }
     }
 

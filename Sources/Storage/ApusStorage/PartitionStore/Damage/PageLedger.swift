@@ -7,15 +7,6 @@ import Foundation
 /// The ledger is saved at a graceful stop, after damage, and when the scan finds its store idle. The saved
 /// file is deleted before the next checkpoint. Without it, the ledger starts empty and accepts every page.
 package final class PageLedger {
-    /// A reason why a ledger does not cover its state store.
-    package enum Gap: Hashable, Sendable {
-        /// The store was opened with checkpointed pages, but without a usable ledger.
-        case missing
-        /// The store is larger than `coveredBytesMax`.
-        case outgrown
-    }
-
-    package static let coveredBytesMax: Int = Int(apus_ledger_count_max) * RawPages.pageBytes
     /// The offset of the `meta` table's only page.
     private static let stampOffset: Int = 2 * RawPages.pageBytes
 

@@ -110,7 +110,7 @@ extension StateStore {
         let file: StateFile? = try ensureOpen(&contents)
         try file?.verifyLog(continues: checkpointed)
         if file?.hasChecksums == true, checkpointed != .zero, contents.ledger.isEmpty {
-            sharedUsage.damage.recordLedgerGap(.missing, in: partition)
+            sharedUsage.damage.recordMissingLedger(of: partition)
         }
         return file
     }

@@ -89,7 +89,6 @@ final class StateStore: Sendable {
             contents.isUnknownToJournal = false
             contents.hasChecksums = file.hasChecksums
             if !contents.hasChecksums { ChecksumMigration.removeTarget(for: path) }
-            reportIfLedgerIsOutgrown(by: file)
             return file.appliedEnd
         }
     }
@@ -174,13 +173,7 @@ final class StateStore: Sendable {
             try StoreFile.syncDirectory(StoreFile.parent(of: directory))
             contents.needsDirectorySync = false
         }
-        reportIfLedgerIsOutgrown(by: file)
         return isWhole
-    }
-
-    private func reportIfLedgerIsOutgrown(by file: StateFile) {
-        guard let byteCount = try? file.fileBytes(), byteCount > PageLedger.coveredBytesMax else { return }
-        sharedUsage.damage.recordLedgerGap(.outgrown, in: partition)
     }
 
     // MARK: Disk space
