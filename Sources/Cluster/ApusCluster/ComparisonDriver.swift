@@ -71,10 +71,13 @@ actor ComparisonDriver {
 
     private func recordVerdict(on partition: PartitionID, owner: NodeID, differing: [NodeID]) {
         let differs: Bool = !differing.isEmpty
-        guard differs != store.damage.differingPartitions.contains(partition) else { return }
+        let isNew: Bool = differs != store.damage.differingPartitions.contains(partition)
+        // A repeated difference retries a copy that has failed.
+        guard isNew || differs else { return }
         store.setDiffers(differs, partition) { [logger] error in
             logger.error("cannot store the verdict or a copy of partition \(partition.rawValue): \(error)")
         }
+        guard isNew else { return }
         guard differs else {
             logger.notice(
                 """

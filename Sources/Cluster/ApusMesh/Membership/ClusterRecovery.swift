@@ -77,9 +77,13 @@ package struct ClusterRecovery: Sendable {
         for (number, choice) in choices.enumerated() {
             let partition = PartitionID(number)
             guard let state = map?[partition], state.dataLossGeneration > 0,
-                !isInSync(identity, in: partition), let end = source.replicas[partition]?.end,
-                end.position > .zero, end.epoch != choice.replica?.end.epoch
+                !isInSync(identity, in: partition)
             else { continue }
+            if let end = source.replicas[partition]?.end {
+                let chosen: LogEnd = choice.replica?.end ?? .empty
+                let isIncluded: Bool = end.epoch == chosen.epoch && end.position <= chosen.position
+                if isIncluded || end.position == .zero { continue }
+            }
             warnings.append(
                 """
                 \(directory) may have changes to partition \(number) that a forced promotion discarded; \

@@ -75,6 +75,9 @@ package struct StoreExamination: Sendable {
             }
             return
         }
+        try recordingFaults { (_) throws(StoreError) in
+            try StoreOpener.checkPartitionsFolder(in: directory, of: identity)
+        }
         for partition in (0..<identity.ring.partitionCount).map({ PartitionID($0) }) {
             let path = directory + "/parts/" + StateStore.name(of: partition) + "/state.db"
             try recordingFaults { (found) throws(StoreError) in try found.add(partition, at: path) }

@@ -29,6 +29,7 @@ extension StoreOpener {
                 ).marked(with: configuration.formatVersion)
             }
         }
+        try Self.checkPartitionsFolder(in: directory, of: identity)
         if let member = configuration.memberIdentity {
             try check(identity, against: member)
             return (identity, false)

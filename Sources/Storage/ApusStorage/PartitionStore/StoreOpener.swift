@@ -28,7 +28,7 @@ struct StoreOpener {
         try StoreFile.createDirectory(directory)
         let lock = if let lock { lock } else { try DirectoryLock(directory: directory) }
         let (identity, isNew) = try loadOrCreateIdentity()
-        try replaceLostPartitionsFolder(version: identity.markedVersion)
+        if !StoreFile.exists(partitionsPath) { try StoreFile.createDirectory(partitionsPath) }
         let incoming = IncomingSnapshots(directory: directory + "/incoming", parts: partitionsPath)
         try incoming.removeIncompleteFiles()
         let spareBytes = DiskGauge(configuration).bytesAboveReserve(backlogBytes: 0)
@@ -89,13 +89,12 @@ struct StoreOpener {
             failureLatch: failureLatch, lock: lock, configuration: configuration, isNew: isNew)
     }
 
-    /// From format version 6, the journal either rebuilds or reveals each missing state store (D102).
-    private func replaceLostPartitionsFolder(version: FormatVersion?) throws(StoreError) {
-        guard try !StoreFile.isPresent(partitionsPath) else { return }
-        guard let version, version >= .v6 else {
-            throw .damaged(what: partitionsPath, detail: "it is missing")
-        }
-        try StoreFile.createDirectory(partitionsPath)
+    /// Throws if the folder of the state stores is missing below format version 6. From that version, the
+    /// journal either rebuilds or reveals each missing state store (D102).
+    static func checkPartitionsFolder(in directory: String, of stored: StoreIdentity) throws(StoreError) {
+        if let version = stored.markedVersion, version >= .v6 { return }
+        let path: String = directory + "/parts"
+        guard try StoreFile.isPresent(path) else { throw .damaged(what: path, detail: "it is missing") }
     }
 
     /// Opens the existing state stores.

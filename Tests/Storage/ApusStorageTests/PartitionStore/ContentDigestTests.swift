@@ -104,12 +104,12 @@ import Testing
         #expect(try received == digests(of: reference))
     }
 
-    @Test("D291: a new difference sets one copy aside, which later writes and verdicts do not change")
+    @Test("D291: a difference sets one copy aside, which later writes and verdicts do not change")
     func differenceSetsCopyAside() throws {
         let node = try ModeledStore(scratch.subpath("data")) { $0.snapshotChunkBytes = 8_192 }
         try node.write("k", in: 1)
         let disputed: [UInt8]? = node.model[1]["k"]
-        for differs in [true, true, false] {
+        for differs in [true, true, false, true] {
             node.store.setDiffers(differs, PartitionID(1)) { Issue.record($0) }
             while node.store.stepSnapshots() {}
             try node.write("k", in: 1)

@@ -123,6 +123,17 @@ import Testing
         node.expectNoWrongRead("without the folder")
     }
 
+    @Test("Below format version 6, a node without that folder neither starts nor raises its version")
+    func olderNodeNeedsPartitionsFolder() throws {
+        let directory: String = scratch.subpath("data")
+        let node = try ModeledStore(directory) { $0.formatVersion = .v5 }
+        try node.store.close()
+        try FileManager.default.removeItem(atPath: directory + "/parts")
+        let expected: StoreError = .damaged(what: directory + "/parts", detail: "it is missing")
+        for _ in 0..<2 { #expect(throws: expected) { _ = try open() } }
+        #expect(try StoreExamination(of: directory).faults == [expected.description])
+    }
+
     @Test("No flipped bit in the file header disables the checksums")
     func headerDamageIsFound() throws {
         for (offset, mask): (Int, UInt8) in [

@@ -16,7 +16,7 @@ extension PartitionStore {
         applier.requestApply([partition])
     }
 
-    /// Records whether a partition differs from another replica. A new difference sets a copy aside, because
+    /// Records whether a partition differs from another replica. A difference sets one copy aside, because
     /// later turns can write wrong values to all replicas (D291). `onFailure` is called if that copy fails,
     /// or if a restart would forget the change.
     package func setDiffers(
@@ -24,10 +24,9 @@ extension PartitionStore {
     ) {
         let store: StateStore = applier.storeSet[Int(partition.rawValue)]
         snapshots.queue.async { [self] in
-            if differs, !damage.differingPartitions.contains(partition) {
-                do { try setCopyAside(of: partition) } catch { onFailure(error) }
-            }
             do throws(StoreError) { try store.setDiffers(differs) } catch { onFailure(error) }
+            guard differs, !oldCopies.hasDisputedCopy(of: partition) else { return }
+            do { try setCopyAside(of: partition) } catch { onFailure(error) }
         }
     }
 
@@ -39,7 +38,8 @@ extension PartitionStore {
         }
         applier.disk.measure()
         let byteCount: Int = snapshot.header.byteCount
-        guard byteCount <= applier.disk.bytesAboveReserve(backlogBytes: backlogBytes) / 2 else {
+        let remainingBytes: Int = applier.disk.bytesAboveReserve(backlogBytes: backlogBytes) - byteCount
+        guard oldCopies.setAsideBytes + byteCount <= remainingBytes else {
             throw SnapshotError.noSpace(byteCount: byteCount)
         }
         try oldCopies.setAside(snapshot)

@@ -19,6 +19,8 @@ package final class OldCopies: Sendable {
     /// The expiring copies use at most this fraction of the free space above the reserve.
     private static let freeSpaceDivisor: Int = 10
     private static let pendingSuffix: String = ".new"
+    /// The number of a copy of differing contents. It is fixed, so each partition keeps only its first one.
+    private static let disputedImage: UInt64 = 0
 
     private let directory: String
     private let knownPaths: Mutex<[String]> = Mutex([])
@@ -29,6 +31,12 @@ package final class OldCopies: Sendable {
 
     /// The set-aside copies as of the last review.
     package var setAsidePaths: [String] { knownPaths.withLock { $0 } }
+
+    var setAsideBytes: Int { paths(in: setAsideFolder).flatMap(stateFiles).reduce(0) { $0 + size(of: $1) } }
+
+    func hasDisputedCopy(of partition: PartitionID) -> Bool {
+        StoreFile.exists(path(in: setAsideFolder, partition, image: Self.disputedImage))
+    }
 
     /// Adjusts the replica's decision to the files that exist.
     func disposal(of partition: PartitionID, requested: CopyDisposal) -> CopyDisposal {
@@ -84,7 +92,7 @@ package final class OldCopies: Sendable {
     /// Sets aside a copy of a state store that stays in service. Call it on the snapshot thread.
     func setAside(_ snapshot: SnapshotReader) throws {
         let partition: PartitionID = snapshot.header.partition
-        let image = UInt64.random(in: 1 ... .max)
+        let image: UInt64 = Self.disputedImage
         let root = path(in: setAsideFolder, partition, image: image)
         let pending = root + Self.pendingSuffix
         try prepare(partition, image: image, records: [])
