@@ -126,37 +126,6 @@ def test_every_content_is_decoded_once(target: Any, config: dict[str, str]) -> N
         assert decode({"item": [to_base64(content).decode()]}, model).item == [content]
 
 
-@pytest.mark.parametrize("config", [{}, {"ser_json_bytes": "base64"}])
-def test_a_validator_that_needs_the_real_value_decodes_once(config: dict[str, str]) -> None:
-    def checked(content: bytes) -> bytes:
-        assert content.startswith(b"GIF8")
-        return content
-
-    class Whole(pydantic.BaseModel, **config):
-        item: bytes
-        plain: bytes
-        note: str | None
-
-        @pydantic.model_validator(mode="after")
-        def unpack(self) -> Self:
-            self.item = from_base64(self.item)
-            return self
-
-    class Album(pydantic.BaseModel, **config):
-        checking: Annotated[bytes, pydantic.AfterValidator(checked)]
-        decoding: Annotated[bytes, pydantic.AfterValidator(lambda text: checked(from_base64(text)))]
-        rows: list[Whole]
-
-    endings = [random.Random(size).randbytes(size) for size in range(20)]
-    for ending in [*endings, *map(to_base64, endings)]:
-        content = b"GIF8" + ending
-        text = to_base64(content).decode()
-        rows = [{"item": text, "plain": text}] * 2
-        album = decode({"checking": text, "decoding": text, "rows": rows}, Album)
-        assert album.checking == album.decoding == content
-        assert [(row.item, row.plain) for row in album.rows] == [(content, content)] * 2
-
-
 def test_a_validator_that_may_decode_twice_causes_a_warning() -> None:
     class File(pydantic.BaseModel):
         item: bytes

@@ -4,7 +4,7 @@ import asyncio
 import dataclasses
 import json
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from typing import Annotated, Any, TypeAlias
@@ -211,7 +211,17 @@ def test_bytes_keys_of_a_declared_object_are_text() -> None:
     with pytest.warns(FutureWarning, match=r"Model\.item"):
         assert json.loads(prepare(model).as_declared(swift)) == members
         assert decode(members, target, swift) == model
-    assert json.loads(prepare(in_model(Any, model.item)[1]).as_declared(swift)) == members
+
+
+@pytest.mark.filterwarnings("ignore:.*is a String in Swift")
+@pytest.mark.parametrize("target", [Iterable[int], Any])
+def test_an_iterator_keeps_its_items_in_a_second_dump(target: Any) -> None:
+    model = pydantic.create_model(
+        "Model", items=(target, ...), text=(Any, b"a"), key=(Any, pydantic.SecretStr("k"))
+    )
+    encoded = prepare(model(items=iter([1, 2])))
+    members = json.loads(encoded.as_declared(Schema([declaration({"text": ""})], {})))
+    assert (members["items"], members["text"]) == ([1, 2], "a")
 
 
 @pytest.mark.parametrize("document", ["available", "failing", "hanging"])

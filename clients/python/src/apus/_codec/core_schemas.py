@@ -103,11 +103,8 @@ class ModelSchema:
         self.plain_bytes: dict[int, Scope] = {}
         # The encoding of each `bytes` node that no validator decodes.
         self.read_encodings: dict[int, str | None] = {}
-        # The `bytes` nodes with `val_json_bytes`, whose validators always receive the content.
-        self._declared_encodings: set[int] = set()
         # The validators of bytes that may or may not decode: they need a whole model, or reject the sample.
-        # The values are the `bytes` nodes whose results they receive.
-        self.unknown_validators: dict[int, set[int]] = {}
+        self.unknown_validators: set[int] = set()
         self._rewritten(self._root, self._scope, self._record)
         for only_written in self.read_encodings.keys() - bytes_leaves(self._root):
             del self.read_encodings[only_written]
@@ -118,8 +115,6 @@ class ModelSchema:
         if node.get("type") == "bytes":
             encoding = (node.get("metadata") or {}).get(ENCODING_KEY, scope.bytes_encoding)
             self.read_encodings[id(original)] = encoding
-            if "val_json_bytes" in scope.config:
-                self._declared_encodings.add(id(original))
             if not encoding:
                 self.plain_bytes[id(original)] = scope
         if node.get("type") in ("function-after", "function-wrap") and "val_json_bytes" not in scope.config:
@@ -141,10 +136,8 @@ class ModelSchema:
         if result == [SAMPLE] or (scope.has_serializer and not only_checks):
             for leaf in leaves:
                 del self.read_encodings[leaf]
-        elif not result:
-            encoded = {leaf for leaf, encoding in self.read_encodings.items() if encoding != "utf8"}
-            if received := (bytes_leaves(node) & encoded) - self._declared_encodings:
-                self.unknown_validators[id(node)] = received
+        elif not result and bytes_leaves(node) & self.plain_bytes.keys():
+            self.unknown_validators.add(id(node))
 
     def build(self, builder: Callable[[Any, Any], Any], change: Change) -> Any:
         """Builds a serializer or a validator from a changed copy. Returns `None` if nothing has changed."""

@@ -56,11 +56,6 @@ def warn_about_text_bytes(field: str) -> None:
     warnings.warn(advice, FutureWarning, stacklevel=1)
 
 
-def encoded_forms(content: bytes) -> set[bytes]:
-    digits = base64.b16encode(content)
-    return {base64.b64encode(content), base64.urlsafe_b64encode(content), digits, digits.lower()}
-
-
 def bytes_in(value: object, depth: int = 6) -> list[bytes]:
     """Lists the bytes in collections and attributes. The depth is limited, because objects can be cyclic."""
     if isinstance(value, bytes):

@@ -112,7 +112,7 @@ class ModelReader:
                 return _validating("before", lambda value: self._decoded(id(original), value)) | {
                     "schema": node
                 }
-            case "function-after" if self._may_decode_twice(original):
+            case "function-after" if self._encodings and id(original) in self._schema.unknown_validators:
                 watched = partial(_watched, node["function"]["function"], scope)
                 return node | {"function": node["function"] | {"function": watched}}
             case "union" if any(choice["type"] == "str" for _, choice in children(original, "choices")):
@@ -128,10 +128,6 @@ class ModelReader:
                 decode = partial(self._edited, edit=self._decode, root=original)
                 return _validating("before", decode) | {"schema": node}
         return node
-
-    def _may_decode_twice(self, validator: Node) -> bool:
-        leaves = self._schema.unknown_validators.get(id(validator))
-        return leaves is not None and leaves <= self._encodings.keys()
 
     def _decode(self, node: Node, slot: _Slot) -> None:
         if id(node) in self._encodings and slot.value is not None:

@@ -4,7 +4,7 @@ import copy
 import dataclasses
 import math
 from collections import deque
-from collections.abc import Callable, Mapping, Set, ValuesView
+from collections.abc import Callable, Iterator, Mapping, Set, ValuesView
 from contextvars import ContextVar
 from datetime import UTC, datetime
 from enum import Enum
@@ -49,9 +49,8 @@ class Findings:
 
     # The key is the `id` of the text, because an equal text can be an ordinary `str`.
     written_bytes: dict[int, WrittenBytes] = dataclasses.field(default_factory=dict)
-    # Whether the value has a declared Swift type, in which the keys of all objects are text.
-    is_declared: bool = False
-    has_text_bytes: bool = False
+    # A value can be dumped several times, so each iterator is kept with its items, by its `id`.
+    iterators: dict[int, tuple[object, list[Any]]] = dataclasses.field(default_factory=dict)
     naive_fields: set[str] = dataclasses.field(default_factory=set)
 
 
@@ -149,12 +148,13 @@ class _Leaf:
                 serializer = _plain(partial(self.constant, _constants(node)))
             case "datetime" if has_iso_dates and node.get("tz_constraint") != "naive":
                 serializer = _plain(self.date)
-            case "set" | "frozenset":
+            case "set" | "frozenset" | "generator":
                 items = {
                     "type": "list",
                     "items_schema": node.get("items_schema") or self.adapted({"type": "any"}),
                 }
-                serializer = _plain(_sorted) | {"return_schema": items}
+                to_list = _listed if node["type"] == "generator" else _sorted
+                serializer = _plain(to_list) | {"return_schema": items}
             case "model" | "dataclass" if config.get("polymorphic_serialization"):
                 # Pydantic would use the subclass's own serializer.
                 node = node | {"config": config | {"polymorphic_serialization": False}}
@@ -246,6 +246,8 @@ class _Leaf:
                 return dump_model(value)
             case _ if dataclasses.is_dataclass(type(value)):
                 return self.untyped(dataclass_members(value))
+            case Iterator():
+                return self.untyped(_listed(value))
             case Mapping():
                 return self.untyped(dict(value))
             case _ if hasattr(value, "get_secret_value"):
@@ -255,11 +257,6 @@ class _Leaf:
         return value
 
     def _key(self, key: object) -> object:
-        is_plain_bytes = isinstance(key, bytes) and not self.scope.bytes_encoding
-        if is_plain_bytes and (findings := current_findings.get()) and findings.is_declared:
-            # Pydantic writes the key as text.
-            findings.has_text_bytes = True
-            return key
         return key if isinstance(key, str | tuple) else self.untyped(key)
 
 
@@ -276,6 +273,15 @@ def _is_mask(text: str, arguments: tuple[Any, ...]) -> bool:
         if hasattr(type(value), "get_secret_value"):
             return bool(text) and text in (str(value), "*" * 10) and text != value.get_secret_value()
     return False
+
+
+def _listed(items: object) -> list[Any]:
+    if not isinstance(items, Iterator):
+        raise _mismatch(items)
+    iterators = (current_findings.get() or Findings()).iterators
+    if id(items) not in iterators:
+        iterators[id(items)] = (items, list(items))
+    return iterators[id(items)][1]
 
 
 def _sorted(items: object) -> list[Any]:

@@ -12,7 +12,6 @@ from uuid import UUID
 from .core_schemas import is_model, schema_of
 from .hints import COLLECTIONS, MAPPINGS, Hint, has_default, json_name, member_types, resolve
 from .model_reading import ALIAS, reader_of
-from .model_trial import self_decoded_leaves
 from .scalars import EXACT_FORM, SCALARS, Pairs, mismatch, parse, read_scalar
 from .schema import UNKNOWN, Schema
 
@@ -76,8 +75,6 @@ def _read_model(value: Any, target: Any, swift: Schema) -> Any:
             value = value[EXACT_FORM]
         elif hasattr(target, "model_dump"):
             texts = frozenset(schema.plain_bytes)
-    if schema.unknown_validators:
-        texts |= self_decoded_leaves(value, schema, target, texts)
     return reader_of(schema, target, texts).read(value)
 
 

@@ -40,9 +40,9 @@ from .schema import UNKNOWN, UNREAD, Schema
 SIGNIFICAND_LIMIT: int = 1 << 128
 EXPONENTS: range = range(-128, 128)
 SECRET_ADVICE: str = "would arrive as asterisks; send its get_secret_value(), or exclude it"
-# Replaces a secret that Swift does not declare. The declarations can be outdated or incomplete, and a node
-# that reads the member after all rejects an object, whereas it would accept asterisks or a missing member.
-WITHHELD_SECRET: dict[str, str] = {"apus:secret": "withheld"}
+# Replaces a secret that Swift does not declare. The declarations can be outdated or incomplete. A node that
+# reads the member as a `String` or `Data` rejects this shape, whereas it could accept asterisks or no member.
+WITHHELD_SECRET: list[list[str]] = [["secret withheld"]]
 _NUMBER: re.Pattern[str] = re.compile(f'"{NUMBER_PREFIX}([^"]*)"')
 
 
@@ -53,22 +53,21 @@ class Encoded:
     content: bytes
     value: object
     place: str
-    # Whether it has bytes of a model, which are text if Swift declares a `String`.
-    has_model_bytes: bool
+    findings: Findings
     # Whether it has a masked secret of a model, which is rejected unless Swift ignores it.
     has_secret: bool
 
     @property
     def needs_types(self) -> bool:
-        return self.has_model_bytes or self.has_secret
+        return bool(self.findings.written_bytes) or self.has_secret
 
     def as_declared(self, schema: Schema) -> bytes:
         if schema is UNKNOWN and not self.has_secret:
             return self.content
-        walker = _Walker(findings=Findings(is_declared=schema.is_declared))
+        walker = _Walker(findings=Findings(iterators=self.findings.iterators))
         with _recording(walker.findings):
             content = walker.encode(self.value, self.place, schema)
-        return content if walker.findings.has_text_bytes else self.content
+        return content if walker.has_text_bytes else self.content
 
 
 def encode(value: object, place: str = "the value") -> bytes:
@@ -83,7 +82,7 @@ def prepare(value: object, place: str = "the value") -> Encoded:
     for name in walker.findings.naive_fields:
         advice = f"{name} has no time zone, so a Swift Date reads it as UTC; set tzinfo, or use NaiveDatetime"
         warnings.warn(advice, stacklevel=1)
-    return Encoded(content, value, place, bool(walker.findings.written_bytes), walker.has_secret)
+    return Encoded(content, value, place, walker.findings, walker.has_secret)
 
 
 @contextmanager
@@ -145,6 +144,7 @@ class _Walker:
     """Converts a value part by part, so that it knows the place and the Swift type of each part."""
 
     is_checkpoint: bool = False
+    has_text_bytes: bool = False
     has_secret: bool = False
     findings: Findings = dataclasses.field(default_factory=Findings)
 
@@ -184,7 +184,7 @@ class _Walker:
     def _text(self, written: WrittenBytes, place: str) -> str:
         """Converts bytes that the model's own schema does not show, such as those of an `Any` field."""
         warn_about_text_bytes(written.field)
-        self.findings.has_text_bytes = True
+        self.has_text_bytes = True
         try:
             return written.content.decode()
         except UnicodeDecodeError:
@@ -210,7 +210,7 @@ class _Walker:
                     return dump_model(model, frozenset(declared.plain_bytes))
                 return {EXACT_FORM: dump_model(model)}
             texts = declared.text_leaves(schema, "serialization_alias")
-            self.findings.has_text_bytes |= bool(texts)
+            self.has_text_bytes |= bool(texts)
             return dump_model(model, texts)
         except ValueError as error:
             raise ValueError(
