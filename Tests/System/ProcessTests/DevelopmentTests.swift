@@ -58,10 +58,8 @@ extension ProcessTests {
                 try await node.logs(#"step "mail" of invoice/a failed: "#)
 
                 try await node.run(#"actors create invoice a --input "ada""#)
-                let unused = try await node.run(#"actors create invoice a --input "bob""#)
-                #expect(unused.contains("warning: the input was not used"))
-                let misplaced = try await node.run("actors create order [1]")
-                #expect(misplaced.contains("warning: [1] is used as a key part"))
+                let unused = try await node.run(#"actors create invoice a --input "bob""#, exitCode: 1)
+                #expect(unused.contains("the input was not used"))
                 try await node.run("actors park invoice a")
                 #expect(try await node.run("actors delete invoice a").contains("without calling onDestroy"))
                 #expect(

@@ -62,8 +62,6 @@ struct CommandLineTests {
             ["sql", "agent", "a", "b", "SELECT 1", "--csv"], ["sql", "agent", "a"],
             ["sql", "--write", "agent", "a", "-"], ["actors", "export", "agent", "a", "b", "x.db"],
             ["actors", "import", "agent", "a", "x.db"],
-            ["actors", "create", "desk", "a", #"{"text":"x"}"#],
-            ["actors", "call", "desk", "a", "[1]", "--action", "add"],
             // Actors can also be specified as KIND/KEY, the form that `apus actors list` prints.
             ["actors", "show", "order/a%2Fb/c"], ["runs", "recover", "order/o-1"], ["sql", "agent/a/b"],
             ["sql", "agent/a/b", "SELECT 1"], ["actors", "export", "agent/a", "x.db"],
@@ -91,6 +89,8 @@ struct CommandLineTests {
             ["sql", "agent"], ["sql", "agent", "a", "SELECT 1", "--csv", "--json"],
             ["actors", "export", "agent", "x.db"], ["actors", "export", "agent/a"],
             ["actors", "show", "order/%f"],
+            ["actors", "create", "desk", "a", #"{"text":"x"}"#],
+            ["actors", "call", "desk", "a", "[1]", "--action", "add"],
             ["actors", "create", "desk", "a", "--input", "@missing.json"],
             ["actors", "park"], ["actors", "release", "order"], ["actors", "park", "no/kind", "x"],
             ["runs", "recover", "order", "o-1", "--status", "failed"],

@@ -38,28 +38,22 @@ struct CallArguments: ParsableArguments {
         return text
     }
 
-    /// Warns about data that may be meant as the input of a command without `--input`.
-    func warnAboutMisplacedInput() {
-        warnIfKeyEndsWithJSON()
-        Self.warnIfInputIsPiped()
-    }
-
-    /// Warns if the last key part is a JSON object, array or string. Such a key is unusual, but valid.
-    private func warnIfKeyEndsWithJSON() {
+    /// Throws if the last key part is a JSON object, array or string, which is probably a misplaced input.
+    func rejectInputInKey() throws {
         guard let part = target.key.last, let first = part.first(where: { !$0.isWhitespace }),
             "{[\"".contains(first)
         else { return }
         let isJSON: Bool = (try? Self.json(part)) != nil
         guard isJSON else { return }
-        Console.printError(
+        throw ValidationError(
             """
-            warning: \(part) is used as a key part, not as the input; pass an input with --input, or write \
-            the actor as KIND/KEY with percent-encoded parts to avoid this warning
+            the key part \(part) is JSON; pass an input with --input, or, if the JSON belongs to the key, \
+            write the actor as KIND/KEY with percent-encoded parts
             """)
     }
 
     /// Warns if a pipe or a file provides data. The data can belong to a shell loop, so it is not consumed.
-    private static func warnIfInputIsPiped() {
+    static func warnIfInputIsPiped() {
         var status = stat()
         guard fstat(STDIN_FILENO, &status) == 0 else { return }
         let type = status.st_mode & S_IFMT
@@ -74,14 +68,14 @@ struct CallArguments: ParsableArguments {
     /// Sends a request to a route of the actor, and prints the JSON response. Retries take effect once.
     func send(
         _ method: HTTPMethod, to route: String, body: Payload?,
-        check: @Sendable ([UInt8], NodeConnection) -> Void = { _, _ in }
+        check: @Sendable ([UInt8], NodeConnection) throws -> Void = { _, _ in }
     ) async throws {
         let path = try target.address.requestPath + route
         let key = idempotencyKey ?? UUID().uuidString
         try await common.perform { node in
             let response = try await node.sendWithRetries(method, path, body?.bytes ?? [], key: key)
             Console.print(json: response)
-            check(response, node)
+            try check(response, node)
         }
     }
 }
@@ -115,19 +109,23 @@ extension ActorsCommand {
             transform: CallArguments.json)
         var input: Payload?
 
+        func validate() throws {
+            if input == nil { try call.rejectInputInKey() }
+        }
+
         func run() async throws {
-            if input == nil { call.warnAboutMisplacedInput() }
+            if input == nil { CallArguments.warnIfInputIsPiped() }
             try await call.send(.PUT, to: "", body: input) { [input] response, node in
                 guard let input, input != .null else { return }
-                // A caller that may not read the actor receives only `inputDiscarded`.
-                let actor = try? node.decode(ExistingInput.self, from: response)
-                let given = try? JSONDecoder().decode(JSONValue.self, from: Data(input.bytes))
-                let hasOtherInput: Bool = actor?.input != nil && actor?.input != given
-                guard hasOtherInput || actor?.inputDiscarded == true else { return }
-                Console.printError(
+                // A caller that may not read the actor receives at most `inputDiscarded`.
+                let actor: ExistingInput = try node.decode(from: response)
+                let given = try JSONDecoder().decode(JSONValue.self, from: Data(input.bytes))
+                let hasOtherInput: Bool = actor.input != nil && actor.input != given
+                guard hasOtherInput || actor.inputDiscarded == true else { return }
+                throw OperatorFailure.ended(
                     """
-                    warning: the input was not used, because the actor already exists; to replace its \
-                    input, use `apus runs restart` with --input
+                    the input was not used, because the actor already exists; to replace its input, use \
+                    `apus runs restart` with --input
                     """)
             }
         }
@@ -148,8 +146,12 @@ extension ActorsCommand {
             transform: CallArguments.json)
         var input: Payload?
 
+        func validate() throws {
+            if input == nil { try call.rejectInputInKey() }
+        }
+
         func run() async throws {
-            if input == nil { call.warnAboutMisplacedInput() }
+            if input == nil { CallArguments.warnIfInputIsPiped() }
             try await call.send(.POST, to: "/actions/" + ActorKey.percentEncoded(action), body: input)
         }
     }
