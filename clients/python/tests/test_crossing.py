@@ -24,7 +24,6 @@ from value_strategies import DATES, DECIMALS, FLOATS, INTEGERS, TEXTS, seeded
 
 import apus
 from apus._codec import decode, encode, parse
-from apus._codec.schema import Schema
 
 # The Python type and the values of each property of `Sample` in ValueKinds.swift.
 FIELDS: dict[str, tuple[Any, st.SearchStrategy[Any]]] = {
@@ -275,21 +274,6 @@ def test_a_string_receives_the_base64_that_a_model_has_chosen(values_client: apu
 
     echoed = values_client.actor("echo", "text").call("echo", File(text=b"\xfb\xff", data=b"\xfb\xff"))
     assert echoed == {"text": "-_8=", "data": "+/8="}
-
-
-def test_a_secret_is_rejected_only_if_swift_reads_it(
-    values_client: apus.Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    actor = values_client.actor("echo", "text")
-    secret = pydantic.SecretStr("a")
-    assert actor.call("echo", model_with(password=secret)) == {}
-    with pytest.raises(TypeError, match=r"the value\.text"):
-        actor.call("echo", model_with(text=secret))
-    # After a deploy, the client's document can lack a member that the node reads.
-    monkeypatch.setattr("apus._conversion.schema_at", lambda *_: Schema([{"type": "object"}], {}))
-    for name in ("text", "data"):
-        with pytest.raises(apus.InvalidRequestError, match=name):
-            actor.call("echo", model_with(**{name: secret}))
 
 
 def test_untyped_bytes_follow_the_swift_type(values_client: apus.Client) -> None:

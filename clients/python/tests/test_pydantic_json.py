@@ -20,7 +20,6 @@ from value_strategies import seeded
 import apus
 from apus._codec import decode, encode, parse, prepare
 from apus._codec.schema import Schema
-from apus.testing import FakeStep
 
 # A type, and one of its values.
 Example: TypeAlias = tuple[Any, Any]
@@ -30,7 +29,6 @@ Cents: TypeAlias = Annotated[
     pydantic.BeforeValidator(lambda value: Decimal(value) / 100 if isinstance(value, int) else value),
     pydantic.PlainSerializer(lambda amount: int(amount * 100), when_used="json"),
 ]
-ANY_MEMBERS: dict[str, Any] = {"type": "object", "additionalProperties": {}}
 NOON: datetime = datetime(2026, 7, 1, 12, tzinfo=UTC)
 LEAVES: list[Example] = [
     (Cents, Decimal("40.00")),
@@ -161,7 +159,6 @@ def test_bytes_are_base64_at_every_depth(target: Any, wrappers: list[Wrapper]) -
     )
 
 
-@pytest.mark.filterwarnings("ignore:.*is a String in Swift")
 @seeded(100)
 @given(
     st.sampled_from(
@@ -177,20 +174,10 @@ def test_bytes_are_base64_at_every_depth(target: Any, wrappers: list[Wrapper]) -
     ),
     WRAPPERS,
 )
-def test_a_masked_secret_is_rejected_unless_swift_ignores_it(target: Any, wrappers: list[Wrapper]) -> None:
+def test_a_masked_secret_is_always_rejected(target: Any, wrappers: list[Wrapper]) -> None:
     secret = target(b"k") if target is pydantic.SecretBytes else pydantic.SecretStr("k")
-    model = model_around((target, secret), wrappers)
     with pytest.raises(TypeError, match=r"the value\.item.*asterisks"):
-        encode(model)
-    for reading in (declaration(model.model_dump(mode="json", by_alias=True)), ANY_MEMBERS):
-        with pytest.raises(TypeError, match=r"the value\.item.*asterisks"):
-            prepare(model).as_declared(Schema([reading], {}))
-    assert b"*" not in prepare(model).as_declared(Schema([declaration({"data": ""})], {}))
-
-
-def test_a_fake_step_accepts_an_output_with_a_secret() -> None:
-    output = in_model(pydantic.SecretStr, pydantic.SecretStr("k"))[1]
-    assert FakeStep().run(lambda job, _: job.emit(output) or output) is output
+        encode(model_around((target, secret), wrappers))
 
 
 @pytest.mark.filterwarnings("ignore:.*is a String in Swift")
@@ -200,7 +187,7 @@ def test_bytes_for_a_string_are_text_at_every_depth(example: Example, wrappers: 
     model = model_around(example, wrappers)
     expected = model.model_dump(mode="json", by_alias=True)
     encoded = prepare(model)
-    assert encoded.needs_types
+    assert encoded.has_model_bytes
     assert json.loads(encoded.as_declared(Schema([declaration(expected)], {}))) == expected
 
 
@@ -216,9 +203,7 @@ def test_bytes_keys_of_a_declared_object_are_text() -> None:
 @pytest.mark.filterwarnings("ignore:.*is a String in Swift")
 @pytest.mark.parametrize("target", [Iterable[int], Any])
 def test_an_iterator_keeps_its_items_in_a_second_dump(target: Any) -> None:
-    model = pydantic.create_model(
-        "Model", items=(target, ...), text=(Any, b"a"), key=(Any, pydantic.SecretStr("k"))
-    )
+    model = pydantic.create_model("Model", items=(target, ...), text=(Any, b"a"))
     encoded = prepare(model(items=iter([1, 2])))
     members = json.loads(encoded.as_declared(Schema([declaration({"text": ""})], {})))
     assert (members["items"], members["text"]) == ([1, 2], "a")

@@ -18,7 +18,7 @@ def _operation(request: Request) -> Location:
 
 def with_body(session: Session, request: Request, value: object) -> Request:
     encoded = prepare(value)
-    if not encoded.needs_types:
+    if not encoded.has_model_bytes:
         return replace(request, body=encoded.content)
     location = (*_operation(request), "requestBody", "content", *_JSON)
     return replace(

@@ -1,4 +1,4 @@
-"""Keeps the program's OpenAPI document, which tells how Swift reads the bytes and secrets of a model."""
+"""Keeps the program's OpenAPI document, which tells whether the `bytes` of a model are a Swift `String`."""
 
 import logging
 import math

@@ -131,7 +131,7 @@ class AsyncJob(_JobFacts, Generic[Progress]):
         await self._perform("report", {"value": value, "checkpoint": saved})
 
     async def _as_declared(self, value: Encoded, location: Location) -> bytes:
-        return value.as_declared(await self._schema(location)) if value.needs_types else value.content
+        return value.as_declared(await self._schema(location)) if value.has_model_bytes else value.content
 
     async def _schema(self, location: Location) -> Schema:
         schema: Schema = await self._perform("schema", {"location": location})
@@ -251,10 +251,9 @@ class Handler:
 
 
 def success(output: object, declared: Any = Any) -> Outcome:
-    """Encodes an output without the checks that need its Swift type."""
     with _unretryable():
         check_members(output, declared, "the output")
-        return _output_member(prepare(output, "the output").content)
+        return _output_member(encode(output, "the output"))
 
 
 def _output_member(content: bytes) -> Outcome:

@@ -10,7 +10,7 @@ from ._address import Address
 from ._blobs import PART_BYTES
 from ._blocking import BlobTransfers
 from ._codec import encode, encode_checkpoint, parse
-from ._codec.schema import UNREAD
+from ._codec.schema import UNKNOWN
 from ._errors import NotFoundError
 from ._job import Assignment, AsyncJob, Handler, Job, lease_lost, success
 
@@ -74,7 +74,7 @@ class FakeStep:
         if self._cancelled.is_set():
             raise lease_lost()
         if operation == "schema":
-            return UNREAD
+            return UNKNOWN
         if operation == "blob":
             return await self._transfer(operation, members)
         if members["value"] is not None:

@@ -26,9 +26,7 @@ from .scalars import (
 
 Function: TypeAlias = Callable[..., Any]
 
-MASKED_SECRET: str = rejection_placeholder(
-    "would arrive as asterisks; add a serializer that reveals it, or exclude it", TypeError
-)
+SECRET_ADVICE: str = "would arrive as asterisks; send its get_secret_value(), or exclude it"
 # Pydantic serializes the values of these nodes according to their class.
 _UNTYPED: tuple[str, ...] = ("any", "function-plain", "is-instance", "call")
 _UNCHANGED: frozenset[type] = frozenset({str, int, bool, type(None)})
@@ -178,7 +176,7 @@ class _Leaf:
             result = function(*arguments)
             if type(result) in _UNCHANGED:
                 is_mask = type(result) is str and _is_mask(result, arguments)
-                return MASKED_SECRET if is_mask else result
+                return rejection_placeholder(SECRET_ADVICE, TypeError) if is_mask else result
             received: set[int] = set()
 
             def is_final(content: bytes) -> bool:
@@ -251,7 +249,7 @@ class _Leaf:
             case Mapping():
                 return self.untyped(dict(value))
             case _ if hasattr(value, "get_secret_value"):
-                return MASKED_SECRET
+                return rejection_placeholder(SECRET_ADVICE, TypeError)
             case _ if hasattr(value, "tolist"):
                 return self.untyped(array_items(value))
         return value

@@ -1,4 +1,4 @@
-"""The Swift types in a node's OpenAPI document. Only the bytes and secrets of models depend on them."""
+"""The Swift types in a node's OpenAPI document. Only the deprecated `bytes` for a `String` depend on them."""
 
 from collections.abc import Hashable, Iterator
 from typing import Any, TypeAlias
@@ -10,9 +10,7 @@ Location: TypeAlias = tuple[str, ...]
 class Schema:
     """The declared alternatives for one part of a value. An undescribed part has none."""
 
-    def __init__(self, nodes: list[Any], components: dict[str, Any], *, is_unread: bool = False) -> None:
-        # Whether the part is inside a member that its Swift type does not declare.
-        self.is_unread: bool = is_unread
+    def __init__(self, nodes: list[Any], components: dict[str, Any]) -> None:
         self._members: dict[str | int, Schema] = {}
         self._components: dict[str, Any] = components
         self._alternatives: list[Any] = list(self._expanded(nodes))
@@ -39,14 +37,9 @@ class Schema:
         if not self.is_declared:
             return self
         if name not in self._members:
-            self._members[name] = self._find(name)
+            nodes = [node for parent in self._alternatives if (node := _member(parent, name))]
+            self._members[name] = Schema(nodes, self._components) if nodes else UNKNOWN
         return self._members[name]
-
-    def _find(self, name: str | int) -> "Schema":
-        nodes = [node for parent in self._alternatives if (node := _member(parent, name)) is not None]
-        if nodes:
-            return Schema(nodes, self._components)
-        return UNREAD if self.is_object and isinstance(name, str) else UNKNOWN
 
     def key(self) -> "Schema":
         """Swift encodes a dictionary with `Data` keys as an array, so the keys of an object are text."""
@@ -68,7 +61,6 @@ class Schema:
 
 
 UNKNOWN: Schema = Schema([], {})
-UNREAD: Schema = Schema([], {}, is_unread=True)
 _STRING: Schema = Schema([{"type": "string"}], {})
 
 

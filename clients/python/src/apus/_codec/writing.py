@@ -18,7 +18,7 @@ from uuid import UUID
 from .core_schemas import NO_LEAVES, is_model, schema_of
 from .hints import dataclass_members
 from .model_bytes import warn_about_text_bytes
-from .model_writing import MASKED_SECRET, Findings, WrittenBytes, current_findings, dump_model, dumper
+from .model_writing import SECRET_ADVICE, Findings, WrittenBytes, current_findings, dump_model, dumper
 from .scalars import (
     EXACT_FORM,
     NUMBER_PREFIX,
@@ -34,15 +34,11 @@ from .scalars import (
     number_placeholder,
     rejection_placeholder,
 )
-from .schema import UNKNOWN, UNREAD, Schema
+from .schema import UNKNOWN, Schema
 
 # Swift's `Decimal` is a 128-bit integer times a power of ten.
 SIGNIFICAND_LIMIT: int = 1 << 128
 EXPONENTS: range = range(-128, 128)
-SECRET_ADVICE: str = "would arrive as asterisks; send its get_secret_value(), or exclude it"
-# Replaces a secret that Swift does not declare. The declarations can be outdated or incomplete. A node that
-# reads the member as a `String` or `Data` rejects this shape, whereas it could accept asterisks or no member.
-WITHHELD_SECRET: list[list[str]] = [["secret withheld"]]
 _NUMBER: re.Pattern[str] = re.compile(f'"{NUMBER_PREFIX}([^"]*)"')
 
 
@@ -54,15 +50,14 @@ class Encoded:
     value: object
     place: str
     findings: Findings
-    # Whether it has a masked secret of a model, which is rejected unless Swift ignores it.
-    has_secret: bool
 
     @property
-    def needs_types(self) -> bool:
-        return bool(self.findings.written_bytes) or self.has_secret
+    def has_model_bytes(self) -> bool:
+        """Whether it has bytes of a model, which are text if Swift declares a `String`."""
+        return bool(self.findings.written_bytes)
 
     def as_declared(self, schema: Schema) -> bytes:
-        if schema is UNKNOWN and not self.has_secret:
+        if schema is UNKNOWN:
             return self.content
         walker = _Walker(findings=Findings(iterators=self.findings.iterators))
         with _recording(walker.findings):
@@ -72,17 +67,17 @@ class Encoded:
 
 def encode(value: object, place: str = "the value") -> bytes:
     """Raises a `TypeError` or a `ValueError` that names the field."""
-    return prepare(value, place).as_declared(UNKNOWN)
+    return prepare(value, place).content
 
 
 def prepare(value: object, place: str = "the value") -> Encoded:
     walker = _Walker()
     with _recording(walker.findings):
-        content = _encode_directly(value) or walker.encode(value, place, UNREAD)
+        content = _encode_directly(value) or walker.encode(value, place, UNKNOWN)
     for name in walker.findings.naive_fields:
         advice = f"{name} has no time zone, so a Swift Date reads it as UTC; set tzinfo, or use NaiveDatetime"
         warnings.warn(advice, stacklevel=1)
-    return Encoded(content, value, place, walker.findings, walker.has_secret)
+    return Encoded(content, value, place, walker.findings)
 
 
 @contextmanager
@@ -145,7 +140,6 @@ class _Walker:
 
     is_checkpoint: bool = False
     has_text_bytes: bool = False
-    has_secret: bool = False
     findings: Findings = dataclasses.field(default_factory=Findings)
 
     def encode(self, value: object, place: str, schema: Schema) -> bytes:
@@ -156,9 +150,6 @@ class _Walker:
 
     def _plain(self, value: Any, place: str, schema: Schema) -> object:
         match value:
-            case str() if value == MASKED_SECRET and schema.is_unread:
-                self.has_secret = True
-                return WITHHELD_SECRET
             case str() if id(value) in self.findings.written_bytes and schema.is_string:
                 return self._text(self.findings.written_bytes[id(value)], place)
             case str():
