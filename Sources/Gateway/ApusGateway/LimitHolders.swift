@@ -84,6 +84,8 @@ enum LimitHolders {
 extension Payload {
     fileprivate func replacing(_ name: String, with value: Payload) -> Payload {
         guard let place = try? JSONSlice.members(of: bytes.span)[name]?.range else { return self }
-        return Payload(Array(bytes[..<place.lowerBound] + value.bytes + bytes[place.upperBound...]))
+        var replaced: [UInt8] = bytes
+        replaced.replaceSubrange(place, with: value.bytes)
+        return Payload(replaced)
     }
 }

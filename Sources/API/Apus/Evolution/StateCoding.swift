@@ -125,7 +125,8 @@ package final class StateCoding: Sendable {
                 deploy the newer release
                 """)
         }
-        return try migrate(stored, from: migrations[version].source, through: migrations[version...])
+        let source: any DurableState.Type = migrations[version].source
+        return try migrate(stored, from: source, through: migrations[version...])
     }
 
     /// Decodes `stored` as `source`, and applies the `pending` migrations. Throws if that would erase a
@@ -278,7 +279,8 @@ package final class StateCoding: Sendable {
         }
         let hasMembers = json.count > "{}".utf8.count
         let separator = hasMembers ? "," : ""
-        return Self.versionPrefix + "\(migrations.count)\(separator)".utf8 + json.dropFirst()
+        let header: [UInt8] = Self.versionPrefix + "\(migrations.count)\(separator)".utf8
+        return header + json.dropFirst()
     }
 
     // MARK: Reporting

@@ -159,9 +159,11 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     // MARK: Messages from the actor's own turns
 
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {
-        effects.messages.reduce(0) {
-            $0 + 128 + 2 * $1.queue.utf8.count + ($1.options.deduplicationKey?.utf8.count ?? 0)
-                + $1.body.count + ($1.sender?.count ?? 0)
+        effects.messages.reduce(0) { total, message in
+            let headerBytes: Int = 128 + 2 * message.queue.utf8.count
+            let keyBytes: Int = message.options.deduplicationKey?.utf8.count ?? 0
+            let senderBytes: Int = message.sender?.count ?? 0
+            return total + headerBytes + keyBytes + senderBytes + message.body.count
         }
     }
 

@@ -115,7 +115,7 @@ package struct MessageRepair {
     }
 
     private static func outboxID(flow: UInt8, peer: Int, number: UInt64) -> [UInt8] {
-        [flow] + TurnOperation.itemID(UInt64(peer)).suffix(4) + TurnOperation.itemID(number)
+        [flow] + Array(TurnOperation.itemID(UInt64(peer)).suffix(4)) + TurnOperation.itemID(number)
     }
 
     /// Advances each sender that is behind its receiver, and each receiver that has lost messages.
