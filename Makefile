@@ -171,10 +171,11 @@ test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEA
 test-sanitized: deps ## Run a node and a cluster under Thread Sanitizer
 	@./Scripts/install-missing python3
 	@for product in apus mock-services; do $(BUILD) --product $$product || exit 1; done
+	@# Compiling whole modules without optimization takes the least time.
 	@./Scripts/build-quietly .build-sanitized/build.log $(SWIFT) build --scratch-path .build-sanitized \
 		--sanitize=thread --disable-index-store -Xswiftc -gline-tables-only -Xcc -g0 \
-		-Xswiftc -driver-batch-size-limit -Xswiftc 100 --product example-node
-	./Scripts/test-sanitized .build-sanitized/debug $(TEST_FOLDER)/debug
+		-c release -Xswiftc -Onone -Xcc -O0 --product example-node
+	./Scripts/test-sanitized .build-sanitized/release $(TEST_FOLDER)/debug
 
 test-containers: ## Test the images, the README's cluster and the template with Docker (needs root; PROGRAMS)
 	./Scripts/test-containers
