@@ -131,7 +131,8 @@ extension ProcessTests {
         func existingSingleNodeIgnoresJoin() async throws {
             try await ProcessFixture.with(program: "shop-node") { fixture in
                 try await fixture.startNode().terminateAtOnce()
-                let node = try await fixture.startNode(environment: ["APUS_JOIN": "127.0.0.1:1"])
+                let environment = ["APUS_JOIN": "127.0.0.1:1", "APUS_LOG": "warning"]
+                let node = try await fixture.startNode(environment: environment)
                 _ = try await node.line(containing: "APUS_JOIN is ignored without --mesh")
             }
         }

@@ -19,11 +19,8 @@ struct StoreOpener {
     /// Opens the store. Pass `lock` if the caller already holds the directory lock; the store then owns it.
     func open(holding lock: DirectoryLock?) throws(StoreError) -> PartitionStore {
         guard HashRing(partitionCount: configuration.partitionCount, seed: (0, 0)) != nil else {
-            throw .configuration(
-                """
-                the partition count must be a power of two from 1 to 65536, not \
-                \(configuration.partitionCount)
-                """)
+            let count: Int = configuration.partitionCount
+            throw .configuration("the partition count must be a power of two from 1 to 65536, not \(count)")
         }
         try StoreFile.createDirectory(directory)
         let lock = if let lock { lock } else { try DirectoryLock(directory: directory) }
