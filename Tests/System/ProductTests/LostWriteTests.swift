@@ -25,19 +25,24 @@ struct LostWriteTests {
         }
 
         func send(
-            _ method: HTTPMethod, _ path: String, _ body: String = ""
+            _ method: HTTPMethod, _ path: String, _ body: String = "", key: String? = nil
         ) async throws -> (status: Int, text: String) {
             let caller = HTTPCaller(
                 host: "127.0.0.1", port: deployment.ports[0], token: Deployment.operatorToken)
             let reply = try await caller.send(
-                method, path, body: Array(body.utf8), timeout: Deployment.timeout)
+                method, path, headers: key.map { [("Idempotency-Key", $0)] } ?? [], body: Array(body.utf8),
+                timeout: Deployment.timeout)
             return (reply.status, String(decoding: reply.body, as: UTF8.self))
         }
 
+        /// Retries as a client does, because a node may be starting or the partition may be moving.
         func add(_ amount: Int) async throws {
-            try await deployment.settle()
-            let reply = try await send(.POST, Self.path + "/actions/add", "\(amount)")
-            try #require(reply.status == 200, "\(reply.text)")
+            let key: String = UUID().uuidString
+            try await waitUntil("the action succeeds", within: .seconds(120), every: .milliseconds(100)) {
+                let reply = try await send(.POST, Self.path + "/actions/add", "\(amount)", key: key)
+                try #require([200, 503].contains(reply.status), "\(reply.text)")
+                return reply.status == 200
+            }
         }
 
         func wait(for text: String, at path: String) async throws {
