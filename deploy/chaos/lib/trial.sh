@@ -123,6 +123,9 @@ release_trapped_actor() { # NODE
     : > "$CHAOS_DIR/$1/trapped"
 }
 
+# Prints the client's backup folder. It is outside CHAOS_DIR, because the client can be a container.
+backups() { echo "/tmp/$CHAOS_NAME-backups"; }
+
 # MARK: Network faults
 
 # Drops the packets that a node receives from other nodes: NODE [MATCH...]
