@@ -18,7 +18,7 @@ from typing_extensions import TypedDict
 from value_strategies import seeded
 
 import apus
-from apus._codec import decode, encode, parse, prepare
+from apus._codec import decode, encode, encode_checkpoint, parse, prepare
 from apus._codec.schema import Schema
 
 # A type, and one of its values.
@@ -201,12 +201,20 @@ def test_bytes_keys_of_a_declared_object_are_text() -> None:
 
 
 @pytest.mark.filterwarnings("ignore:.*is a String in Swift")
-@pytest.mark.parametrize("target", [Iterable[int], Any])
+@pytest.mark.parametrize(
+    "target", [Iterable[int], Any, Annotated[Iterable[int], pydantic.PlainSerializer(lambda items: [*items])]]
+)
 def test_an_iterator_keeps_its_items_in_a_second_dump(target: Any) -> None:
     model = pydantic.create_model("Model", items=(target, ...), text=(Any, b"a"))
     encoded = prepare(model(items=iter([1, 2])))
     members = json.loads(encoded.as_declared(Schema([declaration({"text": ""})], {})))
     assert (members["items"], members["text"]) == ([1, 2], "a")
+
+
+def test_an_iterator_keeps_its_items_in_a_checkpoint_with_binary_data() -> None:
+    model = pydantic.create_model("Model", items=(Iterable[int], ...), content=(bytes, b"\xff"))
+    [members] = json.loads(encode_checkpoint(model(items=iter([1, 2])))).values()
+    assert members["items"] == [1, 2]
 
 
 @pytest.mark.parametrize("document", ["available", "failing", "hanging"])

@@ -2,6 +2,7 @@
 
 import copy
 import dataclasses
+import itertools
 import math
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Set, ValuesView
@@ -47,8 +48,8 @@ class Findings:
 
     # The key is the `id` of the text, because an equal text can be an ordinary `str`.
     written_bytes: dict[int, WrittenBytes] = dataclasses.field(default_factory=dict)
-    # A value can be dumped several times, so each iterator is kept with its items, by its `id`.
-    iterators: dict[int, tuple[object, list[Any]]] = dataclasses.field(default_factory=dict)
+    # A value can be dumped several times, so each iterator is kept with an unread copy, by its `id`.
+    iterators: dict[int, tuple[object, Iterator[Any]]] = dataclasses.field(default_factory=dict)
     naive_fields: set[str] = dataclasses.field(default_factory=set)
 
 
@@ -173,7 +174,7 @@ class _Leaf:
         """Keeps a serializer's result, except a mask. Bytes that it only passes on follow the usual rules."""
 
         def serialize(*arguments: Any) -> Any:
-            result = function(*arguments)
+            result = function(*map(_serializer_argument, arguments))
             if type(result) in _UNCHANGED:
                 is_mask = type(result) is str and _is_mask(result, arguments)
                 return rejection_placeholder(SECRET_ADVICE, TypeError) if is_mask else result
@@ -276,10 +277,26 @@ def _is_mask(text: str, arguments: tuple[Any, ...]) -> bool:
 def _listed(items: object) -> list[Any]:
     if not isinstance(items, Iterator):
         raise _mismatch(items)
+    return list(_from_start(items))
+
+
+def _from_start(items: Iterator[Any]) -> Iterator[Any]:
     iterators = (current_findings.get() or Findings()).iterators
-    if id(items) not in iterators:
-        iterators[id(items)] = (items, list(items))
-    return iterators[id(items)][1]
+    _, source = iterators.get(id(items), (items, items))
+    unread, result = itertools.tee(source)
+    iterators[id(items)] = (items, unread)
+    return result
+
+
+def _serializer_argument(value: Any) -> object:
+    """Returns a generator again from its first item. Other iterators, such as files, keep their methods."""
+    return _from_start(value) if _is_plain_iterator(value.__class__) else value
+
+
+@lru_cache(maxsize=1024)
+def _is_plain_iterator(kind: Any) -> bool:
+    module = kind.__module__.partition(".")[0]
+    return issubclass(kind, Iterator) and module in ("builtins", "itertools", "pydantic_core")
 
 
 def _sorted(items: object) -> list[Any]:

@@ -90,7 +90,9 @@ def _recording(findings: Findings) -> Iterator[None]:
 
 
 def encode_checkpoint(value: object) -> bytes:
-    return _Walker(is_checkpoint=True).encode(value, "the checkpoint", UNKNOWN)
+    walker = _Walker(is_checkpoint=True)
+    with _recording(walker.findings):
+        return walker.encode(value, "the checkpoint", UNKNOWN)
 
 
 def _encode_directly(value: object) -> bytes | None:
