@@ -90,7 +90,8 @@ actor ComparisonDriver {
         logger.critical(
             """
             the contents of partition \(partition.rawValue) on \(names) differ from those on its owner, node \
-            \(owner.rawValue); each node sets a copy aside; see "Replicas differ" in the recovery runbook
+            \(owner.rawValue); each node sets a copy aside, unless it still has one from an earlier \
+            difference; see "Replicas differ" in the recovery runbook
             """)
     }
 

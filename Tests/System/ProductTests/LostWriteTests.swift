@@ -35,12 +35,12 @@ struct LostWriteTests {
             return (reply.status, String(decoding: reply.body, as: UTF8.self))
         }
 
-        /// Retries as a client does, because a node may be starting or the partition may be moving.
+        /// Retries as a client does, because a node opens its port before it has started.
         func add(_ amount: Int) async throws {
             let key: String = UUID().uuidString
             try await waitUntil("the action succeeds", within: .seconds(120), every: .milliseconds(100)) {
                 let reply = try await send(.POST, Self.path + "/actions/add", "\(amount)", key: key)
-                try #require([200, 503].contains(reply.status), "\(reply.text)")
+                try #require(reply.status == 200 || reply.text.contains("node.starting"), "\(reply.text)")
                 return reply.status == 200
             }
         }

@@ -75,8 +75,10 @@ package struct StoreExamination: Sendable {
             }
             return
         }
+        var mayHaveLostStores: Bool = true
         try recordingFaults { (_) throws(StoreError) in
             try StoreOpener.checkPartitionsFolder(in: directory, of: identity)
+            mayHaveLostStores = false
         }
         for partition in (0..<identity.ring.partitionCount).map({ PartitionID($0) }) {
             let path = directory + "/parts/" + StateStore.name(of: partition) + "/state.db"
@@ -87,6 +89,12 @@ package struct StoreExamination: Sendable {
         // store until the next start.
         let installing = incoming.filter { !$0.hasSuffix(".new") }.compactMap { Int($0.prefix(4), radix: 16) }
         try recordingFaults { (found) throws(StoreError) in try found.examineJournal(identity, installing) }
+        guard mayHaveLostStores else { return }
+        // An older journal omits idle partitions, so the absence of records does not prove that one is empty.
+        for (partition, replica) in replicas where replica.end.position == .zero {
+            replicas[partition] = nil
+            stateStores[partition] = nil
+        }
     }
 
     private mutating func add(_ partition: PartitionID, at path: String) throws(StoreError) {

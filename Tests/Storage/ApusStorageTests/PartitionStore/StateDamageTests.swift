@@ -131,7 +131,9 @@ import Testing
         try FileManager.default.removeItem(atPath: directory + "/parts")
         let expected: StoreError = .damaged(what: directory + "/parts", detail: "it is missing")
         for _ in 0..<2 { #expect(throws: expected) { _ = try open() } }
-        #expect(try StoreExamination(of: directory).faults == [expected.description])
+        let examination = try StoreExamination(of: directory)
+        #expect(examination.faults == [expected.description])
+        #expect(examination.replicas.isEmpty, "a lost partition must not be recovered as an empty one")
     }
 
     @Test("No flipped bit in the file header disables the checksums")
