@@ -77,10 +77,13 @@ class Node:
         self.process: subprocess.Popen[bytes] | None = None
 
     def start(self, *options: str) -> None:
-        command = [str(self.programs / "example-node"), "--data", str(self.directory)]
-        command += ["--listen", f"127.0.0.1:{self.port}", "--mesh", f"127.0.0.1:{self.mesh_port}"]
         # The default journal would take most of the test to reach its final size.
-        command += ["--journal-mib", "4", "--shards", "2", *options]
+        self.launch("--mesh", f"127.0.0.1:{self.mesh_port}", "--journal-mib", "4", *options)
+
+    def launch(self, *options: str) -> None:
+        """Starts the process, which is a single node unless the options include `--mesh`."""
+        command = [str(self.programs / "example-node"), "--data", str(self.directory)]
+        command += ["--listen", f"127.0.0.1:{self.port}", "--shards", "2", *options]
         with self.directory.with_suffix(".log").open("ab") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log, env=self.environment)
 
@@ -89,6 +92,12 @@ class Node:
             self.process = None
             process.kill()
             process.wait()
+
+    def stop(self) -> None:
+        if process := self.process:
+            process.terminate()
+            process.wait(PATIENCE_SECONDS)
+            self.process = None
 
     def require_running(self) -> None:
         if self.process and self.process.poll() is not None:
