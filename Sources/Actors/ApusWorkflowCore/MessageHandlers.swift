@@ -35,6 +35,11 @@ package struct MessageHandlers {
         handler(in: iteration) != nil && history.lastRollback(under: iteration) != nil
     }
 
+    /// Whether another delivery would repeat an effect, because a compensation is pending or has failed.
+    package func hasUnreversedWork(_ iteration: Node) -> Bool {
+        needsCompensation(iteration) || (handler(in: iteration) != nil && hasFailedRollback(under: iteration))
+    }
+
     /// Returns the iterations below `scope` whose handlers have neither succeeded nor released their
     /// messages.
     package func unsettledIterations(under scope: Node) -> [Node] {

@@ -93,6 +93,12 @@ extension WorkflowCore {
         return search.recovery
     }
 
+    /// Returns the changes that retry the failed compensations of a cancelled run, or nil if it has none.
+    package func rollbackRecovery(at time: UInt64) -> RunRecovery? {
+        // The only rejection reports that all compensations have succeeded.
+        try? retryRollbacks(RecoverySearch(time: time, receiveCounts: [:]))
+    }
+
     /// Returns the latest step, turn or call that failed, whether or not the code caught the failure.
     package func lastFailedOperation(isFailure: ([UInt8]) -> Bool) -> HistoryPath? {
         let failed = entries.last { entry in

@@ -41,7 +41,8 @@ export function resolveTimes(root, run) {
     const path = rewindTarget(record)
     if (path !== undefined) rewinds.set(path, instant(at))
     if (command === "cancel") cancelledAt ??= instant(at)
-    else if (["rewind", "recover"].includes(command)) cancelledAt = undefined
+    // After a cancellation, `recover` only continues the rollback.
+    else if (command === "rewind") cancelledAt = undefined
   }
   const endedAt = hasEnded(run.status) ? instant(run.since) : undefined
   root.start = startedAt

@@ -56,6 +56,10 @@ extension RunCore {
         let rollbackEndsRun = record.pendingCommand == nil
         if let failure = rollbackCause ?? record.failure, rollbackEndsRun, !abandonsRollback {
             let cause = failure.isCancellation ? "was cancelled" : "has failed"
+            if status.isSuspended {
+                let remedy: String = status == .paused ? "`resume`" : "fix the cause, and `recover`"
+                return .noChange("the run \(cause), but its rollback is \(status.name); \(remedy) the run")
+            }
             return .noChange("the run \(cause) and is already being rolled back")
         }
         guard rollback, !history.rollbacks(under: .root).isEmpty else { return .perform }

@@ -419,7 +419,8 @@ extension RunCore {
     /// Cancels the run with a rollback.
     package mutating func cancelWithRollback(_ why: String, at time: Timestamp) {
         let failure = FailureRecord(type: FailureRecord.cancellationType, message: why)
-        transition(to: .rollingBack, at: time, failure: failure)
+        let isRepeated: Bool = record.failure?.isRecoveredCancellation == true
+        transition(to: .rollingBack, at: time, failure: isRepeated ? record.failure : failure)
         // Earlier crashes must not count against the compensations.
         record.crashWakeCount = 0
         record.pendingCommand = nil
@@ -427,7 +428,12 @@ extension RunCore {
 
     /// Defers a rewind or a restart until the steps that it interrupted have been compensated.
     package mutating func postpone(_ command: PendingCommand, reason why: String, at time: Timestamp) {
-        transition(to: .rollingBack, at: time, failure: FailureRecord(type: command.name, message: why))
+        var cause = FailureRecord(type: command.name, message: why)
+        if case .restart = command.action, let failure = record.failure, !failure.isPostponedCommand {
+            // A restart finishes the rollback in progress, whose cause selects the hook to call.
+            cause = failure
+        }
+        transition(to: .rollingBack, at: time, failure: cause)
         record.crashWakeCount = 0
         record.pendingCommand = command
     }
@@ -443,6 +449,9 @@ extension RunCore {
         restore(recovery.applied(to: history.entries))
         rollbackCause = nil
         let stalledDuringRollback = record.status == .stalled && record.failure != nil
+        if recovery.isRollback, record.status == .cancelled {
+            record.failure?.type = FailureRecord.recoveredCancellationType
+        }
         if recovery.isRollback || stalledDuringRollback {
             transition(to: .rollingBack, at: time, failure: record.failure)
         } else {
@@ -482,15 +491,4 @@ extension RunCore {
         record.openOperations = position
         isChanged = true
     }
-}
-
-extension FailureRecord {
-    /// The failure type that represents a cancellation. It cannot be the name of a Swift type.
-    fileprivate static let cancellationType = "cancelled by hand"
-
-    /// Whether this represents a cancellation instead of an error.
-    package var isCancellation: Bool { type == Self.cancellationType }
-
-    /// Whether this represents a postponed rewind or restart, which neither fails nor cancels the run.
-    package var isPostponedCommand: Bool { PendingCommand.names.contains(type) }
 }

@@ -125,6 +125,27 @@ struct ConsumerTests {
         #expect(try node.bodies(in: "chores:failed", of: "lab/e") == ["a"])
     }
 
+    @Test("A deadline does not return a message whose work an inner rollback has failed to reverse")
+    func deadlineKeepsUnreversedMessage() throws {
+        let node = try start(["a"]) { workflow, _ in
+            try await workflow.withDeadline("limit", in: .minutes(5)) { (work) -> Void in
+                try await work.consume("jobs", from: \.jobs) { scope, _ in
+                    _ = try await scope.attempt("extra", rollback: true) { (extra) -> Void in
+                        try await extra.turn("count") {
+                            $0.state.count += 1
+                        } rollback: { _ in
+                            throw Oops("stuck")
+                        }
+                        try await extra.step("fail") { () -> Void in throw Unretryable("rejected") }
+                    }
+                    try await scope.sleep("long", for: .days(1))
+                }
+            }
+        }
+        try node.run(for: .minutes(6))
+        #expect(try node.bodies(in: "jobs:failed", of: "lab/e") == ["a"])
+    }
+
     @Test("A reply makes the work before it final")
     func replyIsFinal() throws {
         let node = try start(["a"], in: "asks") { workflow, _ in

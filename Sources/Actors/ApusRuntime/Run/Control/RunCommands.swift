@@ -113,9 +113,11 @@ struct RunCommands {
             host.report(.unstalled)
             replay("the run will be rolled back and then cancelled" + interrupted, and: released)
         } else {
-            let confirmation = request.recordCommand("the run was cancelled" + interrupted)
+            let confirmation = request.recordCommand("the run was cancelled" + interrupted + unreversedWork())
             execution.close()
-            shared.core.end(.cancelled, failure: nil, at: host.now)
+            let cause: FailureRecord? = shared.core.record.failure
+            let isRepeated: Bool = cause?.isRecoveredCancellation == true
+            shared.core.end(.cancelled, failure: isRepeated ? cause : nil, at: host.now)
             execution.recordEnd(released + confirmation)
         }
         return .recorded
@@ -166,13 +168,14 @@ struct RunCommands {
 
     // MARK: Recovering
 
-    /// Reopens a run that has failed or stalled. The caller records the operations.
+    /// Reopens a run that has failed or stalled, or whose rollback after a cancellation has failed. The
+    /// caller records the operations.
     /// - Returns: nil if the run needs no recovery.
     func recover() throws -> (operations: [TurnOperation], detail: String)? {
         guard var recovery = try planRecovery() else { return nil }
         let detail = try recovery.reopenedPaths.isEmpty ? describeReplay() : Self.describe(recovery)
         // Only a run that has ended has dead-lettered its messages and closed its streams.
-        if status == .failed {
+        if status.hasEnded {
             if !recovery.isRollback { recovery = reset.recallingDeadLetters(for: recovery) }
             try reset.resumeStreams(for: recovery)
         }
@@ -182,10 +185,26 @@ struct RunCommands {
 
     /// Plans the history changes that retry a failed run, or that reset the crash counts of a stalled run.
     private func planRecovery() throws -> RunRecovery? {
+        if status == .cancelled { return try planRollbackRetry() }
         guard status == .failed || status == .stalled else { return nil }
         let time = host.now.rawValue
         try execution.loadHistory()
         return status == .failed ? try planRetry(at: time) : planCrashReset(at: time)
+    }
+
+    private func planRollbackRetry() throws -> RunRecovery? {
+        let wasRolledBack: Bool = shared.core.record.failure != nil
+        guard wasRolledBack else { return nil }
+        try execution.loadHistory()
+        guard let recovery = shared.core.history.rollbackRecovery(at: host.now.rawValue) else {
+            let remainingWork: String = unreversedWork()
+            guard !remainingWork.isEmpty, !host.isParked else { return nil }
+            throw ActorError.notRecoverable("the cancelled run has no rollback to retry" + remainingWork)
+        }
+        guard host.formatVersion >= .v7 else {
+            throw ActorError.upgradePending("retrying the rollback of a cancelled run", needs: .v7)
+        }
+        return recovery
     }
 
     private func planCrashReset(at time: UInt64) -> RunRecovery {
@@ -280,16 +299,20 @@ struct RunCommands {
         let entries = shared.core.entriesIfInterrupted(at: host.now)
         let hasEnded = status.hasEnded
         let interrupted = InterruptedSteps(in: hasEnded ? [] : entries)
-        let outcome =
+        let due = try rollbacks(of: interrupted).union(handlerRollbacks).union(remainingRollbacks)
+        let outcome: String =
             (input == nil ? "" : " with new input") + summary(discarding: interrupted)
-            + childRunSummary(for: entries)
-        let due = try rollbacks(of: interrupted).union(handlerRollbacks)
+            + childRunSummary(for: entries) + unreversedWork(besides: due)
         let command = PendingCommand(.restart(input: input), after: due)
         try claimActor(needsCode: true)
         if let parent = request.parent { shared.core.link(to: parent, isNew: false) }
         if !hasEnded { run.interruptions.interrupt(isFinal: true) }
-        // Requeue uncompleted messages, so that the restarted run receives them.
-        let returned = hasEnded ? [] : run.taken.requeue(from: run.forks.activeScopes)
+        // Requeue uncompleted messages, so that the restarted run receives them. A consumer holds its
+        // messages until the outcome of its rollback is known.
+        let handlers = MessageHandlers(in: shared.core.history)
+        let scopes = hasEnded ? [] : run.forks.activeScopes
+        let released = scopes.filter { due.isEmpty || !handlers.needsCompensation($0) }
+        let returned: RunChange = run.taken.releaseInterrupted(in: released)
         try perform(command, with: returned, outcome: "restarted" + outcome)
     }
 
@@ -306,16 +329,16 @@ struct RunCommands {
 
     /// Performs a rewind or a restart, or postpones it until the interrupted steps are compensated.
     private func perform(
-        _ command: PendingCommand, with operations: [TurnOperation] = [], outcome: String
+        _ command: PendingCommand, with released: RunChange = RunChange(), outcome: String
     ) throws {
         guard !command.rollbacks.isEmpty else {
             let changes = try reset.apply(command.action)
-            replay("the run was \(outcome)", with: operations + changes)
+            replay("the run was \(outcome)", and: released + RunChange(operations: changes))
             return
         }
         shared.core.postpone(
             command, reason: "interrupted steps are compensated before the \(command.name)", at: host.now)
-        replay("the run will be \(outcome); the interrupted steps are compensated first", with: operations)
+        replay("the run will be \(outcome); the interrupted steps are compensated first", and: released)
     }
 
     /// Returns the sequence numbers of the compensations to run before a command discards the interrupted
@@ -332,6 +355,14 @@ struct RunCommands {
     private var handlerRollbacks: Set<UInt64> {
         guard !status.hasEnded, status != .stalled else { return [] }
         return MessageHandlers(in: shared.core.history).pendingRollbacks(under: .root)
+    }
+
+    /// The pending compensations of the rollback in progress, which a restart must not abandon (W154).
+    private var remainingRollbacks: Set<UInt64> {
+        guard shared.core.canFinishRollback, host.formatVersion >= .v3 else { return [] }
+        let history = shared.core.history
+        let pending = Set(history.rollbacks(under: .root).compactMap(history.sequence))
+        return shared.core.record.pendingCommand?.rollbacks.intersection(pending) ?? pending
     }
 
     /// Returns the sequence numbers of the pending compensations of the interrupted steps.
@@ -357,6 +388,20 @@ struct RunCommands {
     private func summary(discarding steps: InterruptedSteps) -> String {
         let skipsRollbacks = status == .stalled && !declaredRollbacks(of: steps).isEmpty
         return summary(for: steps) + (skipsRollbacks ? "; a stalled run cannot compensate these steps" : "")
+    }
+
+    /// Names the operations whose compensations have failed, or are pending but not `due` (W154).
+    private func unreversedWork(besides due: Set<UInt64> = []) -> String {
+        let paths: [HistoryPath] = shared.core.history.entries.compactMap { entry in
+            guard case .rollback(let state, _, _, _) = entry.operation, !due.contains(entry.sequence) else {
+                return nil
+            }
+            switch state {
+            case .completed, .uncommitted: return nil
+            case .failed, .started, .retrying, .leased: return HistoryPath(entry.path.components.dropLast())
+            }
+        }
+        return paths.isEmpty ? "" : "; these operations are not rolled back: \(Self.list(paths))"
     }
 
     /// Describes, for the command's response, how child runs are affected if the discarded entries run again.

@@ -273,15 +273,23 @@ struct RunExecution: ExecutionControl {
     private func perform(_ command: PendingCommand, after cause: FailureRecord) {
         let hook: RecordableTurn = run.hooks.beforeRestart(after: cause)
         do {
+            let released: RunChange = releaseHandlers(before: command.action)
             let operations = try RunReset(run: run).apply(command.action)
             shared.core.scheduleReplay()
-            host.record(hook, also: operations) {}
+            host.record(hook, also: released.operations + operations, released.onCommit)
             replay()
         } catch {
             assert(hook.isEmpty, "only a restart follows a hook, and a restart cannot fail")
             let reason = host.turns.publicError(error, of: command.name).message
             run.recorder.stall("the \(command.name) cannot be completed: \(reason)")
         }
+    }
+
+    /// Releases the messages that consumers have held during their rollback. A rewind requeues them itself.
+    private func releaseHandlers(before action: PendingCommand.Action) -> RunChange {
+        guard case .restart = action else { return RunChange() }
+        let iterations = MessageHandlers(in: shared.core.history).unsettledIterations(under: .root)
+        return run.taken.releaseInterrupted(in: iterations)
     }
 
     /// Records the end of the run (W6), together with `change` and the effects of the run's final hooks. Also

@@ -336,7 +336,7 @@ struct ForkRunner {
     /// Returns the messages of running branches to their queues, and records their steps as interrupted.
     private func interruptUnfinishedBranches(of fork: Execution) -> [TurnOperation] {
         let unfinished = scopes(of: fork, ended: false).flatMap { shared.core.history.openScopes(in: $0) }
-        let requeued = taken.requeue(from: unfinished.filter { !handlers.needsCompensation($0) })
+        let requeued = taken.requeue(from: unfinished.filter { !handlers.hasUnreversedWork($0) })
         if !unfinished.isEmpty { steps.leases.revokeUnopened(under: fork.node, as: .cancelled) }
         let interrupted = shared.core.interruptSteps(under: fork.node, at: host.now, isFinal: true)
         let unused = shared.core.removeUnusedRollbacks(under: fork.node)

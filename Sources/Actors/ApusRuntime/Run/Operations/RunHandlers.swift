@@ -78,10 +78,7 @@ struct RunHandlers {
         let iteration = try iteration(of: scope)
         // Another attempt would repeat an effect that was not reversed.
         let isReversed = !MessageHandlers(in: shared.core.history).hasFailedRollback(under: scope)
-        if let queue = taken.fullDeadLetterQueue(for: iteration, mayRedeliver: isReversed) {
-            throw recorder.stall(
-                "queue \"\(queue)\" has no room for another dead letter; redeliver some, and recover the run")
-        }
+        try taken.requireRoomForDeadLetters(of: iteration, mayRedeliver: isReversed)
         taken.release(takenIn: iteration, because: error, mayRedeliver: isReversed, then: call.succeed)
     }
 

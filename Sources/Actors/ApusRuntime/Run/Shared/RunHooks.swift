@@ -7,7 +7,7 @@ import ApusWorkflowCore
 /// with that event.
 struct RunHooks {
     private struct DestructionDuringRestart: Error, CustomStringConvertible {
-        let description: String = "it cannot destroy the actor, because its parent has started it again"
+        let description: String = "it cannot destroy the actor, because its run has been restarted"
     }
 
     /// The name of the command in a `CommandRecord`.
@@ -30,9 +30,10 @@ struct RunHooks {
         return perform("onFailure") { try host.instance.handleFailure(failure, now: $0) }
     }
 
-    /// Returns nil if the kind has no such hook.
+    /// Returns nil if the kind has no such hook, or if it has already run for this cancellation.
     func onCancel() -> RecordableTurn? {
         guard host.kind.handlesCancellation else { return nil }
+        guard shared.core.record.failure?.isRecoveredCancellation != true else { return nil }
         let command = shared.core.record.recentCommands.last { $0.command == Self.cancelCommand }
         let interrupted = InterruptedSteps(in: shared.core.history.entries)
         let cancellation = RunCancellation(
@@ -41,10 +42,10 @@ struct RunHooks {
         return perform("onCancel") { try host.instance.handleCancellation(cancellation, now: $0) }
     }
 
-    /// Calls the hook for the cause of a rollback during which the parent has restarted this run.
+    /// Calls the hook for the cause of a rollback during which this run was restarted.
     func beforeRestart(after cause: FailureRecord) -> RecordableTurn {
         if cause.isPostponedCommand { return RecordableTurn() }
-        // The parent has already received the confirmation of the new run.
+        // The parent or operator has already received the confirmation of the new run.
         var hooks = self
         hooks.mayDestroyActor = false
         guard cause.isCancellation else { return hooks.onFailure(of: .run, cause) }

@@ -110,18 +110,20 @@ struct TakenMessages {
         }
     }
 
-    /// Returns the dead-letter queue of a scope's messages if it cannot keep them.
-    func fullDeadLetterQueue(for scope: Node, mayRedeliver: Bool) -> String? {
+    /// Stalls the run if the dead-letter queue of a scope's messages cannot keep them.
+    func requireRoomForDeadLetters(of scope: Node, mayRedeliver: Bool) throws(RunClosed) {
         let message = handlers.unsettledMessages(in: scope).first {
             !mayRedeliver || retryRules(for: $0) == nil
         }
-        guard let message else { return nil }
+        guard let message else { return }
         let queue = host.kind.deadLetters.queue(for: message.queue)
         var progress = queues.expire(in: [queue], host)
         while progress == .unfinished, !queues.canKeepDeadLetters(in: queue, host) {
             progress = queues.expire(in: [queue], host)
         }
-        return queues.canKeepDeadLetters(in: queue, host) ? nil : queue
+        guard !queues.canKeepDeadLetters(in: queue, host) else { return }
+        throw recorder.stall(
+            "queue \"\(queue)\" has no room for another dead letter; redeliver some, and recover the run")
     }
 
     /// Returns the rules of a message's queue, or nil if the message has no attempts left.
@@ -157,15 +159,32 @@ struct TakenMessages {
     func releaseCompensated(under fork: Node) throws(RunClosed) {
         try recorder.requireOpen(fork)
         guard !shared.core.history.isReplayOnly(fork) else { return }
-        let iterations = handlers.unsettledIterations(under: fork)
-        for iteration in iterations {
-            if handlers.hasFailedRollback(under: iteration) {
-                let error = Unretryable("the handler was cancelled, and its rollback failed")
-                release(takenIn: iteration, because: error, mayRedeliver: false)
-            } else {
-                host.record(requeue(from: [iteration]))
+        for iteration in handlers.unsettledIterations(under: fork) {
+            if handlers.hasUnreversedWork(iteration) {
+                try requireRoomForDeadLetters(of: iteration, mayRedeliver: false)
             }
+            host.record(releaseInterrupted(in: [iteration]))
         }
+    }
+
+    /// Requeues the messages of interrupted scopes. Those of a handler with unreversed work become dead
+    /// letters instead, unless that would delete them.
+    func releaseInterrupted(in scopes: [Node]) -> RunChange {
+        let error = Unretryable("the handler was interrupted, and its work was not rolled back")
+        var change = RunChange()
+        for scope in scopes where handlers.hasUnreversedWork(scope) {
+            guard let message = handlers.unsettledMessages(in: scope).first else { continue }
+            host.logger.warning(
+                """
+                the work for message \(message.number) in queue "\(message.queue)" of \(host.address) was \
+                not rolled back, so another delivery repeats it
+                """)
+            let deadLetters: String = host.kind.deadLetters.queue(for: message.queue)
+            guard queues.canKeepDeadLetters(in: deadLetters, host) else { continue }
+            change = change + release(scope, because: error, mayRedeliver: false, keepsAll: true)
+            offers.messageArrived()
+        }
+        return change + RunChange(operations: requeue(from: scopes))
     }
 
     private func warnIfApplied(_ message: TakenMessage, at node: Node) {
