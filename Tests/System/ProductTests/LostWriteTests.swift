@@ -40,7 +40,8 @@ struct LostWriteTests {
             let key: String = UUID().uuidString
             try await waitUntil("the action succeeds", within: .seconds(120), every: .milliseconds(100)) {
                 let reply = try await send(.POST, Self.path + "/actions/add", "\(amount)", key: key)
-                try #require(reply.status == 200 || reply.text.contains("node.starting"), "\(reply.text)")
+                let isStarting: Bool = reply.text.contains(#""group":"node","code":"starting""#)
+                try #require(reply.status == 200 || isStarting, "\(reply.text)")
                 return reply.status == 200
             }
         }
