@@ -52,6 +52,14 @@ struct LostWriteTests {
             }
         }
 
+        /// The status can name another node too, if that node still had its copy from before the last move.
+        func waitForSetAsideCopy(on node: Int) async throws {
+            try await waitUntil("the copy is reported", within: .seconds(120), every: .milliseconds(100)) {
+                let status: String = try await send(.GET, "/cluster").text
+                return status.firstMatch(of: /set aside on [^;]*/)?.output.contains("node \(node)") == true
+            }
+        }
+
         /// Repeats a command until the cluster accepts it.
         func command(_ path: String, _ body: String) async throws {
             try await waitUntil(path, within: .seconds(120), every: .milliseconds(100)) {
@@ -149,7 +157,7 @@ struct LostWriteTests {
             try await counter.command("/cluster/promote", promotion)
             try await deployment.start(deployment.nodes)
             try await counter.add(1)
-            try await counter.wait(for: "set aside on node \(owner)", at: "/cluster")
+            try await counter.waitForSetAsideCopy(on: owner)
             try await counter.wait(for: Counter.state(1), at: Counter.path)
 
             let folder: String = deployment.directories[owner - 1] + "/set-aside/"
