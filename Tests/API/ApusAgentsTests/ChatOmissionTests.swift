@@ -2,6 +2,7 @@ import ApusAgents
 import ApusClient
 import ApusTesting
 import ScriptedModelServer
+import TestTiers
 import Testing
 
 private let rejection = ModelError(.invalidRequest, "rejected", status: 400)
@@ -61,7 +62,9 @@ struct ChatOmissionTests {
         #expect(model.requests.last?.files == [contract, old, new])
     }
 
-    @Test("An answer that collects too many images continues with the newest", .crashingAfterEachRecord)
+    @Test(
+        "An answer that collects too many images continues with the newest", .systemTier,
+        .crashingAfterEachRecord)
     func laterStepsAreRepaired() async throws {
         let model = ScriptedModel {
             if $0.files.count > 1 { throw rejection }

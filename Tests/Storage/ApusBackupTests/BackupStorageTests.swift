@@ -109,7 +109,7 @@ final class BackupStorageTests {
         #expect(try await store.attributes(of: "parts/absent") == nil)
     }
 
-    @Test("A backup stores only changed pages, and every backup restores", arguments: storages)
+    @Test("A backup stores only changed pages, and every backup restores", .systemTier, arguments: storages)
     func backupStoresOnlyChangedPages(storage: Storage) async throws {
         let (url, options, folder) = try await open(storage, prefix: "backups/flaky")
         let cluster = try await withNode { node, client in

@@ -8,6 +8,7 @@ import Logging
 import OutsideWorldServer
 import Synchronization
 import TestSupport
+import TestTiers
 import Testing
 
 @testable import ApusLoad
@@ -76,7 +77,7 @@ struct LoadRunTests {
         return settings
     }
 
-    @Test("A13 W33 W60 W30 R17: a real node passes with all operation types")
+    @Test("A13 W33 W60 W30 R17: a real node passes with all operation types", .systemTier)
     func aNodePasses() async throws {
         let directory = NSTemporaryDirectory() + "apus-load-\(UUID().uuidString)"
         defer { try? FileManager.default.removeItem(atPath: directory) }

@@ -4,6 +4,7 @@ import ApusStorage
 import ApusWorkflowCore
 import Foundation
 import TestSupport
+import TestTiers
 import Testing
 
 @testable import ApusRuntime
@@ -237,7 +238,7 @@ private final class Population {
         }
     }
 
-    @Test("Pages and counts equal a scan of all actors, while actors change and are destroyed")
+    @Test("Pages and counts equal a scan of all actors, while actors change and are destroyed", .systemTier)
     func agreesWithAScan() async throws {
         let population = try Population(seed: 1, version: .v3)
         defer { population.remove() }

@@ -4,6 +4,7 @@ import ApusProtocol
 import ApusRuntime
 import ApusStorage
 import Foundation
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -66,7 +67,9 @@ extension HarnessNode {
 struct LargeDatabaseChangeTests {
     private static let integrityOKResponse = #"{"columns":["integrity_check"],"rows":[["ok"]]}"#
 
-    @Test("A migration that spans many records takes effect exactly once, after a crash at any record")
+    @Test(
+        "A migration that spans many records takes effect exactly once, after a crash at any record",
+        .systemTier)
     func largeMigrationAppliesOnce() async throws {
         let (seen, _) = try await WorkflowHarness { _ in Archives() }.run { node in
             _ = try await node.call("archive", "a", "fill", "6")
@@ -77,7 +80,8 @@ struct LargeDatabaseChangeTests {
     }
 
     @Test(
-        "An import and a script that span many records take effect exactly once, after a crash at any record")
+        "An import and a script that span many records take effect exactly once, after a crash at any record",
+        .systemTier)
     func largeImportAndScriptApplyOnce() async throws {
         let (seen, _) = try await WorkflowHarness { _ in Archives() }.run { node in
             try node.deployWithSmallRecords()

@@ -3,6 +3,7 @@ import ApusBase
 import ApusProtocol
 import ApusRuntime
 import TestSupport
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -402,7 +403,9 @@ struct RemoteStepTests {
         var notes: [String] = []
     }
 
-    @Test("Each attempt records at most one outcome, and a late result is rejected", arguments: UInt64(1)...6)
+    @Test(
+        "Each attempt records at most one outcome, and a late result is rejected", .systemTier,
+        arguments: UInt64(1)...6)
     func eachAttemptHasOneOutcome(seed: UInt64) async throws {
         try await withSteps(100, retry: RetryPolicy(retries: nil, initial: .zero)) { node in
             var random = SplitMix64(seed: seed)

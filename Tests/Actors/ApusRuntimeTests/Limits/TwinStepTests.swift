@@ -23,7 +23,7 @@ struct TwinStepTests {
     private static let stages: [Stage] = TestTier.choose(quick: [.running], system: Stage.allCases)
     private static let hibernations: [Bool] = TestTier.choose(quick: [true], system: [false, true])
 
-    @Test("W120: a remote step ends as a local step does", arguments: Event.allCases, stages)
+    @Test("W120: a remote step ends as a local step does", .systemTier, arguments: Event.allCases, stages)
     func remoteStepEndsAsLocalStep(event: Event, stage: Stage) async throws {
         for hibernates in Self.hibernations {
             for retries in stage == .runningAgain ? [3] : [0, 3] {

@@ -1,6 +1,7 @@
 import ApusBase
 import ApusProtocol
 import Foundation
+import TestTiers
 import Testing
 
 @testable import Apus
@@ -63,7 +64,7 @@ private struct EncodeCountingValue: Encodable {
 
 @Suite("Encoding of user values")
 struct EncodingTests {
-    @Test("A20: the output always matches Foundation's", arguments: 1...4 as ClosedRange<UInt64>)
+    @Test("A20: the output always matches Foundation's", .systemTier, arguments: 1...4 as ClosedRange<UInt64>)
     func outputMatchesFoundation(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         func below(_ count: Int) -> Int { Int.random(in: 0..<max(1, count), using: &random) }

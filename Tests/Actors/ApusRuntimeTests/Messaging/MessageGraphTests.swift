@@ -227,6 +227,7 @@ struct MessageGraphTests {
 
     @Test(
         "W60: sent equals received plus queued plus reported, and a backlog delays no other actor",
+        .systemTier,
         arguments: 0..<TestTier.choose(quick: 2 as UInt64, system: 12))
     func backlogsDelayNoOtherActor(seed: UInt64) throws {
         var scenario = try GraphScenario(seed: seed)

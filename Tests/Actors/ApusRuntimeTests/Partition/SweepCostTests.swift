@@ -5,6 +5,7 @@ import ApusStorage
 import Foundation
 import Logging
 import Synchronization
+import TestTiers
 import Testing
 
 @testable import ApusRuntime
@@ -121,6 +122,7 @@ private struct DiskHost {
 
     @Test(
         "Retention applies a changed policy, and with an index examines only the actors that are due (D240)",
+        .systemTier,
         arguments: [[FormatVersion.v6, .v6], [.v6, .v7], [.v7, .v7]],
         [RetentionPolicy.Start.lastUse, .endOfRun])
     func retentionExaminesOnlyDueActors(versions: [FormatVersion], start: RetentionPolicy.Start) async throws

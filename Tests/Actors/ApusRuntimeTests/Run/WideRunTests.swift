@@ -27,8 +27,8 @@ struct WideRunTests {
     }
 
     @Test(
-        "Each of many branches receives its own message, through crashes",
-        arguments: 1...TestTier.choose(quick: 1, system: 3))
+        "Each of many branches receives its own message, through crashes", .systemTier,
+        arguments: 1...3)
     func branchesReceiveTheirMessages(seed: Int) async throws {
         let items = Array(0..<150)
         try await runLive { workflow, log in

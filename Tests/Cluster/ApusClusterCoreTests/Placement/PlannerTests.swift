@@ -6,7 +6,9 @@ import Testing
 
 @Suite("The planner")
 struct PlannerTests {
-    @Test("Random clusters converge to a balanced placement that respects zones", arguments: 0..<20)
+    @Test(
+        "Random clusters converge to a balanced placement that respects zones", .systemTier, arguments: 0..<20
+    )
     func randomClustersConverge(seed: Int) {
         var random = SplitMix64(seed: UInt64(seed))
         let zones = Int.random(in: 1...4, using: &random)

@@ -1,5 +1,6 @@
 import ApusBase
 import ApusClusterCore
+import TestTiers
 import Testing
 
 @Suite("Node registration")
@@ -192,7 +193,7 @@ struct RegistrationTests {
         #expect(sound.promote(0, to: 2) == .refused(.notInSync))
     }
 
-    @Test("The number of nodes in a cluster is limited")
+    @Test("The number of nodes in a cluster is limited", .systemTier)
     func nodeCountIsLimited() {
         var plane = ControlPlane(nodes: 1, partitions: 1)
         let newcomers = (2...ClusterMap.nodesMax).map {

@@ -1,4 +1,5 @@
 import ApusBase
+import TestTiers
 import Testing
 
 @testable import ApusClusterCore
@@ -6,7 +7,7 @@ import Testing
 
 /// Checks that the store behaves like the in-memory model, `Raft.PersistentState.apply`.
 @Suite struct EqualityTests {
-    @Test("The stored state matches after random writes and restarts (R14)")
+    @Test("The stored state matches after random writes and restarts (R14)", .systemTier)
     func storedStateMatchesAfterRandomWritesAndRestarts() throws {
         var seen: Group.WriteKinds = []
         for seed in 1...4 as ClosedRange<UInt64> { seen.formUnion(try runScenario(seed: seed)) }

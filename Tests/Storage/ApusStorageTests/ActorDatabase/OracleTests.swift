@@ -1,6 +1,7 @@
 import ApusBase
 import ApusStorage
 import Foundation
+import TestTiers
 import Testing
 
 /// For a longer run, use `APUS_SQL_SECONDS=600 swift test --filter OracleTests`. To repeat one seed, set
@@ -11,7 +12,7 @@ struct OracleTests {
     private static let seconds = environment["APUS_SQL_SECONDS"].flatMap { Double($0) }
     private static let seed = environment["APUS_SQL_SEED"].flatMap { UInt64($0) }
 
-    @Test("Random SQL gives the same results despite rollbacks, faults and reopening")
+    @Test("Random SQL gives the same results despite rollbacks, faults and reopening", .systemTier)
     func randomSQLMatchesOracle() {
         let end = Date(timeIntervalSinceNow: Self.seconds ?? 0)
         var total = OracleHarness.Counts()

@@ -1,5 +1,6 @@
 import ApusBase
 import Foundation
+import TestTiers
 import Testing
 
 @testable import ApusStorage
@@ -43,7 +44,7 @@ private struct ReferenceStateStore {
 
 @Suite struct CoalescerTests {
     @Test(
-        "Coalesced turns give the same state as applying them one by one (W3)",
+        "Coalesced turns give the same state as applying them one by one (W3)", .systemTier,
         arguments: 0..<4 as Range<UInt64>)
     func coalescedTurnsGiveSameStateAsApplyingThemOneByOne(seed: UInt64) throws {
         let scratch = Scratch()

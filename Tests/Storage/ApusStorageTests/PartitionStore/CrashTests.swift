@@ -1,6 +1,7 @@
 import ApusBase
 import Foundation
 import Synchronization
+import TestTiers
 import Testing
 
 @testable import ApusStorage
@@ -139,7 +140,7 @@ import Testing
         }
     }
 
-    @Test("Ten thousand actors in many partitions survive a restart")
+    @Test("Ten thousand actors in many partitions survive a restart", .systemTier)
     func tenThousandActorsInManyPartitionsSurviveRestart() throws {
         let scratch = Scratch()
         let configuration = StoreConfiguration.test(scratch.subpath("data"), partitions: 64)

@@ -1,5 +1,6 @@
 import ApusBase
 import Foundation
+import TestTiers
 import Testing
 
 @testable import ApusStorage
@@ -72,7 +73,7 @@ import Testing
         #expect(damaged > offsets.count / 2)
     }
 
-    @Test("A flipped bit in the journal's file never shortens the log (R13)")
+    @Test("A flipped bit in the journal's file never shortens the log (R13)", .systemTier)
     func flippedBitInJournalsFileNeverShortensLog() throws {
         let logs = try fill(30, logBytesMax: 40_000)
         let file = "lanes/0/journal.db"

@@ -48,8 +48,8 @@ struct SalvageTests {
     }
 
     @Test(
-        "D107: after damage to any file, each actor is intact or named",
-        arguments: 0..<TestTier.choose(quick: 1, system: 6))
+        "D107: after damage to any file, each actor is intact or named", .systemTier,
+        arguments: 0..<6)
     func eachActorIsIntactOrNamed(seed: Int) throws {
         let fixture = try SalvageFixture(seed: UInt64(seed), crashes: seed % 2 == 0, trims: seed % 3 != 2)
         var random = SplitMix64(seed: UInt64(seed))
@@ -147,7 +147,7 @@ struct SalvageTests {
     }
 
     @Test(
-        "D107: without page checksums, lost blocks and files leave each actor intact or named",
+        "D107: without page checksums, lost blocks and files leave each actor intact or named", .systemTier,
         arguments: TestTier.choose(quick: [FormatVersion.v5], system: [.v1, .v2, .v3, .v4, .v5]))
     func olderFormatsAreSalvaged(version: FormatVersion) throws {
         let fixture = try SalvageFixture(seed: UInt64(version.rawValue), crashes: true, version: version)

@@ -53,7 +53,9 @@ import Testing
         }
     }
 
-    @Test("Damage to any file of a stopped node causes no wrong read, and an examination finds it (D100)")
+    @Test(
+        "Damage to any file of a stopped node causes no wrong read, and an examination finds it (D100)",
+        .systemTier)
     func damageWhileStoppedCausesNoWrongRead() throws {
         try forEachCase(in: "") { file, damage, comment in
             try damage()
