@@ -31,6 +31,7 @@ struct Bench {
             exit(await SectionRunner.run(arguments) ? 0 : 1)
         }
         exitWithParent()
+        if setting("BENCH_CLOUD_DISK") == 1 { ModeledDisk.addLatency(for: .cached) }
         do { try await child(Array(arguments.dropFirst())) } catch {
             log("\(arguments[0]): \(error)")
             exit(1)
