@@ -87,6 +87,10 @@ package struct MessageHandlers {
 extension WorkflowCore {
     func isHandler(_ index: Int32) -> Bool { items[Int(index)].component == .name(MessageHandlers.scopeName) }
 
+    func isInHandler(_ index: Int32) -> Bool {
+        index > 0 && (isHandler(index) || isInHandler(items[Int(index)].parent))
+    }
+
     /// Whether a scope belongs to a handler whose failure is recorded.
     package func isInFailedHandler(_ scope: Node) -> Bool {
         var index = scope.index

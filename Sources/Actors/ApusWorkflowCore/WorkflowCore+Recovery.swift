@@ -99,6 +99,27 @@ extension WorkflowCore {
         try? retryRollbacks(RecoverySearch(time: time, receiveCounts: [:]))
     }
 
+    /// Returns a recovery that retries the failed compensations which block a postponed restart, or nil if
+    /// there are none. The new run would repeat their operations (W154).
+    package func rollbackRecovery(before command: PendingCommand, at time: UInt64) -> RunRecovery? {
+        guard case .restart = command.action else { return nil }
+        var recovery = RunRecovery()
+        recovery.isRollback = true
+        for (index, item) in items.enumerated() {
+            guard let entry = item.entry, command.rollbacks.contains(entry.sequence),
+                case .rollback(.failed, _, let log, _) = entry.operation
+            else { continue }
+            // A handler's message becomes a dead letter instead.
+            if isInHandler(Int32(index)) { continue }
+            // An unfinished or failed step may have had no effect to reverse.
+            if belongsToUnfinishedStep(Int32(index)) { continue }
+            if case .step(.failed, _, _, _)? = items[Int(item.parent)].entry?.operation { continue }
+            recovery.retry(entry, at: time, log)
+            recovery.reopenedPaths.append(HistoryPath(entry.path.components.dropLast()))
+        }
+        return recovery.reopenedPaths.isEmpty ? nil : recovery
+    }
+
     /// Returns the latest step, turn or call that failed, whether or not the code caught the failure.
     package func lastFailedOperation(isFailure: ([UInt8]) -> Bool) -> HistoryPath? {
         let failed = entries.last { entry in

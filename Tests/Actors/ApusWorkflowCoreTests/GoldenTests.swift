@@ -235,6 +235,15 @@ struct GoldenTests {
         #expect(try RunRecord.decode(golden) == record)
     }
 
+    @Test("Only a run that is reopened after its cancellation needs record version 13")
+    func reopenedRunNeedsVersion13() throws {
+        var record = RunRecord(status: .rollingBack, since: 2, startedAt: 3)
+        #expect(record.encoded().first == 1)
+        record.isReopenedAfterCancellation = true
+        #expect(record.encoded().first == 13)
+        #expect(try RunRecord.decode(record.encoded()) == record)
+    }
+
     @Test("A run record with open operations keeps its encoding")
     func openOperationsEncodingIsStable() throws {
         var record = RunRecord(status: .waiting, since: 2, startedAt: 3)
@@ -356,8 +365,8 @@ struct GoldenTests {
         #expect(throws: WireError.unknown(what: "turn state", value: 2)) {
             try HistoryEntry.decode(Self.headerBytes + [2, 2])
         }
-        #expect(throws: WireError.version(what: "run record", found: 13, newest: 12)) {
-            try RunRecord.decode([13])
+        #expect(throws: WireError.version(what: "run record", found: 14, newest: 13)) {
+            try RunRecord.decode([14])
         }
         #expect(throws: WireError.unknown(what: "run status", value: 13)) {
             try RunRecord.decode([1, 13, 0, 0, 0, 0, 0])

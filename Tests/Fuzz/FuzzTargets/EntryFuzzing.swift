@@ -99,8 +99,14 @@ extension FuzzTarget {
                 parking: Parking(cause: .quarantined, reason: "turn \"add\"", since: 7),
                 strikes: [Strike(time: 5, reason: "one"), Strike(time: 6, reason: "two")],
                 steering: [CommandRecord(time: 7, by: "ada", command: "recover", outcome: "went on")]),
-            linkedRun,
+            linkedRun, reopenedRun,
         ]
+
+    private static let reopenedRun = {
+        var run = RunRecord(status: .rollingBack, since: 9, startedAt: 8)
+        run.isReopenedAfterCancellation = true
+        return run
+    }()
 
     private static let parent = ParentLink(actor: [1], run: [2], path: HistoryPath([.name("start")]))
 

@@ -162,7 +162,7 @@ export class ActorPage extends View {
     const status = actor.run?.status
     const said = explain(actor, this.#sight.entries ?? [], Date.now())
     const isPossible = name => may(commands[name].isCall ? "call" : "operate")
-      && (fits(name, status) || name === "retry" && said.offers.includes(name))
+      && (fits(name, status) || ["retry", "recover"].includes(name) && said.offers.includes(name))
     const offers = (this.#hasWorkflow ? said.offers : []).filter(offer => isPossible(offer.split(":")[0]))
     const others = Object.keys(commands).filter(name =>
       isPossible(name) && !offers.some(offer => offer.startsWith(name)))

@@ -125,8 +125,12 @@ const sayings = {
     "None of the actor's code runs until you release it.", ["release", "recover"], { detail }),
 
   completed: ({ run, ago }) => say(`Completed ${ago} ago, after ${took(run)}.`, "", ["restart"]),
-  cancelled: ({ run, ago, detail }) =>
-    say(`Cancelled ${ago} ago, after ${took(run)}.`, "", ["restart"], { detail }),
+  cancelled: ({ run, ago, entries, detail }) => {
+    const text = `Cancelled ${ago} ago, after ${took(run)}.`
+    const hasFailedRollback = entries.some(({ kind, status }) => kind === "rollback" && status === "failed")
+    if (!run.failure || !hasFailedRollback) return say(text, "", ["restart"], { detail })
+    return say(text, "A compensation has failed, so its work remains.", ["recover", "restart"], { detail })
+  },
   failed: ({ run, ago, entries, detail }) => {
     const isUndone = needsRestart(entries)
     return say(`Failed ${ago} ago, after ${took(run)}.`, isUndone

@@ -9,16 +9,13 @@ import { hasEnded, isOpen } from "./statuses.js"
  * @typedef {"running" | "completed" | "failed" | "cancelled"} Context
  */
 
-/** @type {string[]} */
-const cancellationTypes = ["cancelled by hand", "cancelled by hand, then recovered"]
-
 /** Whether the children of an operation run in parallel. @param {Operation} operation */
 export const isFork = ({ kind }) => kind === "join" || kind === "race" || kind === "fork"
 
 /** Sets `status`, `isLive` and the counts of all operations. @param {Operation} root @param {any} run */
 export function resolveStatuses(root, run) {
   // A run that has a failure and has not ended is only running compensations.
-  const outcome = cancellationTypes.includes(run.failure?.type) ? "cancelled" : "failed"
+  const outcome = run.failure?.type === "cancelled by hand" ? "cancelled" : "failed"
   const context = hasEnded(run.status) ? run.status : run.failure ? outcome : "running"
   resolveChildren(root, context, run)
   root.status = run.status ?? ""

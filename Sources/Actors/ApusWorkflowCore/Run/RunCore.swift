@@ -418,9 +418,7 @@ extension RunCore {
 
     /// Cancels the run with a rollback.
     package mutating func cancelWithRollback(_ why: String, at time: Timestamp) {
-        let failure = FailureRecord(type: FailureRecord.cancellationType, message: why)
-        let isRepeated: Bool = record.failure?.isRecoveredCancellation == true
-        transition(to: .rollingBack, at: time, failure: isRepeated ? record.failure : failure)
+        transition(to: .rollingBack, at: time, failure: .cancellation(why))
         // Earlier crashes must not count against the compensations.
         record.crashWakeCount = 0
         record.pendingCommand = nil
@@ -428,11 +426,7 @@ extension RunCore {
 
     /// Defers a rewind or a restart until the steps that it interrupted have been compensated.
     package mutating func postpone(_ command: PendingCommand, reason why: String, at time: Timestamp) {
-        var cause = FailureRecord(type: command.name, message: why)
-        if case .restart = command.action, let failure = record.failure, !failure.isPostponedCommand {
-            // A restart finishes the rollback in progress, whose cause selects the hook to call.
-            cause = failure
-        }
+        let cause = FailureRecord(type: command.name, message: why)
         transition(to: .rollingBack, at: time, failure: cause)
         record.crashWakeCount = 0
         record.pendingCommand = command
@@ -449,9 +443,7 @@ extension RunCore {
         restore(recovery.applied(to: history.entries))
         rollbackCause = nil
         let stalledDuringRollback = record.status == .stalled && record.failure != nil
-        if recovery.isRollback, record.status == .cancelled {
-            record.failure?.type = FailureRecord.recoveredCancellationType
-        }
+        if recovery.isRollback, record.status == .cancelled { record.isReopenedAfterCancellation = true }
         if recovery.isRollback || stalledDuringRollback {
             transition(to: .rollingBack, at: time, failure: record.failure)
         } else {
@@ -463,6 +455,7 @@ extension RunCore {
     package mutating func recordRewind() {
         record.lineage.rewind(to: history.nextSequence)
         record.failure = nil
+        record.isReopenedAfterCancellation = false
         record.crashWakeCount = 0
         record.pendingCommand = nil
     }
@@ -475,6 +468,7 @@ extension RunCore {
         rollbackCause = nil
         transition(to: .running, at: time)
         record.startedAt = time.rawValue
+        record.isReopenedAfterCancellation = false
         record.crashWakeCount = 0
         record.pendingCommand = nil
         restore([])

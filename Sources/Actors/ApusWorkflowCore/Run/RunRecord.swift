@@ -27,7 +27,7 @@ package enum StoredRunStatus: UInt8, Sendable, CaseIterable {
 package struct RunRecord: Hashable, Sendable {
     /// The newest version of the record's encoding. A record is written in the oldest version that can
     /// represent it.
-    package static let version: UInt8 = 12
+    package static let version: UInt8 = 13
     package static let outputBytesMax = 256 << 10
 
     package var status: StoredRunStatus
@@ -67,6 +67,8 @@ package struct RunRecord: Hashable, Sendable {
     /// The waits and the unfinished joins and races, as of the last `RunCore.updateStatus` call.
     package var openOperations: [ActiveOperation] = []
     package var diagnosis = RunDiagnosis()
+    /// Whether the run had ended as cancelled before its rollback was retried, so that `onCancel` has run.
+    package var isReopenedAfterCancellation: Bool = false
 
     package init(
         status: StoredRunStatus, since: UInt64, detail: String = "", failure: FailureRecord? = nil,
@@ -107,6 +109,7 @@ package struct RunRecord: Hashable, Sendable {
         if !diagnosis.isEmpty { version = 10 }
         if linkedChildCount > 0 { version = 11 }
         if hasErrorDescription { version = 12 }
+        if isReopenedAfterCancellation { version = 13 }
         var writer = ByteWriter(version: version, capacity: 48)
         writer.byte(status.rawValue)
         writer.varint(statusChangedAt)
@@ -187,6 +190,7 @@ package struct RunRecord: Hashable, Sendable {
         if version > 7 { record.openOperations = try ActiveOperation.readAll(&reader) }
         if version > 8 { record.links = try RunLinks(from: &reader) }
         if version == 10 { record.diagnosis = try RunDiagnosis(from: &reader) }
+        record.isReopenedAfterCancellation = version == 13
         if version > 10 { try record.readVersion11(&reader) }
         try reader.finish()
         return record
@@ -194,7 +198,7 @@ package struct RunRecord: Hashable, Sendable {
 
     private mutating func readVersion11(_ reader: inout ByteReader) throws(WireError) {
         if try reader.bool() { diagnosis = try RunDiagnosis(from: &reader) }
-        let countMin: Int = hasErrorDescription ? 0 : 1
+        let countMin: Int = hasErrorDescription || isReopenedAfterCancellation ? 0 : 1
         guard let count = Int(exactly: try reader.varint()), count >= countMin, count <= children.count else {
             throw .invalid("the number of a run's linked children is out of range")
         }

@@ -32,7 +32,8 @@ struct RunsCommand: AsyncParsableCommand {
             abstract: "Retry failed, stalled or quarantined runs.",
             discussion: """
                 The run continues where it stopped. Steps that ran out of attempts get new attempts, \
-                and completed steps are not repeated. Fix the cause of the failure first.
+                and completed steps are not repeated. Fix the cause of the failure first. If the rollback \
+                of a failed or cancelled run has failed, only that rollback is retried.
                 """)
 
         @OptionGroup var target: ManagementArguments

@@ -38,11 +38,12 @@ struct InterruptedRollbackTests {
         #expect(outcomes == "actor.not_recoverable done")
     }
 
-    @Test("W81: a restart lists the compensation that it interrupts, with its key")
-    func restartListsInterruptedCompensation() async throws {
+    @Test("W81: a rewind lists the compensation that it interrupts, with its key")
+    func rewindListsInterruptedCompensation() async throws {
         let listsKey = try await duringRelease { node in
             let key = try #require(node.effects.entries.last?.idempotencyKey)
-            let reply = try await node.perform("lab", "a", .steer(Steering(.restart(input: nil))))
+            let rewind = Steering(.rewind(step: "reserve", isPreview: false))
+            let reply = try await node.perform("lab", "a", .steer(rewind))
             guard case .output(let output) = reply else { return "" }
             return "\(output.text.contains("outcome unknown") && output.text.contains(key))"
         }

@@ -48,7 +48,8 @@ struct UnfinishedRollbackTests {
         }
 
         func sendRefund() throws {
-            switch log.names.contains("repair") ? .succeeds : refund {
+            let unrepaired: Refund = log.names.contains("break") ? .fails : refund
+            switch log.names.contains("repair") ? .succeeds : unrepaired {
             case .succeeds: log.record("refund")
             case .fails: throw Unretryable("rejected")
             case .isDelayed: throw RetryAfter(.hours(1), "busy")
@@ -117,6 +118,49 @@ struct UnfinishedRollbackTests {
         #expect(try node.json("state", "cancellations", of: Self.buyer) == "1")
     }
 
+    @Test("W154: a restart stalls if the rollback that it awaits fails", arguments: [false, true])
+    func restartStallsAfterFailedRollback(isRepaired: Bool) throws {
+        let node = try start(.saga, .isDelayed, log)
+        try node.command(.cancel(rollback: true), on: Self.buyer)
+        try node.command(.restart(input: nil), on: Self.buyer)
+        log.record("break")
+        try node.run(for: .hours(2))
+        node.restart()
+        try node.command(.recover, on: Self.buyer)
+        #expect(try node.status(of: Self.buyer) == "stalled")
+        #expect(throws: ActorError.self) { try response(to: .restart(input: nil), of: node) }
+        #expect(log.names == ["charge", "break"])
+        if isRepaired {
+            log.record("repair")
+            #expect(try response(to: .recover, of: node).contains("will be retried"))
+            #expect(log.names == ["charge", "break", "repair", "refund", "charge"])
+        } else {
+            let detail = try response(to: .cancel(rollback: false), of: node)
+            #expect(detail.hasSuffix(#"not rolled back: "charge""#))
+            #expect(try response(to: .recover, of: node).contains("will be retried"))
+        }
+        #expect(try node.json("state", "taken", of: Self.buyer) == (isRepaired ? "1" : "0"))
+        #expect(try node.json("state", "cancellations", of: Self.buyer) == "1")
+    }
+
+    @Test("W153: a restart waits for room for a dead letter", arguments: [false, true])
+    func restartNeedsRoomForDeadLetter(restartsAgain: Bool) throws {
+        let shop = Shop(buyer: Buyer(shape: .consumer, refund: .fails, log: log))
+        let node = try SteppedNode(shop) { $0.queueBacklogBytesMax = 1 }
+        for order in [#""lamp""#, #""desk""#] {
+            try node.send(order, to: "orders", of: Self.buyer)
+            try node.command(.restart(input: nil), on: Self.buyer)
+        }
+        #expect(try node.status(of: Self.buyer) == "stalled")
+        let error = #expect(throws: ActorError.self) { try response(to: .restart(input: nil), of: node) }
+        #expect(error?.message.contains("no room for another dead letter") == true)
+        // The first dead letter expires.
+        try node.run(for: .days(31))
+        try node.command(restartsAgain ? .restart(input: nil) : .recover, on: Self.buyer)
+        #expect(log.names == ["charge", "charge"])
+        #expect(try node.bodies(in: "orders:failed", of: Self.buyer) == ["desk"])
+    }
+
     @Test("W154: a command names the operations that it does not roll back", arguments: Shape.allCases)
     func abandonedRollbacksAreNamed(shape: Shape) throws {
         let node = try start(shape, .succeeds, log)
@@ -141,5 +185,8 @@ struct UnfinishedRollbackTests {
         #expect(try node.json("state", "taken", of: Self.buyer) == "0")
         #expect(try node.json("state", "cancellations", of: Self.buyer) == "1")
         #expect(try node.bodies(in: "orders:failed", of: Self.buyer) == (shape == .saga ? [] : ["lamp"]))
+        try node.command(.restart(input: nil), on: Self.buyer)
+        try node.command(.cancel(rollback: true), on: Self.buyer)
+        #expect(try node.json("state", "cancellations", of: Self.buyer) == "2")
     }
 }

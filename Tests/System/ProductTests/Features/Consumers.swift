@@ -35,6 +35,10 @@ struct Till: DurableActor {
             _ = try await scope.request(
                 "stamp", 1, to: \.stamps, of: \Program.books, key,
                 rollback: { turn, _ in turn.send(-1, to: \.stamps, of: \Program.books, key) })
+            try await scope.turn("label") { _ in
+            } rollback: { _ in
+                if order.body % 4 == 3 { throw Unretryable("the label is already printed") }
+            }
             try await scope.withDeadline("packing", in: .seconds(5)) { packing in
                 if order.body % 2 == 1 { try await packing.sleep("lost", for: .days(1)) }
             }
@@ -91,6 +95,10 @@ struct TillModel {
 
     mutating func send(_ id: Int, beside actor: TestActor) async throws {
         guard actor.deployment.formatVersion == .current else { return }
+        if !orders.isEmpty, id.isMultiple(of: 3) {
+            let restart = try await actor.world.send(.POST, "/actors/till/\(actor.key)/restart", "{}")
+            try verify(restart.isSuccess, "a consumer can be restarted", "\(restart)")
+        }
         let response = try await actor.world.send(
             .POST, "/actors/till/\(actor.key)/queues/orders", #"{"body":\#(id)}"#)
         try verify(response.isSuccess, "a consumer accepts messages", "\(response)")

@@ -15,6 +15,14 @@ const { appendSample, parseMetrics, quantiles, rates } = await import(`${pages}/
 const now = Date.parse("2026-03-01T12:00:00Z")
 const time = seconds => new Date(now + seconds * 1_000).toISOString()
 
+test("a cancelled run offers a recovery only if its rollback has failed", () => {
+  const failure = { type: "cancelled by hand", message: "cancelled by ada" }
+  const run = { status: "cancelled", since: time(-60), startedAt: time(-120), failure }
+  const offers = status => explain({ run }, [{ kind: "rollback", path: "charge/undo", status }], now).offers
+  assert.deepEqual(offers("failed"), ["recover", "restart"])
+  assert.deepEqual(offers("completed"), ["restart"])
+})
+
 test("a sentence says what a run waits for, since when, and who can end that", () => {
   const cases = [
     [{ status: "waiting", waitingFor: 'a message in "approval"' }, [],

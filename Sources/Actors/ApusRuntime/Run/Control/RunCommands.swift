@@ -115,9 +115,10 @@ struct RunCommands {
         } else {
             let confirmation = request.recordCommand("the run was cancelled" + interrupted + unreversedWork())
             execution.close()
-            let cause: FailureRecord? = shared.core.record.failure
-            let isRepeated: Bool = cause?.isRecoveredCancellation == true
-            shared.core.end(.cancelled, failure: isRepeated ? cause : nil, at: host.now)
+            // `recover` retries a failed rollback only if the run records the cause of a rollback.
+            let keepsCause: Bool = shared.core.record.isReopenedAfterCancellation || retryBeforeRestart != nil
+            let cause: FailureRecord = .cancellation(request.steering.describe("cancelled"))
+            shared.core.end(.cancelled, failure: keepsCause ? cause : nil, at: host.now)
             execution.recordEnd(released + confirmation)
         }
         return .recorded
@@ -189,7 +190,14 @@ struct RunCommands {
         guard status == .failed || status == .stalled else { return nil }
         let time = host.now.rawValue
         try execution.loadHistory()
-        return status == .failed ? try planRetry(at: time) : planCrashReset(at: time)
+        if status == .failed { return try planRetry(at: time) }
+        return retryBeforeRestart ?? planCrashReset(at: time)
+    }
+
+    /// The retry of the failed compensations that block a postponed restart, if there are any.
+    private var retryBeforeRestart: RunRecovery? {
+        guard let command = shared.core.record.pendingCommand else { return nil }
+        return shared.core.history.rollbackRecovery(before: command, at: host.now.rawValue)
     }
 
     private func planRollbackRetry() throws -> RunRecovery? {
@@ -281,50 +289,74 @@ struct RunCommands {
     /// Starts the run again with an empty history, and with `input` if it is not nil. The restart is
     /// postponed while compensations must run first.
     func restart(input: [UInt8]?) throws -> RunCommandResult {
-        // A restarted parent cancels its child before it starts it again. Let that rollback finish.
-        let waitingParent: ParentLink? = shared.core.canFinishRollback ? request.parent : nil
-        if waitingParent == nil, let reason = try reasonToSkip(.restart) { return .unchanged(detail: reason) }
+        let awaitsRollback: Bool = restartAwaitsRollback
+        if !awaitsRollback, let reason = try reasonToSkip(.restart) { return .unchanged(detail: reason) }
         if let input { try host.turns.validate { try host.kind.validate(input: input) } }
         try execution.loadHistory()
-        if let waitingParent {
-            try restartAfterRollback(input: input, by: waitingParent)
-            return .recorded
+        if awaitsRollback {
+            try restartAfterRollback(input: input)
+        } else {
+            try interruptAndRestart(input: input)
         }
-        try interruptAndRestart(input: input)
         return .recorded
+    }
+
+    /// Whether a rollback is in progress that a restart must let finish (W154).
+    private var restartAwaitsRollback: Bool {
+        guard shared.core.canFinishRollback else { return false }
+        // A restarted parent cancels its child before it starts it again.
+        if request.parent != nil { return true }
+        return host.formatVersion >= .v3 && shared.core.record.failure?.isPostponedCommand == false
     }
 
     /// Restarts the run. Unless it has ended, first interrupts its steps and requeues its messages.
     private func interruptAndRestart(input: [UInt8]?) throws {
+        if let paths = retryBeforeRestart?.reopenedPaths {
+            throw ActorError.notRecoverable(
+                "the rollback of \(Self.list(paths)) has failed; recover the run, or cancel it first")
+        }
         let entries = shared.core.entriesIfInterrupted(at: host.now)
         let hasEnded = status.hasEnded
         let interrupted = InterruptedSteps(in: hasEnded ? [] : entries)
-        let due = try rollbacks(of: interrupted).union(handlerRollbacks).union(remainingRollbacks)
+        let due = try rollbacks(of: interrupted).union(handlerRollbacks)
         let outcome: String =
             (input == nil ? "" : " with new input") + summary(discarding: interrupted)
             + childRunSummary(for: entries) + unreversedWork(besides: due)
         let command = PendingCommand(.restart(input: input), after: due)
         try claimActor(needsCode: true)
-        if let parent = request.parent { shared.core.link(to: parent, isNew: false) }
-        if !hasEnded { run.interruptions.interrupt(isFinal: true) }
         // Requeue uncompleted messages, so that the restarted run receives them. A consumer holds its
         // messages until the outcome of its rollback is known.
         let handlers = MessageHandlers(in: shared.core.history)
         let scopes = hasEnded ? [] : run.forks.activeScopes
         let released = scopes.filter { due.isEmpty || !handlers.needsCompensation($0) }
+        if let obstacle = run.taken.obstacleToRelease(of: released) {
+            throw ActorError.notRecoverable("\(obstacle), and repeat the restart")
+        }
+        if let parent = request.parent { shared.core.link(to: parent, isNew: false) }
+        if !hasEnded { run.interruptions.interrupt(isFinal: true) }
         let returned: RunChange = run.taken.releaseInterrupted(in: released)
         try perform(command, with: returned, outcome: "restarted" + outcome)
     }
 
     /// Postpones a restart until all pending compensations have run.
-    private func restartAfterRollback(input: [UInt8]?, by parent: ParentLink) throws {
+    private func restartAfterRollback(input: [UInt8]?) throws {
         try claimActor(needsCode: true)
         let history = shared.core.history
-        let due = Set(history.rollbacks(under: .root).compactMap(history.sequence))
+        let pending = Set(history.rollbacks(under: .root).compactMap(history.sequence))
+        let due: Set<UInt64> = pending.union(shared.core.record.pendingCommand?.rollbacks ?? [])
         let command = PendingCommand(.restart(input: input), after: due)
-        shared.core.link(to: parent, isNew: false)
+        if let parent = request.parent { shared.core.link(to: parent, isNew: false) }
         shared.core.postponeUntilRollbackEnds(command)
-        host.record(request.recordCommand("the run will be restarted after its rollback"))
+        let detail: String =
+            "the run will be restarted after its rollback" + childRunSummary(for: history.entries)
+            + unreversedWork(besides: due)
+        // Only an operator ends a pause.
+        guard status == .paused, request.parent == nil else {
+            host.record(request.recordCommand(detail))
+            return
+        }
+        shared.core.resume(at: host.now)
+        replay(detail)
     }
 
     /// Performs a rewind or a restart, or postpones it until the interrupted steps are compensated.
@@ -355,14 +387,6 @@ struct RunCommands {
     private var handlerRollbacks: Set<UInt64> {
         guard !status.hasEnded, status != .stalled else { return [] }
         return MessageHandlers(in: shared.core.history).pendingRollbacks(under: .root)
-    }
-
-    /// The pending compensations of the rollback in progress, which a restart must not abandon (W154).
-    private var remainingRollbacks: Set<UInt64> {
-        guard shared.core.canFinishRollback, host.formatVersion >= .v3 else { return [] }
-        let history = shared.core.history
-        let pending = Set(history.rollbacks(under: .root).compactMap(history.sequence))
-        return shared.core.record.pendingCommand?.rollbacks.intersection(pending) ?? pending
     }
 
     /// Returns the sequence numbers of the pending compensations of the interrupted steps.

@@ -271,9 +271,14 @@ struct RunExecution: ExecutionControl {
 
     /// Performs a rewind or restart that was postponed until the end of the rollback that `cause` began.
     private func perform(_ command: PendingCommand, after cause: FailureRecord) {
+        let iterations: [WorkflowCore.Node] = heldIterations(before: command.action)
+        if let obstacle = obstacle(to: command, releasing: iterations) {
+            run.recorder.stall("the \(command.name) cannot be completed: \(obstacle), and recover the run")
+            return
+        }
         let hook: RecordableTurn = run.hooks.beforeRestart(after: cause)
         do {
-            let released: RunChange = releaseHandlers(before: command.action)
+            let released: RunChange = run.taken.releaseInterrupted(in: iterations)
             let operations = try RunReset(run: run).apply(command.action)
             shared.core.scheduleReplay()
             host.record(hook, also: released.operations + operations, released.onCommit)
@@ -285,11 +290,19 @@ struct RunExecution: ExecutionControl {
         }
     }
 
-    /// Releases the messages that consumers have held during their rollback. A rewind requeues them itself.
-    private func releaseHandlers(before action: PendingCommand.Action) -> RunChange {
-        guard case .restart = action else { return RunChange() }
-        let iterations = MessageHandlers(in: shared.core.history).unsettledIterations(under: .root)
-        return run.taken.releaseInterrupted(in: iterations)
+    /// Returns the iterations that have held messages during their rollback. A rewind requeues those itself.
+    private func heldIterations(before action: PendingCommand.Action) -> [WorkflowCore.Node] {
+        guard case .restart = action else { return [] }
+        return MessageHandlers(in: shared.core.history).unsettledIterations(under: .root)
+    }
+
+    /// Returns why a postponed command would repeat unreversed work or lose a message, with a remedy.
+    private func obstacle(to command: PendingCommand, releasing iterations: [WorkflowCore.Node]) -> String? {
+        let retry: RunRecovery? = shared.core.history.rollbackRecovery(before: command, at: host.now.rawValue)
+        guard let path = retry?.reopenedPaths.first else {
+            return run.taken.obstacleToRelease(of: iterations)
+        }
+        return "the rollback of \"\(path)\" failed; cancel the run, or fix the cause"
     }
 
     /// Records the end of the run (W6), together with `change` and the effects of the run's final hooks. Also

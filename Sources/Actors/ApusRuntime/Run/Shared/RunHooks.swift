@@ -33,7 +33,7 @@ struct RunHooks {
     /// Returns nil if the kind has no such hook, or if it has already run for this cancellation.
     func onCancel() -> RecordableTurn? {
         guard host.kind.handlesCancellation else { return nil }
-        guard shared.core.record.failure?.isRecoveredCancellation != true else { return nil }
+        guard !shared.core.record.isReopenedAfterCancellation else { return nil }
         let command = shared.core.record.recentCommands.last { $0.command == Self.cancelCommand }
         let interrupted = InterruptedSteps(in: shared.core.history.entries)
         let cancellation = RunCancellation(

@@ -112,18 +112,34 @@ struct TakenMessages {
 
     /// Stalls the run if the dead-letter queue of a scope's messages cannot keep them.
     func requireRoomForDeadLetters(of scope: Node, mayRedeliver: Bool) throws(RunClosed) {
+        guard let obstacle = obstacleToDeadLetters(of: scope, mayRedeliver: mayRedeliver) else { return }
+        throw recorder.stall("\(obstacle), and recover the run")
+    }
+
+    /// Returns why `releaseInterrupted` would lose a message, with a remedy, or nil if it would lose none.
+    func obstacleToRelease(of scopes: [Node]) -> String? {
+        for scope in scopes where handlers.hasUnreversedWork(scope) {
+            if let obstacle = obstacleToDeadLetters(of: scope, mayRedeliver: false) { return obstacle }
+        }
+        return nil
+    }
+
+    /// Expires old dead letters. Returns a cause and a remedy if a scope's messages still cannot be kept.
+    private func obstacleToDeadLetters(of scope: Node, mayRedeliver: Bool) -> String? {
         let message = handlers.unsettledMessages(in: scope).first {
             !mayRedeliver || retryRules(for: $0) == nil
         }
-        guard let message else { return }
+        guard let message else { return nil }
         let queue = host.kind.deadLetters.queue(for: message.queue)
         var progress = queues.expire(in: [queue], host)
         while progress == .unfinished, !queues.canKeepDeadLetters(in: queue, host) {
             progress = queues.expire(in: [queue], host)
         }
-        guard !queues.canKeepDeadLetters(in: queue, host) else { return }
-        throw recorder.stall(
-            "queue \"\(queue)\" has no room for another dead letter; redeliver some, and recover the run")
+        guard !queues.canKeepDeadLetters(in: queue, host) else { return nil }
+        guard host.formatVersion >= .v7 else {
+            return "dead-letter queue \"\(queue)\" needs format version 7; finish the upgrade"
+        }
+        return "queue \"\(queue)\" has no room for another dead letter; redeliver some"
     }
 
     /// Returns the rules of a message's queue, or nil if the message has no attempts left.
@@ -168,22 +184,21 @@ struct TakenMessages {
     }
 
     /// Requeues the messages of interrupted scopes. Those of a handler with unreversed work become dead
-    /// letters instead, unless that would delete them.
+    /// letters instead, so check `obstacleToRelease` first.
     func releaseInterrupted(in scopes: [Node]) -> RunChange {
         let error = Unretryable("the handler was interrupted, and its work was not rolled back")
-        var change = RunChange()
-        for scope in scopes where handlers.hasUnreversedWork(scope) {
+        let unreversed: [Node] = scopes.filter(handlers.hasUnreversedWork)
+        for scope in unreversed {
             guard let message = handlers.unsettledMessages(in: scope).first else { continue }
             host.logger.warning(
                 """
                 the work for message \(message.number) in queue "\(message.queue)" of \(host.address) was \
                 not rolled back, so another delivery repeats it
                 """)
-            let deadLetters: String = host.kind.deadLetters.queue(for: message.queue)
-            guard queues.canKeepDeadLetters(in: deadLetters, host) else { continue }
-            change = change + release(scope, because: error, mayRedeliver: false, keepsAll: true)
             offers.messageArrived()
         }
+        // Release them together, because the first dead letter may fill its queue.
+        let change: RunChange = release(unreversed, because: error, mayRedeliver: false, keepsAll: true)
         return change + RunChange(operations: requeue(from: scopes))
     }
 
@@ -209,7 +224,7 @@ struct TakenMessages {
         then: @escaping () -> Void = {}
     ) {
         let change =
-            release(scope, because: error, mayRedeliver: mayRedeliver, keepsAll: true)
+            release([scope], because: error, mayRedeliver: mayRedeliver, keepsAll: true)
             + RunChange(onCommit: then)
         guard !change.operations.isEmpty else {
             then()
@@ -231,7 +246,7 @@ struct TakenMessages {
                 guard case .iteration = component else { return false }
                 return true
             }
-            held.append(release(scope, because: error, mayRedeliver: false, keepsAll: isInLoop))
+            held.append(release([scope], because: error, mayRedeliver: false, keepsAll: isInLoop))
         }
         let requeued = queues.removeRedelivered().map(TakenMessage.init)
         let operations = held.flatMap(\.operations) + requeued.map { .deleteMessage($0.number) }
@@ -242,15 +257,16 @@ struct TakenMessages {
         return released + discarded
     }
 
-    /// Requeues a scope's uncompleted messages if they may be delivered again, and discards the others.
+    /// Requeues the scopes' uncompleted messages if they may be delivered again, and discards the others.
     /// - Parameter keepsAll: Whether to include the messages of queues without replies, retries or
     /// `deadLetter`.
     private func release(
-        _ scope: Node, because error: any Error, mayRedeliver: Bool, keepsAll: Bool
+        _ scopes: [Node], because error: any Error, mayRedeliver: Bool, keepsAll: Bool
     ) -> RunChange {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
-        for (node, index, message) in shared.core.history.takenMessages(in: scope) {
+        let taken = scopes.flatMap { shared.core.history.takenMessages(in: $0) }
+        for (node, index, message) in taken {
             let isKept = keepsAll && host.formatVersion >= .v7
             guard isKept || queues.requiresCompletion(message, host) else { continue }
             let settled = markReleased(message, at: node, index: index)
