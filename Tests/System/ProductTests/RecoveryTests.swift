@@ -1,12 +1,16 @@
+import ApusBase
 import ApusCLI
-import ApusMesh
 import ApusProtocol
+import ApusStorage
 import ApusTransport
 import ArgumentParser
 import Foundation
 import NIOHTTP1
 import TestSupport
 import Testing
+
+@testable import ApusClusterCore
+@testable import ApusMesh
 
 @Suite("Recovery of a cluster", .timeLimit(.minutes(10)))
 struct RecoveryTests {
@@ -37,6 +41,36 @@ struct RecoveryTests {
         deployment.directories.flatMap { FileManager.default.subpaths(atPath: $0) ?? [] }.count {
             $0.hasSuffix(file)
         }
+    }
+
+    @Test("Only an older format leaves a doubt about empty partitions", arguments: [false, true])
+    func emptyPartitionsOfOlderFormat(isOlder: Bool) async throws {
+        do {
+            try await deployment.bootstrap()
+            await deployment.crash(deployment.nodes)
+            // An empty journal stands for one that has been trimmed while the partitions were idle.
+            let empty: String = deployment.newPath()
+            try PartitionStore.open(StoreConfiguration(directory: empty)).close()
+            let directory: String = deployment.directories[0]
+            for folder in ["/parts", "/lanes"] {
+                try FileManager.default.removeItem(atPath: directory + folder)
+                try FileManager.default.copyItem(atPath: empty + folder, toPath: directory + folder)
+            }
+            if isOlder { try saveMapOfVersion3(in: directory) }
+            let warnings = try ClusterRecovery(directories: [directory]).warnings
+            #expect(warnings.contains { $0.contains("a lost folder") } == isOlder, "\(warnings)")
+        } catch { Issue.record(error) }
+        await deployment.remove()
+    }
+
+    /// Changes the map of a stopped member, because a new cluster always has the newest format.
+    private func saveMapOfVersion3(in directory: String) throws {
+        let files = MemberFiles(directory)
+        let identity = try #require(try PartitionStore.storedIdentity(in: directory))
+        let log = try files.controlLog(of: ReplicaID(node: identity.node, store: identity.store))
+        var map = try #require(try log.latestMap())
+        map.constants.formats = FormatVersions(.v3)
+        try StoreFile.replace(files.mapPath, with: MapUpdate.snapshot(map).encoded())
     }
 
     private func populate() async throws {

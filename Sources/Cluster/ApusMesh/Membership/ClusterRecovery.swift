@@ -66,6 +66,19 @@ package struct ClusterRecovery: Sendable {
         // Without a fault, each node's state stores already reach the end of its journal.
         if sources.contains(where: { !$0.faults.isEmpty }) { addAssembledReplicas(from: sources) }
         for (directory, source) in zip(directories, sources) { warnOfOmittedData(in: directory, source) }
+        warnOfEmptyPartitions()
+    }
+
+    /// Only from format version 6 does a journal mention each partition that has data (D102).
+    private mutating func warnOfEmptyPartitions() {
+        guard let map, map.formatVersion < .v6 else { return }
+        let emptyCount: Int = choices.count { $0.replica?.end.position == .zero }
+        guard emptyCount > 0 else { return }
+        warnings.append(
+            """
+            \(emptyCount) of \(choices.count) partitions have no data; below format version 6, a lost folder \
+            looks like an unused partition, so compare with a backup
+            """)
     }
 
     /// Names the copies that a running cluster has set aside, or might set aside (R212).
