@@ -28,7 +28,11 @@ RUN --mount=type=cache,target=/apus/.build-dist,sharing=locked \
     Scripts/build-release example-node apus \
     && install -D -t /out .build-dist/release/example-node .build-dist/release/apus
 # The node keeps the debug information from which llvm-symbolizer reads the file and line of a trap.
-RUN objcopy --compress-debug-sections -R .debug_names -R '.debug_loc*' /out/example-node && strip /out/apus \
+# A backtrace needs no data symbols.
+RUN nm -p /out/example-node | awk 'NF == 3 && $2 ~ /^[bdrBD]$/ {print $3}' > data-symbols \
+    && objcopy --compress-debug-sections -R .debug_names -R '.debug_loc*' --strip-symbols data-symbols \
+        /out/example-node \
+    && strip /out/apus \
     && install "$(command -v llvm-symbolizer)" /out/
 
 FROM build AS build-tools
