@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import io
 import json
 import threading
 from collections.abc import Callable, Iterable, Sequence
@@ -18,7 +19,7 @@ from typing_extensions import TypedDict
 from value_strategies import seeded
 
 import apus
-from apus._codec import decode, encode, encode_checkpoint, parse, prepare
+from apus._codec import decode, decode_checkpoint, encode, encode_checkpoint, parse, prepare
 from apus._codec.schema import Schema
 
 # A type, and one of its values.
@@ -191,6 +192,13 @@ def test_bytes_for_a_string_are_text_at_every_depth(example: Example, wrappers: 
     assert json.loads(encoded.as_declared(Schema([declaration(expected)], {}))) == expected
 
 
+def test_bytes_keys_in_an_untyped_field_are_text_for_a_declared_type() -> None:
+    encoded = prepare(in_model(Any, {b"good": {"Z29vZA==": "a"}})[1])
+    members = {"it": {"good": {"Z29vZA==": "a"}}}
+    with pytest.warns(FutureWarning, match=r"Model\.item"):
+        assert json.loads(encoded.as_declared(Schema([declaration(members)], {}))) == members
+
+
 def test_bytes_keys_of_a_declared_object_are_text() -> None:
     target, model = in_model(dict[bytes, str], {b"good": "a"})
     members = {"it": {"good": "a"}}
@@ -215,6 +223,94 @@ def test_an_iterator_keeps_its_items_in_a_checkpoint_with_binary_data() -> None:
     model = pydantic.create_model("Model", items=(Iterable[int], ...), content=(bytes, b"\xff"))
     [members] = json.loads(encode_checkpoint(model(items=iter([1, 2])))).values()
     assert members["items"] == [1, 2]
+
+
+def test_a_serializer_consumes_a_custom_iterator_once() -> None:
+    class Lines(pydantic.BaseModel):
+        files: list[Annotated[Any, pydantic.PlainSerializer(lambda file: file.readline())]]
+        content: bytes
+
+    encoded = prepare(Lines(files=[io.StringIO("a\nb")] * 2, content=b"c"))
+    with pytest.warns(FutureWarning):
+        for _ in range(2):
+            members = json.loads(encoded.as_declared(Schema([declaration({"content": ""})], {})))
+            assert members == {"files": ["a\n", "b"], "content": "c"}
+    checkpoint = encode_checkpoint(Lines(files=[io.StringIO("a\nb")] * 2, content=b"\xff"))
+    assert decode_checkpoint(parse(checkpoint), Lines).files == ["a\n", "b"]
+
+
+@pytest.mark.parametrize("line", ["nan", "invalid"])
+def test_a_second_dump_does_not_skip_an_invalid_item_of_a_custom_iterator(line: str) -> None:
+    numbers = Annotated[Any, pydantic.PlainSerializer(lambda file: list(map(float, file)))]
+    with pytest.raises(ValueError, match=line):
+        encode(in_model(numbers, io.StringIO(line))[1])
+
+
+@pytest.mark.filterwarnings("ignore:.*is a String in Swift")
+@pytest.mark.parametrize("encoding", ["hex", "utf8", "base64"])
+def test_a_configured_encoding_applies_to_its_own_direction(encoding: str) -> None:
+    string = Schema([declaration({"it": ""})], {})
+    _, sent = in_model(bytes, b"good", val_json_bytes=encoding)
+    assert prepare(sent).has_model_bytes
+    assert encode(sent) == b'{"it":"Z29vZA=="}'
+    assert prepare(sent).as_declared(string) == b'{"it":"good"}'
+    target, received = in_model(bytes, b"good", ser_json_bytes=encoding)
+    assert decode({"it": "Z29vZA=="}, target) == received
+    assert decode({"it": "good"}, target, string) == received
+    for saved in (sent, received):
+        assert decode_checkpoint(parse(encode_checkpoint(saved)), type(saved)) == saved
+
+
+def test_a_validator_can_reverse_a_configured_hexadecimal_encoding() -> None:
+    digest = Annotated[bytes, pydantic.AfterValidator(lambda text: bytes.fromhex(text.decode()))]
+    target, model = in_model(digest, b"good", ser_json_bytes="hex")
+    assert decode(parse(encode(model)), target) == model
+
+
+@pytest.mark.parametrize("encoding", ["hex", "utf8", "base64"])
+def test_pydantic_chooses_between_text_and_configured_bytes(encoding: str) -> None:
+    target, _ = in_model(bytes | str, None, val_json_bytes=encoding)
+    assert decode({"it": "6162"}, target) == target.model_validate_json('{"it": "6162"}')
+
+
+def test_a_nested_model_can_have_a_string_in_one_place_and_data_in_another() -> None:
+    part_type, part = in_model(bytes, b"good")
+    target = pydantic.create_model("Whole", text=(part_type, ...), data=(part_type, ...))
+    model = target(text=part, data=part)
+    members = {"text": {"it": "good"}, "data": {"it": "Z29vZA=="}}
+    declared = declaration(members)
+    declared["properties"]["data"]["properties"]["it"]["format"] = "byte"
+    swift = Schema([declared], {})
+    with pytest.warns(FutureWarning):
+        assert json.loads(prepare(model).as_declared(swift)) == members
+        assert decode(members, target, swift) == model
+
+
+@pytest.mark.filterwarnings("ignore:.*is a String in Swift")
+def test_a_recursive_field_for_both_a_string_and_data_is_rejected() -> None:
+    class Link(pydantic.BaseModel):
+        item: bytes
+        next: "Link | None" = None
+
+    members = {"item": "good", "next": {"item": "good", "next": {"item": "good"}}}
+    declared = declaration(members)
+    declared["properties"]["next"]["properties"]["item"]["format"] = "byte"
+    with pytest.raises(apus.UnexpectedResponseError, match="both a String and Data"):
+        decode(members, Link, Schema([declared], {}))
+
+
+def test_text_keys_can_alternate_with_values_unless_a_union_accepts_the_list() -> None:
+    class Names(pydantic.BaseModel):
+        names: dict[str, str]
+        either: dict[str, str] | list[str]
+
+    class Lists(pydantic.BaseModel):
+        names: list[str]
+
+    members = {"names": ["a", "b"], "either": ["a", "b"]}
+    for target in (Names, Names | None, Names | int):
+        assert decode(members, target) == Names(names={"a": "b"}, either=["a", "b"])
+    assert decode(members, Names | Lists) == Lists(names=["a", "b"])
 
 
 @pytest.mark.parametrize("document", ["available", "failing", "hanging"])

@@ -41,6 +41,8 @@ class Scope:
 
     config: Node
     owner: str
+    # A checkpoint is read as it was written, so an encoding for one direction applies to both.
+    is_checkpoint: bool
     field: str = "root"
     has_serializer: bool = False
 
@@ -49,9 +51,17 @@ class Scope:
         return f"{self.owner}.{self.field}"
 
     @property
-    def bytes_encoding(self) -> str | None:
-        """An encoding that is configured for one direction applies to both."""
-        return self.config.get("val_json_bytes") or self.config.get("ser_json_bytes")
+    def read_encoding(self) -> str | None:
+        default = self.config.get("ser_json_bytes") if self.is_checkpoint else None
+        return self.config.get("val_json_bytes") or default
+
+    @property
+    def write_encoding(self) -> str | None:
+        default = self.config.get("val_json_bytes") if self.is_checkpoint else None
+        return self.config.get("ser_json_bytes") or default
+
+    def of_field(self, name: str) -> "Scope":
+        return Scope(self.config, self.owner, self.is_checkpoint, name)
 
     def entering(self, node: Node) -> "Scope":
         if node.get("type") in ("model", "dataclass", "typed-dict"):
@@ -59,7 +69,7 @@ class Scope:
             # Before Pydantic 2.9, the schema omits this setting.
             if encoding := getattr(node.get("cls"), "model_config", {}).get("val_json_bytes"):
                 config = config | {"val_json_bytes": encoding}
-            return Scope(config, getattr(node.get("cls"), "__name__", self.owner))
+            return Scope(config, getattr(node.get("cls"), "__name__", self.owner), self.is_checkpoint)
         serializer = node.get("serialization", {})
         # The serializer of `SecretBytes` only masks it.
         is_mask = "_serialize_secret" in getattr(serializer.get("function"), "__name__", "")
@@ -84,7 +94,7 @@ Change: TypeAlias = Callable[[Node, Scope, Node], Node]
 class ModelSchema:
     """The core schema of a Pydantic model or dataclass. The user's class and its schema stay unchanged."""
 
-    def __init__(self, target: Any) -> None:
+    def __init__(self, target: Any, *, is_checkpoint: bool = False, shares_nodes: bool = True) -> None:
         from pydantic import TypeAdapter
 
         # A model that names a later class has unresolved fields until it is rebuilt.
@@ -92,14 +102,18 @@ class ModelSchema:
             target.model_rebuild(raise_errors=False)
         self._root: Node = dict(TypeAdapter(target).core_schema)
         self._definitions: dict[str, Node] = {each["ref"]: each for each in self._root.get("definitions", ())}
+        self._target: Any = target
+        self._shares_nodes: bool = shares_nodes
+        if not shares_nodes:
+            self._root = self._inlined(self._root, frozenset())
         top = self._root
         while "config" not in top and (inner := top.get("schema") or self._referent(top)):
             top = inner
-        self._scope: Scope = Scope(top.get("config", {}), target.__name__)
+        self._scope: Scope = Scope(top.get("config", {}), target.__name__, is_checkpoint)
         self._classes: set[Any] = set()
         # The names of the dataclass fields that have `metadata={"json": ...}`, by the `id` of their node.
         self._json_names: dict[int, str] = {}
-        # The `bytes` nodes without a configured encoding, by their `id`.
+        # The `bytes` nodes that lack a configured encoding in some direction, by their `id`.
         self.plain_bytes: dict[int, Scope] = {}
         # The encoding of each `bytes` node that no validator decodes.
         self.read_encodings: dict[int, str | None] = {}
@@ -109,13 +123,26 @@ class ModelSchema:
         for only_written in self.read_encodings.keys() - bytes_leaves(self._root):
             del self.read_encodings[only_written]
         # All rows of a list have the same Swift type.
-        self.text_leaves: Callable[[Schema, str], Leaves] = lru_cache(maxsize=8)(self._text_leaves)
+        self.for_swift: Callable[[Schema, str], tuple[ModelSchema, Leaves]]
+        self.for_swift = lru_cache(maxsize=8)(self._for_swift)
+
+    def _inlined(self, original: Node, enclosing: frozenset[str]) -> Node:
+        """Gives each use of a nested type its own nodes. Recursive uses keep their reference."""
+        referent = self._referent(original)
+        if referent and referent["ref"] not in enclosing:
+            own = {key: original[key] for key in original.keys() & {"serialization"}}
+            return self._inlined(referent, enclosing | {referent["ref"]}) | own
+        node = {key: value for key, value in original.items() if key != "ref"}
+        for key in set(_CHILDREN) - {"definitions"}:
+            for index, child in children(original, key):
+                node[key] = _replacing(node[key], index, self._inlined(child, enclosing))
+        return node
 
     def _record(self, node: Node, scope: Scope, original: Node) -> Node:
         if node.get("type") == "bytes":
-            encoding = (node.get("metadata") or {}).get(ENCODING_KEY, scope.bytes_encoding)
-            self.read_encodings[id(original)] = encoding
-            if not encoding:
+            encoding = (node.get("metadata") or {}).get(ENCODING_KEY)
+            self.read_encodings[id(original)] = encoding or scope.read_encoding
+            if not encoding and None in (scope.read_encoding, scope.write_encoding):
                 self.plain_bytes[id(original)] = scope
         if node.get("type") in ("function-after", "function-wrap") and "val_json_bytes" not in scope.config:
             self._record_validator(original, scope)
@@ -131,8 +158,9 @@ class ModelSchema:
     def _record_validator(self, node: Node, scope: Scope) -> None:
         """Leaves the text to a validator that decodes the sample, or that reverses a serializer."""
         leaves = bytes_leaves(node, (*_ITEMS, *_INNER)) & self.read_encodings.keys()
-        result = validated_sample(node, scope.bytes_encoding) if leaves else []
-        only_checks = result == [ENCODERS[scope.bytes_encoding](SAMPLE).encode()]
+        encoding = "hex" if scope.write_encoding == "hex" else scope.read_encoding
+        result = validated_sample(node, encoding) if leaves else []
+        only_checks = result == [ENCODERS[encoding](SAMPLE).encode()]
         if result == [SAMPLE] or (scope.has_serializer and not only_checks):
             for leaf in leaves:
                 del self.read_encodings[leaf]
@@ -160,7 +188,7 @@ class ModelSchema:
         node = self._named(original)
         for key in _CHILDREN:
             for index, child in children(original, key):
-                inner = Scope(scope.config, scope.owner, _name(child, index)) if key in _FIELDS else scope
+                inner = scope.of_field(_name(child, index)) if key in _FIELDS else scope
                 node[key] = _replacing(node[key], index, self._rewritten(child, inner, change))
         if "serialization" in node:
             serializer = node["serialization"] = dict(node["serialization"])
@@ -222,16 +250,21 @@ class ModelSchema:
                     case path:
                         yield field, [path]
 
-    def _text_leaves(self, swift: Schema, alias: str) -> Leaves:
-        """Returns the `bytes` nodes for which Swift declares a `String`, and warns about each."""
+    def _for_swift(self, swift: Schema, alias: str) -> tuple["ModelSchema", Leaves]:
+        """Returns a schema and its `bytes` nodes that are a `String` in Swift, and warns about each."""
         if swift is UNKNOWN or not self.plain_bytes:
-            return NO_LEAVES
+            return self, NO_LEAVES
+        setting = "val_json_bytes" if alias == "validation_alias" else "ser_json_bytes"
+        plain = {leaf: scope for leaf, scope in self.plain_bytes.items() if setting not in scope.config}
         parts = list(self.walk(swift, alias))
         parts += [(node["keys_schema"], part.key()) for node, part in parts if "keys_schema" in node]
-        pairs = [(id(node), part) for node, part in parts if id(node) in self.plain_bytes]
+        pairs = [(id(node), part) for node, part in parts if id(node) in plain]
         texts = frozenset(leaf for leaf, part in pairs if part.is_string)
+        is_mixed = any(leaf in texts and part.is_data for leaf, part in pairs)
+        if is_mixed and self._shares_nodes:
+            return ModelSchema(self._target, shares_nodes=False).for_swift(swift, alias)
         for leaf, part in pairs:
-            scope = self.plain_bytes[leaf]
+            scope = plain[leaf]
             if leaf not in texts or scope.has_serializer:
                 continue
             name = scope.name
@@ -240,10 +273,10 @@ class ModelSchema:
                     f"{name} is both a String and Data in Swift; use apus.Utf8Bytes for the String"
                 )
             warn_about_text_bytes(name)
-        return texts
+        return self, texts
 
 
-schema_of: Callable[[Any], ModelSchema] = lru_cache(maxsize=1024)(ModelSchema)
+schema_of: Callable[..., ModelSchema] = lru_cache(maxsize=1024)(ModelSchema)
 
 
 def children(node: Node, key: str) -> list[tuple[Any, Node]]:

@@ -4,6 +4,7 @@ import copy
 import json
 import warnings
 from collections.abc import Callable, Hashable
+from contextvars import ContextVar
 from functools import lru_cache, partial
 from typing import Any
 
@@ -12,6 +13,19 @@ from .model_bytes import DECODERS, bytes_in
 from .scalars import ExactNumber, RemoteDate, disguised_values, parse, remote_date
 
 ALIAS: str = "validation_alias"
+# Whether a `dict[str, ...]` field accepts alternating keys and values.
+reads_text_pairs: ContextVar[bool] = ContextVar("reads_text_pairs", default=True)
+_ARRAY_READERS: tuple[str, ...] = (
+    "list",
+    "tuple",
+    "set",
+    "frozenset",
+    "deque",
+    "generator",
+    "named-tuple",
+    "call",
+    "any",
+)
 _dumps: Callable[[Any], str] = json.JSONEncoder(check_circular=False).encode
 
 
@@ -58,7 +72,7 @@ class ModelReader:
             return self._validate(value, is_extreme=bool(disguised_values) and _has_extreme(value))
         except ValueError:
             # Pydantic has the first try, so Swift's forms never change a value that it accepts.
-            completed = self._edited(value, self._complete)
+            completed = self._edited(value, partial(self._complete, set()))
             if completed == value and not _has_extreme(value):
                 raise
         return self._validate(completed, is_extreme=_has_extreme(completed))
@@ -73,9 +87,15 @@ class ModelReader:
             edit(node, slot)
         return whole.value
 
-    def _complete(self, node: Node, slot: _Slot) -> None:
-        """Adds the members that Swift omits for nil, and turns alternating keys and values into an object."""
+    def _complete(self, arrays: set[Hashable], node: Node, slot: _Slot) -> None:
+        """Adds the members that Swift omits for nil, and turns alternating keys and values into an object.
+
+        `arrays` collects the slots for which a member of a union accepts an array.
+        """
         value = slot.value
+        if node.get("type") in ("union", "tagged-union"):
+            parts = self._schema.walk(slot, ALIAS, node)
+            arrays.update(part.identity for each, part in parts if each.get("type") in _ARRAY_READERS)
         if isinstance(value, dict):
             missing = {
                 paths[0][0]: field
@@ -85,7 +105,10 @@ class ModelReader:
             # If another member is missing too, the value may belong to another type of a union.
             if all(map(self._is_optional, missing.values())):
                 value.update(dict.fromkeys(missing))
-        elif isinstance(value, list) and "keys_schema" in node and node["keys_schema"]["type"] != "str":
+        elif isinstance(value, list) and "keys_schema" in node:
+            prefers_array = slot.identity in arrays or not reads_text_pairs.get()
+            if prefers_array and node["keys_schema"]["type"] == "str":
+                return
             if len(value) % 2 == 0 and not any(isinstance(key, dict | list) for key in value[::2]):
                 slot.replace(dict(zip(value[::2], value[1::2], strict=True)))
 
@@ -116,8 +139,15 @@ class ModelReader:
                 watched = partial(_watched, node["function"]["function"], scope)
                 return node | {"function": node["function"] | {"function": watched}}
             case "union" if any(choice["type"] == "str" for _, choice in children(original, "choices")):
-                # Otherwise the content would choose between `bytes` and `str`.
                 members = children(original, "choices")
+                if "val_json_bytes" in scope.config:
+                    # Pydantic decodes these bytes itself, and a validator would lower their priority.
+                    choices = [
+                        choice if choice["type"] == "bytes" else node["choices"][index]
+                        for index, choice in members
+                    ]
+                    return node | {"choices": choices}
+                # Otherwise the content would choose between `bytes` and `str`.
                 kept = [index for index, choice in members if id(choice) not in self._encodings]
                 return node | {"choices": [node["choices"][index] for index in kept]}
             case "datetime" if reads_remote_dates:

@@ -4,8 +4,9 @@ import copy
 import dataclasses
 import itertools
 import math
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterator, Mapping, Set, ValuesView
+from concurrent.futures import Future
 from contextvars import ContextVar
 from datetime import UTC, datetime
 from enum import Enum
@@ -50,14 +51,21 @@ class Findings:
     written_bytes: dict[int, WrittenBytes] = dataclasses.field(default_factory=dict)
     # A value can be dumped several times, so each iterator is kept with an unread copy, by its `id`.
     iterators: dict[int, tuple[object, Iterator[Any]]] = dataclasses.field(default_factory=dict)
+    # Custom iterators cannot be copied, so each is kept with the outcomes of its serializers, in call order.
+    outcomes: dict[int, tuple[object, list[Future[Any]]]] = dataclasses.field(default_factory=dict)
+    # The number of those calls in the current dump.
+    call_counts: Counter[int] = dataclasses.field(default_factory=Counter)
+    # Whether Swift declares the current model. The keys of its objects cannot be `Data`.
+    is_declared: bool = False
+    text_key_fields: set[str] = dataclasses.field(default_factory=set)
     naive_fields: set[str] = dataclasses.field(default_factory=set)
 
 
 current_findings: ContextVar[Findings | None] = ContextVar("current_findings", default=None)
 
 
-def dump_model(model: Any, texts: Leaves = NO_LEAVES) -> Any:
-    return dumper(schema_of(type(model)), model.__class__, texts)(model)
+def dump_model(model: Any, schema: ModelSchema | None = None, texts: Leaves = NO_LEAVES) -> Any:
+    return dumper(schema or schema_of(type(model)), model.__class__, texts)(model)
 
 
 @lru_cache(maxsize=1024)
@@ -174,7 +182,7 @@ class _Leaf:
         """Keeps a serializer's result, except a mask. Bytes that it only passes on follow the usual rules."""
 
         def serialize(*arguments: Any) -> Any:
-            result = function(*map(_serializer_argument, arguments))
+            result = _call_serializer(function, arguments)
             if type(result) in _UNCHANGED:
                 is_mask = type(result) is str and _is_mask(result, arguments)
                 return rejection_placeholder(SECRET_ADVICE, TypeError) if is_mask else result
@@ -196,8 +204,8 @@ class _Leaf:
         if not isinstance(value, bytes | bytearray | memoryview):
             raise _mismatch(value)
         content = bytes(value)
-        text = ENCODERS[self.scope.bytes_encoding](content)
-        if content and not self.scope.bytes_encoding and (findings := current_findings.get()):
+        text = ENCODERS[self.scope.write_encoding](content)
+        if content and not self.scope.write_encoding and (findings := current_findings.get()):
             findings.written_bytes[id(text)] = WrittenBytes(self.scope.name, content, text)
         return text
 
@@ -256,6 +264,10 @@ class _Leaf:
         return value
 
     def _key(self, key: object) -> object:
+        findings = current_findings.get() if isinstance(key, bytes) and self.encodes_bytes else None
+        if findings and findings.is_declared:
+            findings.text_key_fields.add(self.scope.name)
+            return key
         return key if isinstance(key, str | tuple) else self.untyped(key)
 
 
@@ -286,6 +298,35 @@ def _from_start(items: Iterator[Any]) -> Iterator[Any]:
     unread, result = itertools.tee(source)
     iterators[id(items)] = (items, unread)
     return result
+
+
+def _call_serializer(function: Function, arguments: tuple[Any, ...]) -> Any:
+    for value in arguments:
+        if _is_custom_iterator(value.__class__):
+            return _call_once(partial(function, *arguments), value)
+    return function(*map(_serializer_argument, arguments))
+
+
+def _call_once(serialize: Callable[[], Any], iterator: object) -> Any:
+    """Repeats the first dump's result or error, because that dump may have consumed the iterator."""
+    findings = current_findings.get() or Findings()
+    _, outcomes = findings.outcomes.setdefault(id(iterator), (iterator, []))
+    index = findings.call_counts[id(iterator)]
+    if index == len(outcomes):
+        outcome: Future[Any] = Future()
+        try:
+            outcome.set_result(serialize())
+        except Exception as error:
+            outcome.set_exception(error)
+        # Later dumps do not reach the serializers that this one wraps.
+        outcomes[index:] = [outcome]
+    findings.call_counts[id(iterator)] = index + 1
+    return outcomes[index].result()
+
+
+@lru_cache(maxsize=1024)
+def _is_custom_iterator(kind: Any) -> bool:
+    return issubclass(kind, Iterator) and not _is_plain_iterator(kind) and not is_model(kind)
 
 
 def _serializer_argument(value: Any) -> object:

@@ -3,6 +3,7 @@
 import dataclasses
 import json
 from collections import OrderedDict
+from collections.abc import Iterable
 from contextlib import suppress
 from contextvars import ContextVar
 from enum import Enum
@@ -11,7 +12,7 @@ from uuid import UUID
 
 from .core_schemas import is_model, schema_of
 from .hints import COLLECTIONS, MAPPINGS, Hint, has_default, json_name, member_types, resolve
-from .model_reading import ALIAS, reader_of
+from .model_reading import ALIAS, reader_of, reads_text_pairs
 from .scalars import EXACT_FORM, SCALARS, Pairs, mismatch, parse, read_scalar
 from .schema import UNKNOWN, Schema
 
@@ -68,9 +69,9 @@ def read(value: Any, target: Any, place: str, swift: Schema = UNKNOWN) -> Any:
 
 
 def _read_model(value: Any, target: Any, swift: Schema) -> Any:
-    schema = schema_of(target)
-    texts = schema.text_leaves(swift, ALIAS)
+    schema, texts = schema_of(target).for_swift(swift, ALIAS)
     if is_reading_checkpoint.get():
+        schema = schema_of(target, is_checkpoint=True)
         if isinstance(value, dict) and EXACT_FORM in value:
             value = value[EXACT_FORM]
         elif hasattr(target, "model_dump"):
@@ -87,6 +88,18 @@ def _read_union(value: Any, hint: Hint, place: str, swift: Schema) -> Any:
     if isinstance(value, str) and str in alternatives and value.count("-") != 4:
         # `UUID` accepts any 32 digits, but Swift always writes hyphens.
         alternatives = [each for each in alternatives if each is not UUID]
+    if len(alternatives) > 1 and isinstance(value, dict | list) and reads_text_pairs.get():
+        # An alternative that accepts a list has priority over a model that converts it to a dictionary.
+        token = reads_text_pairs.set(False)
+        try:
+            with suppress(TypeError):
+                return _read_first(value, alternatives, place, swift)
+        finally:
+            reads_text_pairs.reset(token)
+    return _read_first(value, alternatives, place, swift)
+
+
+def _read_first(value: Any, alternatives: Iterable[Any], place: str, swift: Schema) -> Any:
     problems: list[str] = []
     for alternative in alternatives:
         try:

@@ -59,10 +59,15 @@ class Encoded:
     def as_declared(self, schema: Schema) -> bytes:
         if schema is UNKNOWN:
             return self.content
-        walker = _Walker(findings=Findings(iterators=self.findings.iterators))
+        findings = dataclasses.replace(
+            self.findings, written_bytes=dict(self.findings.written_bytes), text_key_fields=set()
+        )
+        walker = _Walker(findings=findings)
         with _recording(walker.findings):
             content = walker.encode(self.value, self.place, schema)
-        return content if walker.has_text_bytes else self.content
+        for name in findings.text_key_fields:
+            warn_about_text_bytes(name)
+        return content if walker.has_text_bytes or findings.text_key_fields else self.content
 
 
 def encode(value: object, place: str = "the value") -> bytes:
@@ -145,6 +150,7 @@ class _Walker:
     findings: Findings = dataclasses.field(default_factory=Findings)
 
     def encode(self, value: object, place: str, schema: Schema) -> bytes:
+        self.findings.call_counts.clear()
         try:
             return _with_numbers(_ENCODER.encode(self._plain(value, place, schema)))
         except RecursionError:
@@ -196,15 +202,20 @@ class _Walker:
         return result
 
     def _dumped(self, model: Any, place: str, schema: Schema) -> object:
-        declared = schema_of(type(model))
+        declared = (
+            schema_of(type(model), is_checkpoint=True) if self.is_checkpoint else schema_of(type(model))
+        )
         try:
             if self.is_checkpoint and declared.plain_bytes and hasattr(model, "model_dump"):
+                call_counts = self.findings.call_counts.copy()
                 with suppress(ValueError):
-                    return dump_model(model, frozenset(declared.plain_bytes))
-                return {EXACT_FORM: dump_model(model)}
-            texts = declared.text_leaves(schema, "serialization_alias")
+                    return dump_model(model, declared, frozenset(declared.plain_bytes))
+                self.findings.call_counts = call_counts
+                return {EXACT_FORM: dump_model(model, declared)}
+            declared, texts = declared.for_swift(schema, "serialization_alias")
             self.has_text_bytes |= bool(texts)
-            return dump_model(model, texts)
+            self.findings.is_declared = schema.is_declared
+            return dump_model(model, declared, texts)
         except ValueError as error:
             raise ValueError(
                 f"Pydantic cannot serialize {place}, a {type(model).__name__}: {error}"
