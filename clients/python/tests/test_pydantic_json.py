@@ -261,6 +261,13 @@ def test_a_configured_encoding_applies_to_its_own_direction(encoding: str) -> No
         assert decode_checkpoint(parse(encode_checkpoint(saved)), type(saved)) == saved
 
 
+@pytest.mark.parametrize("encoding", ["hex", "utf8"])
+def test_a_checkpoint_keeps_the_bytes_of_a_model_that_is_serialized_by_its_class(encoding: str) -> None:
+    inner_type, inner = in_model(bytes, b"good", val_json_bytes=encoding)
+    target, saved = in_model(Annotated[inner_type, pydantic.SerializeAsAny()], inner)
+    assert decode_checkpoint(parse(encode_checkpoint(saved)), target) == saved
+
+
 def test_a_validator_can_reverse_a_configured_hexadecimal_encoding() -> None:
     digest = Annotated[bytes, pydantic.AfterValidator(lambda text: bytes.fromhex(text.decode()))]
     target, model = in_model(digest, b"good", ser_json_bytes="hex")

@@ -165,7 +165,7 @@ class _Leaf:
             case "model" | "dataclass" if config.get("polymorphic_serialization"):
                 # Pydantic would use the subclass's own serializer.
                 node = node | {"config": config | {"polymorphic_serialization": False}}
-                serializer = {"type": "function-wrap", "function": partial(_polymorphic, node["cls"])}
+                serializer = {"type": "function-wrap", "function": partial(self.polymorphic, node["cls"])}
             case "model-fields" | "typed-dict" if config.get("extra_fields_behavior") == "allow":
                 return {"extras_schema": self.adapted({"type": "any"})} | node
             case "list" if "items_schema" not in node:
@@ -250,7 +250,7 @@ class _Leaf:
             case datetime():
                 return self.date(value)
             case _ if is_model(type(value)):
-                return dump_model(value)
+                return self.model(value)
             case _ if dataclasses.is_dataclass(type(value)):
                 return self.untyped(dataclass_members(value))
             case Iterator():
@@ -262,6 +262,13 @@ class _Leaf:
             case _ if hasattr(value, "tolist"):
                 return self.untyped(array_items(value))
         return value
+
+    def polymorphic(self, declared: type, value: object, handler: Function) -> Any:
+        is_subclass = isinstance(value, declared) and type(value) is not declared
+        return self.model(value) if is_subclass and is_model(type(value)) else handler(value)
+
+    def model(self, value: object) -> Any:
+        return dump_model(value, schema_of(type(value), is_checkpoint=self.scope.is_checkpoint))
 
     def _key(self, key: object) -> object:
         findings = current_findings.get() if isinstance(key, bytes) and self.encodes_bytes else None
@@ -345,8 +352,3 @@ def _sorted(items: object) -> list[Any]:
     if not isinstance(items, set | frozenset):
         raise _mismatch(items)
     return sorted(items, key=repr)
-
-
-def _polymorphic(declared: type, value: object, handler: Function) -> Any:
-    is_subclass = isinstance(value, declared) and type(value) is not declared
-    return dump_model(value) if is_subclass and is_model(type(value)) else handler(value)
