@@ -49,6 +49,8 @@ extension ProcessTests {
                         .contains("write a string"))
                 try await node.run(#"queues send order/a --queue packed --body "box""#)
                 #expect(try await node.run("runs await order a").contains("shipped in box"))
+                let misplaced = try await node.run("actors call order [1] --action setPrice", exitCode: 1)
+                #expect(misplaced.contains("warning: the key part [1] is JSON"))
 
                 let client = HTTPClient()
                 let outage = #"{"path": "/mail", "times": -1, "status": 503}"#

@@ -76,6 +76,7 @@ struct CommandLineTests {
             ["cluster", "partitions", "--troubled", "--on", "3"],
             ["cluster", "promote", "--down", "2"], ["cluster", "promote", "7", "2"],
             ["cluster", "promote", "7", "2", "--accept-data-loss"], ["cluster", "move", "7", "2", "3"],
+            ["actors", "call", "desk", "a", "[1]", "--action", "add"],
         ])
     func documentedArgumentsAreParsed(_ arguments: [String]) throws {
         _ = try OperatorCommand.parseStrictly(arguments)
@@ -90,7 +91,6 @@ struct CommandLineTests {
             ["actors", "export", "agent", "x.db"], ["actors", "export", "agent/a"],
             ["actors", "show", "order/%f"],
             ["actors", "create", "desk", "a", #"{"text":"x"}"#],
-            ["actors", "call", "desk", "a", "[1]", "--action", "add"],
             ["actors", "create", "desk", "a", "--input", "@missing.json"],
             ["actors", "park"], ["actors", "release", "order"], ["actors", "park", "no/kind", "x"],
             ["runs", "recover", "order", "o-1", "--status", "failed"],

@@ -38,18 +38,17 @@ struct CallArguments: ParsableArguments {
         return text
     }
 
-    /// Throws if the last key part is a JSON object, array or string, which is probably a misplaced input.
-    func rejectInputInKey() throws {
+    /// A diagnostic if the last key part is a JSON object, array or string, which can be a misplaced input.
+    var misplacedInput: String? {
         guard let part = target.key.last, let first = part.first(where: { !$0.isWhitespace }),
             "{[\"".contains(first)
-        else { return }
+        else { return nil }
         let isJSON: Bool = (try? Self.json(part)) != nil
-        guard isJSON else { return }
-        throw ValidationError(
-            """
+        guard isJSON else { return nil }
+        return """
             the key part \(part) is JSON; pass an input with --input, or, if the JSON belongs to the key, \
             write the actor as KIND/KEY with percent-encoded parts
-            """)
+            """
     }
 
     /// Warns if a pipe or a file provides data. The data can belong to a shell loop, so it is not consumed.
@@ -110,7 +109,7 @@ extension ActorsCommand {
         var input: Payload?
 
         func validate() throws {
-            if input == nil { try call.rejectInputInKey() }
+            if input == nil, let problem = call.misplacedInput { throw ValidationError(problem) }
         }
 
         func run() async throws {
@@ -146,12 +145,11 @@ extension ActorsCommand {
             transform: CallArguments.json)
         var input: Payload?
 
-        func validate() throws {
-            if input == nil { try call.rejectInputInKey() }
-        }
-
         func run() async throws {
-            if input == nil { CallArguments.warnIfInputIsPiped() }
+            if input == nil {
+                CallArguments.warnIfInputIsPiped()
+                if let problem = call.misplacedInput { Console.printError("warning: \(problem)") }
+            }
             try await call.send(.POST, to: "/actions/" + ActorKey.percentEncoded(action), body: input)
         }
     }
