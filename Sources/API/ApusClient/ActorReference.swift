@@ -234,7 +234,7 @@ public struct ActorSnapshot<State: Decodable & Sendable>: Decodable, Sendable {
         public var since: String
         /// A description of the run's current wait, if any.
         public var waitingFor: String?
-        /// The reason that the run is stalled or parked.
+        /// The reason that the run is stalled or parked, or that a cancelled run needs recovery.
         public var reason: String?
         /// The run's failure, if any.
         public var failure: Failure?

@@ -77,7 +77,8 @@ extension RunDocument {
         let (facts, diagnosis) = (RunFacts(run, parking: parking), run.diagnosis)
         status = RunStatus(rawValue: parking?.statusName ?? run.status.name)
         (since, startedAt) = ((parking?.parkedAt ?? run.statusChangedAt).instant, run.startedAt.instant)
-        reason = parking?.reason ?? (run.status.isSuspended ? run.detail.nonEmpty : nil)
+        let isStopped: Bool = run.status.isSuspended || run.status == .cancelled
+        reason = parking?.reason ?? (isStopped ? run.detail.nonEmpty : nil)
         waitingFor = reason == nil ? run.detail.nonEmpty : nil
         if waitingFor != nil { activity = run.activity.map { ActivityDocument($0) } }
         activities = diagnosis.activities.nonEmpty?.map { ActivityDocument($0.activity, at: $0.path) }

@@ -64,16 +64,20 @@ enum RunExplanation {
                     + "The \(command.name) follows."
             }
             let cause = run.failure?.isCancellation == true ? "was cancelled" : "failed"
-            return "The run \(cause) and has been rolling back since \(since)."
+            let sequel: String = run.pendingCommand.map { " The \($0.name) follows." } ?? ""
+            return "The run \(cause) and has been rolling back since \(since)." + sequel
         case .paused:
             return "The run has been paused since \(since) and continues when you resume it: \(run.detail)"
         case .stalled:
             return "The run has been stalled since \(since): \(run.detail)"
         case .completed: return "The run completed at \(since)."
-        case .cancelled: return "The run was cancelled at \(since)."
+        case .cancelled:
+            guard !run.detail.isEmpty else { return "The run was cancelled at \(since)." }
+            return
+                "The run was cancelled at \(since), but \(run.detail). Use `recover` to retry the rollback."
         case .failed:
             return """
-                The run failed at \(since). Use `recover` to retry it (unless it was rolled back), \
+                The run failed at \(since). Use `recover` to retry it (unless its rollback succeeded), \
                 `rewind` to return to an earlier step, or `restart` to start over.
                 """
         case .destroyed: return "The actor was destroyed."

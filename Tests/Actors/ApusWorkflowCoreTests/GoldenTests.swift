@@ -240,8 +240,9 @@ struct GoldenTests {
         var record = RunRecord(status: .rollingBack, since: 2, startedAt: 3)
         #expect(record.encoded().first == 1)
         record.isReopenedAfterCancellation = true
-        #expect(record.encoded().first == 13)
-        #expect(try RunRecord.decode(record.encoded()) == record)
+        let golden: [UInt8] = [13, 6, 2, 0, 0, 0, 3, 0, 0, 0, 0, 1] + Array(repeating: 0, count: 21)
+        #expect(record.encoded() == golden)
+        #expect(try RunRecord.decode(golden) == record)
     }
 
     @Test("A run record with open operations keeps its encoding")

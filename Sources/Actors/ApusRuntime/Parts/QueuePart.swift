@@ -388,7 +388,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     /// Fails messages that will not be delivered again, and moves them to their dead-letter queues.
     /// - Returns: the operations to record, and a closure that notifies the senders after the commit.
     func fail(
-        _ messages: [TakenMessage], _ error: any Error, _ host: any QueueHost
+        _ messages: [TakenMessage], _ error: any Error, limit: DeadLetterLimit = .enforced,
+        _ host: any QueueHost
     ) -> (operations: [TurnOperation], notify: () -> Void) {
         guard !messages.isEmpty else { return ([], {}) }
         let error = host.turns.publicError(error, of: "a message handler")
@@ -401,7 +402,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
                 operations += expired.flatMap { delete($0, with: expiry, host) }
                 failures += expired.map { ($0.number, expiry) }
             }
-            operations += deadLetter(letters, in: queue, host)
+            operations += deadLetter(letters, in: queue, limit: limit, host)
         }
         operations += messages.flatMap { storeReply($0.requester, .failure(error), host) }
         return (
@@ -410,15 +411,10 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         )
     }
 
-    /// Whether a dead-letter queue accepts more messages.
-    func canKeepDeadLetters(in queue: String, _ host: any PartHost) -> Bool {
-        causeOfDeletion(insteadOfKeepingIn: queue, host) == nil
-    }
-
     private func deadLetter(
-        _ messages: [TakenMessage], in queue: String, _ host: any TurnHost
+        _ messages: [TakenMessage], in queue: String, limit: DeadLetterLimit, _ host: any TurnHost
     ) -> [TurnOperation] {
-        if let cause = causeOfDeletion(insteadOfKeepingIn: queue, host) {
+        if let cause = deadLetterRejection(by: queue, limit: limit, host)?.cause(in: queue) {
             for message in messages {
                 host.logger.warning(
                     """
@@ -442,15 +438,14 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 
     /// Returns why a dead-letter queue rejects messages, or nil if it accepts them. Only a default one is
     /// bounded, because it uses space that the program has not asked for.
-    private func causeOfDeletion(insteadOfKeepingIn queue: String, _ host: any PartHost) -> String? {
+    func deadLetterRejection(
+        by queue: String, limit: DeadLetterLimit = .enforced, _ host: any PartHost
+    ) -> DeadLetterRejection? {
         if host.kind.queues[queue] != nil { return nil }
-        guard host.admission.version >= .v7 else { return "queue \"\(queue)\" needs format version 7" }
+        guard host.admission.version >= .v7 else { return .oldFormat }
         let bytes: Int = mailbox.byteCount(in: queue)
-        if bytes < host.backlogBytesMax { return nil }
-        if bytes < host.settings.queueBacklogBytesMax {
-            return "queue \"\(queue)\" is full while disk space is low"
-        }
-        return "queue \"\(queue)\" is full (--max-queue-size)"
+        if limit == .waived || bytes < host.backlogBytesMax { return nil }
+        return bytes < host.settings.queueBacklogBytesMax ? .lowDiskSpace : .full
     }
 
     private func logDeadLetters(count: Int, in queue: String, _ host: any PartHost) {

@@ -364,6 +364,9 @@ extension RunCore {
     ) {
         assert(status.hasEnded, "a run ends with a final status")
         transition(to: status, at: time, failure: failure)
+        if status == .cancelled, failure != nil, history.rollbackRecovery(at: time.rawValue) != nil {
+            record.detail = "a rollback has failed"
+        }
         if status == .failed, let failure {
             record.diagnosis = RunDiagnosis(of: failure, thrownBy: step, in: history)
         }

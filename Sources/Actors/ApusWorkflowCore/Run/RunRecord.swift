@@ -33,7 +33,7 @@ package struct RunRecord: Hashable, Sendable {
     package var status: StoredRunStatus
     /// When the run entered this status, in microseconds since 1970.
     package var statusChangedAt: UInt64
-    /// A human-readable description of the current wait, or of the reason for a stall.
+    /// A human-readable description of the current wait, or of why the run needs an operator.
     package var detail: String
     /// The error that failed the run or caused its rollback.
     package var failure: FailureRecord?

@@ -58,8 +58,8 @@ extension RunsCommand {
             abstract: "Restart runs from the beginning. The old history is kept as the previous run.",
             discussion: """
                 The actor keeps its state. Messages that the run received but did not complete \
-                are redelivered. Only an interrupted body of `consume` is rolled back; to roll back the \
-                whole run, use `apus runs cancel --rollback`.
+                are redelivered. Only interrupted steps and an interrupted body of `consume` are rolled \
+                back; to roll back the whole run, use `apus runs cancel --rollback`.
                 """)
 
         @OptionGroup var target: ManagementArguments

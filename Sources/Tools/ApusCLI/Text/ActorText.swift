@@ -78,7 +78,9 @@ package enum ActorText {
         for actor in list.actors {
             let run = actor.run
             let failure = run?.reason == nil ? run?.error ?? run?.failure : run?.failure
-            let detail = failure.map(RunText.failureSummary) ?? run?.reason ?? run?.waitingFor ?? ""
+            let rollbackProblem: String? = run?.status == .cancelled ? run?.reason : nil
+            let problem: String? = rollbackProblem ?? failure.map(RunText.failureSummary)
+            let detail = problem ?? run?.reason ?? run?.waitingFor ?? ""
             table.add([
                 .init(name(actor)),
                 .init(run?.status.rawValue ?? "", run.flatMap { Style.color(ofStatus: $0.status.rawValue) }),

@@ -37,7 +37,7 @@ package struct RunText: Sendable {
             // Nodes of earlier releases send no explanation, so derive one from the history.
             return (waitDescription(run, entries, now).map { [$0] } ?? []) + problems(run)
         }
-        let isOver = run.hasEnded && run.status != .failed
+        let isOver = run.hasEnded && run.status != .failed && run.reason == nil
         return (isOver ? [] : [("details", Phrases.oneLine(explanation))]) + problems(run, isExplained: true)
     }
 

@@ -26,8 +26,12 @@ struct DroppedDataLogTests {
         }
 
         func run(_ workflow: inout Workflow<Self>) async throws {
-            _ = try await workflow.next("take", from: \.failing)
-            throw Oops("the message cannot be handled")
+            for delivery in 1...2 {
+                _ = try? await workflow.attempt("delivery-\(delivery)") { (scope) -> Void in
+                    _ = try await scope.next("take", from: \.failing)
+                    throw Oops("the message cannot be handled")
+                }
+            }
         }
     }
 

@@ -26,6 +26,7 @@ struct RunExplanationTests {
             (.paused, "prices", "The run has been paused since A and continues when you resume it: prices"),
             (.rollingBack, "", "The run failed and has been rolling back since A."),
             (.cancelled, "", "The run was cancelled at A."),
+            (.cancelled, "B", "The run was cancelled at A, but B. Use `recover` to retry the rollback."),
         ] as [(StoredRunStatus, String, String)])
     func eachStatusHasExplanation(status: StoredRunStatus, detail: String, expected: String) {
         #expect(text(RunRecord(status: status, since: 1_000_000, detail: detail, startedAt: 0)) == expected)

@@ -143,6 +143,32 @@ struct UnfinishedRollbackTests {
         #expect(try node.json("state", "cancellations", of: Self.buyer) == "1")
     }
 
+    @Test("W154: a cancellation withdraws a restart, and its rollback continues", arguments: [false, true])
+    func cancellationWithdrawsRestart(rollback: Bool) throws {
+        let node = try start(.saga, .isDelayed, log)
+        try node.command(.cancel(rollback: true), on: Self.buyer)
+        try node.command(.restart(input: nil), on: Self.buyer)
+        try node.command(.cancel(rollback: rollback), on: Self.buyer)
+        node.restart()
+        log.record("repair")
+        try node.run(for: .hours(2))
+        #expect(log.names == ["charge", "repair", "refund"])
+        #expect(try node.status(of: Self.buyer) == "cancelled")
+        #expect(try node.json("state", "cancellations", of: Self.buyer) == "1")
+    }
+
+    @Test("A cancelled run reports its failed rollback until a retry succeeds", arguments: Shape.allCases)
+    func cancelledRunReportsFailedRollback(shape: Shape) throws {
+        let node = try start(shape, .fails, log)
+        try node.command(.cancel(rollback: true), on: Self.buyer)
+        node.restart()
+        let reason = #""a rollback has failed""#
+        #expect(try node.json("run", "reason", of: Self.buyer) == reason)
+        log.record("repair")
+        try node.command(.recover, on: Self.buyer)
+        #expect(try node.json("run", "reason", of: Self.buyer) != reason)
+    }
+
     @Test("W153: a restart waits for room for a dead letter", arguments: [false, true])
     func restartNeedsRoomForDeadLetter(restartsAgain: Bool) throws {
         let shop = Shop(buyer: Buyer(shape: .consumer, refund: .fails, log: log))
@@ -153,12 +179,27 @@ struct UnfinishedRollbackTests {
         }
         #expect(try node.status(of: Self.buyer) == "stalled")
         let error = #expect(throws: ActorError.self) { try response(to: .restart(input: nil), of: node) }
-        #expect(error?.message.contains("no room for another dead letter") == true)
+        #expect(error?.message.contains(#"because queue "orders:failed" is full"#) == true)
         // The first dead letter expires.
         try node.run(for: .days(31))
         try node.command(restartsAgain ? .restart(input: nil) : .recover, on: Self.buyer)
         #expect(log.names == ["charge", "charge"])
         #expect(try node.bodies(in: "orders:failed", of: Self.buyer) == ["desk"])
+    }
+
+    @Test(
+        "W153: a cancellation keeps its message even if the dead-letter queue is full",
+        arguments: [Shape.consumer, .consumerWithDeadline], [false, true])
+    func cancellationExceedsDeadLetterLimit(shape: Shape, rollback: Bool) throws {
+        let shop = Shop(buyer: Buyer(shape: shape, refund: .succeeds, log: log))
+        let node = try SteppedNode(shop) { $0.queueBacklogBytesMax = 1 }
+        for order in [#""lamp""#, #""desk""#] {
+            try node.send(order, to: "orders", of: Self.buyer)
+            try node.command(.cancel(rollback: rollback), on: Self.buyer)
+            node.restart()
+            try node.command(.restart(input: nil), on: Self.buyer)
+        }
+        #expect(try node.bodies(in: "orders:failed", of: Self.buyer) == ["lamp", "desk"])
     }
 
     @Test("W154: a command names the operations that it does not roll back", arguments: Shape.allCases)

@@ -99,6 +99,8 @@ struct RunCommands {
 
     /// Ends the run. If `rollback` is true, a replay first compensates its finished steps.
     func cancel(rollback: Bool) throws -> RunCommandResult {
+        // A cancellation withdraws a waiting restart, but does not abandon the rollback that it awaits.
+        let rollback: Bool = rollback || isRollingBackWholeRun
         let command: RunCore.Command =
             request.isFromRun ? .cancelByRun(rollback: rollback) : .cancel(rollback: rollback)
         if let reason = try reasonToSkip(command) { return .unchanged(detail: reason) }
@@ -122,6 +124,10 @@ struct RunCommands {
             execution.recordEnd(released + confirmation)
         }
         return .recorded
+    }
+
+    private var isRollingBackWholeRun: Bool {
+        status == .rollingBack && shared.core.record.failure?.isPostponedCommand == false
     }
 
     /// Ends the retry delays of all steps and compensations.
@@ -370,7 +376,7 @@ struct RunCommands {
         }
         shared.core.postpone(
             command, reason: "interrupted steps are compensated before the \(command.name)", at: host.now)
-        replay("the run will be \(outcome); the interrupted steps are compensated first", and: released)
+        replay("the run will be \(outcome); the interrupted work is compensated first", and: released)
     }
 
     /// Returns the sequence numbers of the compensations to run before a command discards the interrupted

@@ -302,7 +302,7 @@ struct RunExecution: ExecutionControl {
         guard let path = retry?.reopenedPaths.first else {
             return run.taken.obstacleToRelease(of: iterations)
         }
-        return "the rollback of \"\(path)\" failed; cancel the run, or fix the cause"
+        return "the rollback of \"\(path)\" failed; fix the cause"
     }
 
     /// Records the end of the run (W6), together with `change` and the effects of the run's final hooks. Also

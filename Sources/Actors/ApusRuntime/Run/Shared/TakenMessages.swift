@@ -132,14 +132,11 @@ struct TakenMessages {
         guard let message else { return nil }
         let queue = host.kind.deadLetters.queue(for: message.queue)
         var progress = queues.expire(in: [queue], host)
-        while progress == .unfinished, !queues.canKeepDeadLetters(in: queue, host) {
+        while progress == .unfinished, queues.deadLetterRejection(by: queue, host) != nil {
             progress = queues.expire(in: [queue], host)
         }
-        guard !queues.canKeepDeadLetters(in: queue, host) else { return nil }
-        guard host.formatVersion >= .v7 else {
-            return "dead-letter queue \"\(queue)\" needs format version 7; finish the upgrade"
-        }
-        return "queue \"\(queue)\" has no room for another dead letter; redeliver some"
+        guard let rejection = queues.deadLetterRejection(by: queue, host) else { return nil }
+        return "a dead letter cannot be kept, because \(rejection.cause(in: queue)); \(rejection.remedy)"
     }
 
     /// Returns the rules of a message's queue, or nil if the message has no attempts left.
@@ -246,14 +243,15 @@ struct TakenMessages {
                 guard case .iteration = component else { return false }
                 return true
             }
-            held.append(release([scope], because: error, mayRedeliver: false, keepsAll: isInLoop))
+            held.append(
+                release([scope], because: error, mayRedeliver: false, keepsAll: isInLoop, limit: .waived))
         }
         let requeued = queues.removeRedelivered().map(TakenMessage.init)
         let operations = held.flatMap(\.operations) + requeued.map { .deleteMessage($0.number) }
         let released = RunChange(operations: operations) { [held] in
             for change in held { change.onCommit() }
         }
-        let discarded = discard(requeued, because: error)
+        let discarded = discard(requeued, because: error, limit: .waived)
         return released + discarded
     }
 
@@ -261,7 +259,8 @@ struct TakenMessages {
     /// - Parameter keepsAll: Whether to include the messages of queues without replies, retries or
     /// `deadLetter`.
     private func release(
-        _ scopes: [Node], because error: any Error, mayRedeliver: Bool, keepsAll: Bool
+        _ scopes: [Node], because error: any Error, mayRedeliver: Bool, keepsAll: Bool,
+        limit: DeadLetterLimit = .enforced
     ) -> RunChange {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
@@ -280,13 +279,15 @@ struct TakenMessages {
                 lost.append(message)
             }
         }
-        let discarded = discard(lost, because: error)
+        let discarded = discard(lost, because: error, limit: limit)
         return RunChange(operations: operations) + discarded
     }
 
     /// Moves messages to their dead-letter queues, and returns an error to any senders that await a reply.
-    private func discard(_ messages: [TakenMessage], because error: any Error) -> RunChange {
-        let (operations, notify) = queues.fail(messages, error, host)
+    private func discard(
+        _ messages: [TakenMessage], because error: any Error, limit: DeadLetterLimit
+    ) -> RunChange {
+        let (operations, notify) = queues.fail(messages, error, limit: limit, host)
         return RunChange(operations: operations, onCommit: notify)
     }
 }

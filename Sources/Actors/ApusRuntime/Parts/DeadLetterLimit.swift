@@ -1,0 +1,30 @@
+/// Whether the size limit of a default dead-letter queue applies to a group of messages.
+enum DeadLetterLimit {
+    case enforced
+    /// The end of a run cannot wait for room. It adds only the messages that the run has received, so only
+    /// a restart can add more, and they expire as usual.
+    case waived
+}
+
+/// The reason why a default dead-letter queue rejects messages.
+enum DeadLetterRejection {
+    case oldFormat
+    case lowDiskSpace
+    case full
+
+    func cause(in queue: String) -> String {
+        switch self {
+        case .oldFormat: "queue \"\(queue)\" needs format version 7"
+        case .lowDiskSpace: "queue \"\(queue)\" is full while disk space is low"
+        case .full: "queue \"\(queue)\" is full (--max-queue-size)"
+        }
+    }
+
+    var remedy: String {
+        switch self {
+        case .oldFormat: "finish the upgrade"
+        case .lowDiskSpace: "free disk space"
+        case .full: "redeliver some of its messages"
+        }
+    }
+}
