@@ -35,6 +35,19 @@ struct RunTextTests {
         {"type":"Refused","message":"answered 500","endedAt":"2026-11-23T03:43:26.117Z"}]}
         """
 
+    @Test("A cancelled run shows its failed rollback in its details and in a list")
+    func cancelledRunShowsFailedRollback() throws {
+        let text = try Self.runText(
+            run: """
+                "status":"cancelled","since":"2026-11-23T03:43:26.424Z","reason":"a rollback has failed",
+                "startedAt":"2026-11-23T03:43:25.717Z","explanation":"Use `recover`.",
+                "failure":{"type":"Cancellation","message":"by an operator"}
+                """)
+        #expect(text.lines(now: Self.now, .plain).contains("  details     Use `recover`."))
+        let rows = ActorText.list(ListDocument(actors: [text.actor], more: false), now: Self.now, .plain)
+        #expect(rows.last?.contains("a rollback has failed") == true)
+    }
+
     @Test("A waiting run shows its wait and history")
     func aWaitingRunShowsItsWaitAndHistory() throws {
         let runText = try Self.runText(

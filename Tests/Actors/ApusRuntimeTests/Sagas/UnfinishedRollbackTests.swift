@@ -45,6 +45,7 @@ struct UnfinishedRollbackTests {
                 try sendRefund()
             }
             try await workflow.sleep("delivery", for: .days(1))
+            if log.names.contains("lose") { throw Unretryable("the parcel is lost") }
         }
 
         func sendRefund() throws {
@@ -155,6 +156,20 @@ struct UnfinishedRollbackTests {
         #expect(log.names == ["charge", "repair", "refund"])
         #expect(try node.status(of: Self.buyer) == "cancelled")
         #expect(try node.json("state", "cancellations", of: Self.buyer) == "1")
+    }
+
+    @Test("W154: a cancellation withdraws the restart of a failed run, and its rollback continues")
+    func cancellationWithdrawsRestartOfFailedRun() throws {
+        let node = try start(.saga, .isDelayed, log)
+        log.record("lose")
+        try node.run(for: .hours(25))
+        try node.command(.restart(input: nil), on: Self.buyer)
+        try node.command(.cancel(rollback: false), on: Self.buyer)
+        node.restart()
+        log.record("repair")
+        try node.run(for: .hours(2))
+        #expect(log.names == ["charge", "lose", "repair", "refund"])
+        #expect(try node.status(of: Self.buyer) == "cancelled")
     }
 
     @Test("A cancelled run reports its failed rollback until a retry succeeds", arguments: Shape.allCases)

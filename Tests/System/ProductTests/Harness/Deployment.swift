@@ -52,6 +52,8 @@ final class Deployment {
     var splitsDatabaseChanges = false
     /// The free disk space to reserve. A change affects only nodes that start afterward.
     var diskReserveBytes: Int? = 16 << 20
+    /// The value of `--max-queue-size`, or nil for its default.
+    var queueBytesMax: Int?
     private let folder: String
     private let idleTimeout: Duration
     private let failures = FailureLog()
@@ -202,6 +204,7 @@ final class Deployment {
         configuration.settings.tracer = slot.tracer
         configuration.gateway.tracer = slot.tracer
         configuration.diskReserveBytes = diskReserveBytes
+        if let queueBytesMax { configuration.settings.queueBacklogBytesMax = queueBytesMax }
         if registry == nil { configuration.mcpKinds = ["subject"] }
         configuration.formatVersion = formatVersion
         try configuration.gateway.access.require(operatorToken: Self.operatorToken)
