@@ -6,7 +6,7 @@ from typing import Any, Literal, TypeAlias
 
 from ._address import Address, path_segment
 from ._blobs import AsyncBlobs
-from ._codec import Result, decode
+from ._codec import Encoded, Result, decode
 from ._conversion import Reader, with_body
 from ._documents import ActorInfo, CommandResult, Event, StreamEvent
 from ._session import POLL_MILLISECONDS, Request, Session
@@ -183,5 +183,6 @@ class AsyncActor:
         return with_body(self._session, self._change("POST", path, timeout, key), body)
 
 
-def _message(body: object, **options: object) -> dict[str, object]:
-    return {"body": body} | {name: value for name, value in options.items() if value is not None}
+def _message(body: object, **options: object) -> object:
+    present = {name: value for name, value in options.items() if value is not None}
+    return body.as_member("body", present) if isinstance(body, Encoded) else {"body": body} | present

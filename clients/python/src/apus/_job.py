@@ -19,8 +19,8 @@ from ._blocking import BlobTransfers, complete
 from ._codec import (
     Encoded,
     Result,
-    check_members,
     check_type,
+    checked,
     decode_checkpoint,
     decode_input,
     encode,
@@ -223,7 +223,7 @@ class Handler:
 
     async def _outcome(self, output: object, job: AsyncJob) -> Outcome:
         with _unretryable():
-            check_members(output, self._declared_output, "the output")
+            output = checked(output, self._declared_output, "the output")
             content = await job._as_declared(prepare(output, "the output"), ("x-tasks", job.task, "output"))
             return _output_member(content)
 
@@ -252,7 +252,7 @@ class Handler:
 
 def success(output: object, declared: Any = Any) -> Outcome:
     with _unretryable():
-        check_members(output, declared, "the output")
+        output = checked(output, declared, "the output")
         return _output_member(encode(output, "the output"))
 
 

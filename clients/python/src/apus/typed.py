@@ -24,7 +24,7 @@ from ._actor import AsyncActor, Start
 from ._blobs import AsyncBlobs
 from ._blocking import Actor, Blobs, Client, Stream
 from ._client import AsyncClient
-from ._codec import Result, check_members, decode
+from ._codec import Result, checked, decode
 from ._documents import ActorInfo, Event, StreamEvent
 from ._streams import AsyncStream
 
@@ -96,12 +96,13 @@ class _Member:
         options = {} if method == "send" else {"returns": output}
         bound = partial(getattr(instance.untyped(), method), self.name, *body, **options)
 
-        def checked(*values: object, **keywords: object) -> Any:
-            for value, declared in zip(values, inputs, strict=False):
-                check_members(value, declared, "the input")
-            return bound(*values, **keywords)
+        def invoke(*values: object, **keywords: object) -> Any:
+            arguments = list(values)
+            if arguments and inputs:
+                arguments[0] = checked(arguments[0], inputs[0], "the input")
+            return bound(*arguments, **keywords)
 
-        return checked
+        return invoke
 
 
 class Action(_Member, Generic[*Inputs, Output]):
@@ -279,8 +280,7 @@ class TypedActor(Generic[ClientType, State, Input, Output]):
     ) -> _Later[ActorInfo]: ...
     def create(self, input: object = None, **options: Any) -> Any:
         """Creates the actor and starts its run, unless the actor exists."""
-        check_members(input, self._input, "the input")
-        return self._actor.create(input, **options)
+        return self._actor.create(checked(input, self._input, "the input"), **options)
 
     @overload
     def state(self: "TypedActor[Client, State, Input, Output]", *, timeout: float | None = None) -> State: ...

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .._errors import unexpected_response
-from .checks import check_members, check_type, reads_model_bytes
+from .checks import check_type, checked, reads_model_bytes
 from .model_bytes import Utf8Bytes
 from .reading import is_reading_checkpoint, read
 from .scalars import parse
@@ -16,8 +16,8 @@ __all__ = [
     "Encoded",
     "Result",
     "Utf8Bytes",
-    "check_members",
     "check_type",
+    "checked",
     "decode",
     "decode_checkpoint",
     "decode_input",

@@ -1,6 +1,7 @@
 """Finds mistakes before a request is sent, which would otherwise appear after it has executed, or never."""
 
 import dataclasses
+import json
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -20,8 +21,8 @@ from .hints import (
     plain_spelling,
     resolve,
 )
-from .model_writing import dump_model
 from .scalars import SCALARS, remote_date
+from .writing import prepare
 
 _PLAIN_TYPES: tuple[Any, ...] = (Any, None, NoneType, bool, int, float, str)
 
@@ -82,10 +83,11 @@ def _required_members(hint: Hint, place: str) -> dict[str, Any]:
     }
 
 
-def check_members(value: Any, declared: Any, place: str) -> None:
-    """Raises `ValueError` for what a node would misread: a misspelled member, or a Unix time for a date.
+def checked(value: Any, declared: Any, place: str) -> object:
+    """Returns the value to send. Raises `ValueError` for a misspelled member, or a Unix time for a date.
 
-    `declared` is a type that `apus types` has generated.
+    `declared` is a type that `apus types` has generated. A value with a model is returned as `Encoded`,
+    because the check serializes the model, which consumes its iterators.
     """
     for part in _parts(value, declared, place):
         match part.value:
@@ -93,6 +95,11 @@ def check_members(value: Any, declared: Any, place: str) -> None:
                 raise ValueError(f"{part.place} is the number {part.value}; send a datetime with a time zone")
             case Mapping() if part.hint.is_typed_dict:
                 _check_names(part.value, member_types(part.hint.whole), part.place)
+            case _ if is_model(type(part.value)):
+                encoded = prepare(value, place)
+                checked(json.loads(encoded.content), declared, place)
+                return encoded
+    return value
 
 
 def reads_model_bytes(target: Any, visited: list[Any] | None = None) -> bool:
@@ -139,8 +146,6 @@ def _parts(value: Any, declared: Any, place: str) -> Iterator[_Part]:
         case Mapping() if hint.is_typed_dict:
             for name, member_type in member_types(hint.whole).items():
                 yield from _parts(value.get(name), member_type, f"{place}.{name}")
-        case _ if is_model(type(value)):
-            yield from _parts(dump_model(value), declared, place)
         case _ if dataclasses.is_dataclass(type(value)):
             yield from _parts(dataclass_members(value), declared, place)
 

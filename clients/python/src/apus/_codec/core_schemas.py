@@ -276,7 +276,12 @@ class ModelSchema:
         return self, texts
 
 
-schema_of: Callable[..., ModelSchema] = lru_cache(maxsize=1024)(ModelSchema)
+_cached_schema: Callable[..., ModelSchema] = lru_cache(maxsize=1024)(ModelSchema)
+
+
+def schema_of(target: Any, *, is_checkpoint: bool = False) -> ModelSchema:
+    # `lru_cache` would keep separate entries for an omitted argument and its default.
+    return _cached_schema(target, is_checkpoint=is_checkpoint)
 
 
 def children(node: Node, key: str) -> list[tuple[Any, Node]]:

@@ -2,11 +2,9 @@
 
 import copy
 import dataclasses
-import itertools
 import math
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Set, ValuesView
-from concurrent.futures import Future
 from contextvars import ContextVar
 from datetime import UTC, datetime
 from enum import Enum
@@ -17,6 +15,7 @@ from typing import Any, TypeAlias
 from .core_schemas import NO_LEAVES, Leaves, ModelSchema, Node, Scope, bytes_leaves, is_model, schema_of
 from .hints import dataclass_members
 from .model_bytes import ENCODERS, bytes_in
+from .replay import Replay
 from .scalars import (
     USUAL_OFFSETS,
     ExactNumber,
@@ -49,12 +48,7 @@ class Findings:
 
     # The key is the `id` of the text, because an equal text can be an ordinary `str`.
     written_bytes: dict[int, WrittenBytes] = dataclasses.field(default_factory=dict)
-    # A value can be dumped several times, so each iterator is kept with an unread copy, by its `id`.
-    iterators: dict[int, tuple[object, Iterator[Any]]] = dataclasses.field(default_factory=dict)
-    # Custom iterators cannot be copied, so each is kept with the outcomes of its serializers, in call order.
-    outcomes: dict[int, tuple[object, list[Future[Any]]]] = dataclasses.field(default_factory=dict)
-    # The number of those calls in the current dump.
-    call_counts: Counter[int] = dataclasses.field(default_factory=Counter)
+    replay: Replay = dataclasses.field(default_factory=Replay)
     # Whether Swift declares the current model. The keys of its objects cannot be `Data`.
     is_declared: bool = False
     text_key_fields: set[str] = dataclasses.field(default_factory=set)
@@ -64,8 +58,8 @@ class Findings:
 current_findings: ContextVar[Findings | None] = ContextVar("current_findings", default=None)
 
 
-def dump_model(model: Any, schema: ModelSchema | None = None, texts: Leaves = NO_LEAVES) -> Any:
-    return dumper(schema or schema_of(type(model)), model.__class__, texts)(model)
+def dump_model(model: Any, schema: ModelSchema, texts: Leaves = NO_LEAVES) -> Any:
+    return dumper(schema, model.__class__, texts)(model)
 
 
 @lru_cache(maxsize=1024)
@@ -110,6 +104,8 @@ def _adapted(texts: Leaves, node: Node, scope: Scope, original: Node) -> Node:
         case {"function": function}:
             if own["type"] == "function-wrap":
                 own.setdefault("schema", leaf.adapted(node))
+            elif node["type"] in ("model", "dataclass") and not own.get("is_field_serializer"):
+                function = partial(_serialize_once, function)
             is_typed = own.get("return_schema", {}).get("type", "any") != "any"
             own["function"] = leaf.around(function, is_typed=is_typed)
     return node | {"serialization": own}
@@ -182,7 +178,7 @@ class _Leaf:
         """Keeps a serializer's result, except a mask. Bytes that it only passes on follow the usual rules."""
 
         def serialize(*arguments: Any) -> Any:
-            result = _call_serializer(function, arguments)
+            result = _replay().call(function, arguments)
             if type(result) in _UNCHANGED:
                 is_mask = type(result) is str and _is_mask(result, arguments)
                 return rejection_placeholder(SECRET_ADVICE, TypeError) if is_mask else result
@@ -296,55 +292,16 @@ def _is_mask(text: str, arguments: tuple[Any, ...]) -> bool:
 def _listed(items: object) -> list[Any]:
     if not isinstance(items, Iterator):
         raise _mismatch(items)
-    return list(_from_start(items))
+    return list(_replay().from_start(items))
 
 
-def _from_start(items: Iterator[Any]) -> Iterator[Any]:
-    iterators = (current_findings.get() or Findings()).iterators
-    _, source = iterators.get(id(items), (items, items))
-    unread, result = itertools.tee(source)
-    iterators[id(items)] = (items, unread)
-    return result
+def _replay() -> Replay:
+    return (current_findings.get() or Findings()).replay
 
 
-def _call_serializer(function: Function, arguments: tuple[Any, ...]) -> Any:
-    for value in arguments:
-        if _is_custom_iterator(value.__class__):
-            return _call_once(partial(function, *arguments), value)
-    return function(*map(_serializer_argument, arguments))
-
-
-def _call_once(serialize: Callable[[], Any], iterator: object) -> Any:
-    """Repeats the first dump's result or error, because that dump may have consumed the iterator."""
-    findings = current_findings.get() or Findings()
-    _, outcomes = findings.outcomes.setdefault(id(iterator), (iterator, []))
-    index = findings.call_counts[id(iterator)]
-    if index == len(outcomes):
-        outcome: Future[Any] = Future()
-        try:
-            outcome.set_result(serialize())
-        except Exception as error:
-            outcome.set_exception(error)
-        # Later dumps do not reach the serializers that this one wraps.
-        outcomes[index:] = [outcome]
-    findings.call_counts[id(iterator)] = index + 1
-    return outcomes[index].result()
-
-
-@lru_cache(maxsize=1024)
-def _is_custom_iterator(kind: Any) -> bool:
-    return issubclass(kind, Iterator) and not _is_plain_iterator(kind) and not is_model(kind)
-
-
-def _serializer_argument(value: Any) -> object:
-    """Returns a generator again from its first item. Other iterators, such as files, keep their methods."""
-    return _from_start(value) if _is_plain_iterator(value.__class__) else value
-
-
-@lru_cache(maxsize=1024)
-def _is_plain_iterator(kind: Any) -> bool:
-    module = kind.__module__.partition(".")[0]
-    return issubclass(kind, Iterator) and module in ("builtins", "itertools", "pydantic_core")
+def _serialize_once(function: Function, model: object, *info: object) -> Any:
+    """A plain serializer of a model can consume its iterators, and does not depend on the dump's settings."""
+    return _replay().call_once(partial(function, model, *info), model)
 
 
 def _sorted(items: object) -> list[Any]:

@@ -69,9 +69,9 @@ def read(value: Any, target: Any, place: str, swift: Schema = UNKNOWN) -> Any:
 
 
 def _read_model(value: Any, target: Any, swift: Schema) -> Any:
-    schema, texts = schema_of(target).for_swift(swift, ALIAS)
-    if is_reading_checkpoint.get():
-        schema = schema_of(target, is_checkpoint=True)
+    is_checkpoint = is_reading_checkpoint.get()
+    schema, texts = schema_of(target, is_checkpoint=is_checkpoint).for_swift(swift, ALIAS)
+    if is_checkpoint:
         if isinstance(value, dict) and EXACT_FORM in value:
             value = value[EXACT_FORM]
         elif hasattr(target, "model_dump"):

@@ -56,6 +56,12 @@ class Encoded:
         """Whether it has bytes of a model, which are text if Swift declares a `String`."""
         return bool(self.findings.written_bytes)
 
+    def as_member(self, name: str, others: Mapping[str, object]) -> "Encoded":
+        """Nests the value in an object without serializing it again."""
+        members = {name: self, **others}
+        parts = [encode(key) + b":" + encode(item, key) for key, item in members.items()]
+        return Encoded(b"{%s}" % b",".join(parts), {name: self.value, **others}, self.place, self.findings)
+
     def as_declared(self, schema: Schema) -> bytes:
         if schema is UNKNOWN:
             return self.content
@@ -76,9 +82,17 @@ def encode(value: object, place: str = "the value") -> bytes:
 
 
 def prepare(value: object, place: str = "the value") -> Encoded:
+    if isinstance(value, Encoded):
+        return value
     walker = _Walker()
     with _recording(walker.findings):
-        content = _encode_directly(value) or walker.encode(value, place, UNKNOWN)
+        try:
+            direct = _encode_directly(value)
+        except ValueError:
+            # The walker names the place. If it finds no problem, the first attempt has consumed the cause.
+            walker.encode(value, place, UNKNOWN)
+            raise
+        content = direct or walker.encode(value, place, UNKNOWN)
     for name in walker.findings.naive_fields:
         advice = f"{name} has no time zone, so a Swift Date reads it as UTC; set tzinfo, or use NaiveDatetime"
         warnings.warn(advice, stacklevel=1)
@@ -104,7 +118,7 @@ def _encode_directly(value: object) -> bytes | None:
     """Returns `None` if the value needs the slower `_Walker`, if only to name the place of a problem."""
     if disguised_values:
         return None
-    with suppress(TypeError, ValueError, RecursionError):
+    with suppress(TypeError, RecursionError):
         text = _ENCODER.encode(value)
         if REJECTION_PREFIX not in text:
             return _with_numbers(text)
@@ -150,7 +164,7 @@ class _Walker:
     findings: Findings = dataclasses.field(default_factory=Findings)
 
     def encode(self, value: object, place: str, schema: Schema) -> bytes:
-        self.findings.call_counts.clear()
+        self.findings.replay.call_counts.clear()
         try:
             return _with_numbers(_ENCODER.encode(self._plain(value, place, schema)))
         except RecursionError:
@@ -202,21 +216,23 @@ class _Walker:
         return result
 
     def _dumped(self, model: Any, place: str, schema: Schema) -> object:
-        declared = (
-            schema_of(type(model), is_checkpoint=True) if self.is_checkpoint else schema_of(type(model))
-        )
+        declared = schema_of(type(model), is_checkpoint=self.is_checkpoint)
         try:
             if self.is_checkpoint and declared.plain_bytes and hasattr(model, "model_dump"):
-                call_counts = self.findings.call_counts.copy()
+                call_counts = self.findings.replay.call_counts.copy()
                 with suppress(ValueError):
                     return dump_model(model, declared, frozenset(declared.plain_bytes))
-                self.findings.call_counts = call_counts
+                self.findings.replay.call_counts = call_counts
                 return {EXACT_FORM: dump_model(model, declared)}
             declared, texts = declared.for_swift(schema, "serialization_alias")
             self.has_text_bytes |= bool(texts)
             self.findings.is_declared = schema.is_declared
             return dump_model(model, declared, texts)
         except ValueError as error:
+            cause = self.findings.replay.iterator_error_in(error)
+            if cause is not None and not isinstance(cause, TypeError | ValueError):
+                # The value is not at fault, so a worker can retry.
+                raise cause from cause.__cause__
             raise ValueError(
                 f"Pydantic cannot serialize {place}, a {type(model).__name__}: {error}"
             ) from error
