@@ -39,6 +39,11 @@ class Serialized(Lazy):
         return {"items": list(self.items), "content": self.content}
 
 
+class Overridden(Serialized):
+    def model_dump(self, **options: Any) -> dict[str, Any]:
+        return super().model_dump(**options)
+
+
 class Computed(Lazy):
     items: Iterable[int] = pydantic.Field(exclude=True)
 
@@ -64,7 +69,7 @@ def failing(items: list[int], error: Exception) -> Iterator[int]:
 
 
 @pytest.mark.parametrize("write", WRITERS)
-@pytest.mark.parametrize("kind", [Lazy, Untyped, FieldSerialized, Serialized])
+@pytest.mark.parametrize("kind", [Lazy, Untyped, FieldSerialized, Serialized, Overridden])
 @seeded(10)
 @given(items=st.lists(st.integers()))
 def test_an_iterator_is_written_completely_or_not_at_all(kind: Any, write: Any, items: list[int]) -> None:
@@ -80,7 +85,33 @@ def test_the_error_of_a_computed_field_is_not_hidden_by_a_second_dump() -> None:
         encode(Computed(items=failing([1], ValueError("bad row"))))
 
 
-@pytest.mark.parametrize("kind", [Lazy, Untyped])
+@pytest.mark.parametrize("kind", [Lazy, Untyped, Serialized])
 def test_an_output_raises_the_retryable_error_of_its_iterator(kind: type[Lazy]) -> None:
     with pytest.raises(OSError, match="disconnected"):
         success(kind(items=failing([1], OSError("disconnected"))))
+
+
+@pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
+@pytest.mark.parametrize("kind", [Lazy, Untyped, FieldSerialized, Serialized])
+def test_a_union_does_not_hide_the_error_of_an_iterator(kind: Any) -> None:
+    wrapped = Annotated[kind | int, pydantic.WrapSerializer(lambda value, handler: handler(value))]
+    for target in (kind | int, wrapped):
+        outer = pydantic.create_model("Outer", inner=(target, ...))
+        with pytest.raises(OSError, match="disconnected"):
+            encode(outer(inner=kind(items=failing([1], OSError("disconnected")))))
+
+
+def test_a_serializer_can_handle_the_error_of_an_iterator() -> None:
+    class Tolerant(Lazy):
+        @pydantic.field_serializer("items", mode="wrap")
+        def or_nothing(self, items: Any, handler: Any) -> Any:
+            try:
+                return handler(items)
+            except ValueError:
+                return None
+
+    assert json.loads(encode(Tolerant(items=[1, "x"])))["items"] is None
+
+
+def test_each_use_of_a_model_has_all_items() -> None:
+    assert [each["items"] for each in json.loads(encode([Serialized(items=[1])] * 2))] == [[1], [1]]

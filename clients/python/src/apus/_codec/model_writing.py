@@ -104,8 +104,8 @@ def _adapted(texts: Leaves, node: Node, scope: Scope, original: Node) -> Node:
         case {"function": function}:
             if own["type"] == "function-wrap":
                 own.setdefault("schema", leaf.adapted(node))
-            elif node["type"] in ("model", "dataclass") and not own.get("is_field_serializer"):
-                function = partial(_serialize_once, function)
+            if node["type"] in ("model", "dataclass") and not own.get("is_field_serializer"):
+                function = partial(_serialize_rewound, function)
             is_typed = own.get("return_schema", {}).get("type", "any") != "any"
             own["function"] = leaf.around(function, is_typed=is_typed)
     return node | {"serialization": own}
@@ -292,16 +292,15 @@ def _is_mask(text: str, arguments: tuple[Any, ...]) -> bool:
 def _listed(items: object) -> list[Any]:
     if not isinstance(items, Iterator):
         raise _mismatch(items)
-    return list(_replay().from_start(items))
+    return _replay().listed(items)
 
 
 def _replay() -> Replay:
     return (current_findings.get() or Findings()).replay
 
 
-def _serialize_once(function: Function, model: object, *info: object) -> Any:
-    """A plain serializer of a model can consume its iterators, and does not depend on the dump's settings."""
-    return _replay().call_once(partial(function, model, *info), model)
+def _serialize_rewound(function: Function, model: object, *others: object) -> Any:
+    return function(_replay().rewound_model(model), *others)
 
 
 def _sorted(items: object) -> list[Any]:

@@ -1,5 +1,6 @@
 """Gives each dump of a value the items and the errors that its iterators produced in the first dump."""
 
+import copy
 import dataclasses
 import itertools
 from collections import Counter
@@ -21,26 +22,49 @@ class Replay:
 
     # An unread copy of the outcomes of each iterator.
     _items: dict[int, tuple[object, Iterator[Any]]] = dataclasses.field(default_factory=dict)
-    # The outcomes of the serializers of each object that cannot be copied, in call order.
+    # The outcomes of the serializers of each custom iterator, which cannot be copied, in call order.
     _calls: dict[int, tuple[object, list[Any]]] = dataclasses.field(default_factory=dict)
     # The number of those calls in the current dump.
     call_counts: Counter[int] = dataclasses.field(default_factory=Counter)
     _iterator_errors: list[Exception] = dataclasses.field(default_factory=list)
+    # Those errors that no serializer of the user has handled. In a union, Pydantic ignores them.
+    unhandled_errors: list[BaseException] = dataclasses.field(default_factory=list)
 
-    def from_start(self, items: Iterator[Any]) -> Iterator[Any]:
+    def listed(self, items: Iterator[Any]) -> list[Any]:
+        try:
+            return list(self._from_start(items))
+        except Exception as error:
+            self._record_unhandled(error)
+            raise
+
+    def call(self, function: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
+        """Calls a serializer with rewound generators. Other iterators, such as files, keep their methods."""
+        try:
+            for value in arguments:
+                if _is_custom_iterator(value.__class__):
+                    return self._call_once(partial(function, *map(self._argument, arguments)), value)
+            return function(*map(self._argument, arguments))
+        except Exception as error:
+            self._record_unhandled(error)
+            raise
+
+    def rewound_model(self, model: object) -> object:
+        """Returns a copy whose `Iterable` fields start at their first item, or the model if it has none."""
+        fields = getattr(model, "__dict__", {})
+        names = [name for name, value in fields.items() if type(value).__name__ == "ValidatorIterator"]
+        if not names:
+            return model
+        rewound = copy.copy(model)
+        vars(rewound).update({name: self._from_start(fields[name]) for name in names})
+        return rewound
+
+    def _from_start(self, items: Iterator[Any]) -> Iterator[Any]:
         _, source = self._items.get(id(items)) or (items, self._outcomes(items))
         unread, outcomes = itertools.tee(source)
         self._items[id(items)] = (items, unread)
         return map(_result, outcomes)
 
-    def call(self, function: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
-        """Calls a serializer with rewound generators. Other iterators, such as files, keep their methods."""
-        for value in arguments:
-            if _is_custom_iterator(value.__class__):
-                return self.call_once(partial(function, *arguments), value)
-        return function(*map(self._rewound, arguments))
-
-    def call_once(self, serialize: Callable[[], Any], subject: object) -> Any:
+    def _call_once(self, serialize: Callable[[], Any], subject: object) -> Any:
         """Repeats the first dump's result or error, because that dump may have consumed `subject`."""
         _, outcomes = self._calls.setdefault(id(subject), (subject, []))
         index = self.call_counts[id(subject)]
@@ -54,14 +78,26 @@ class Replay:
         self.call_counts[id(subject)] = index + 1
         return _result(outcomes[index])
 
-    def iterator_error_in(self, error: BaseException | None) -> BaseException | None:
-        """Returns the error of an iterator that Pydantic has wrapped in `error`, if any."""
+    def _record_unhandled(self, error: BaseException | None) -> None:
+        # Pydantic wraps an error once for each enclosing serializer.
         while error is not None and error not in self._iterator_errors:
             error = error.__cause__
-        return error
+        if error is not None:
+            self.unhandled_errors.append(error)
 
-    def _rewound(self, value: Any) -> object:
-        return self.from_start(value) if _is_plain_iterator(value.__class__) else value
+    def _argument(self, value: Any) -> object:
+        if type(value).__name__ == "SerializationCallable":
+            return partial(self._call_handler, value)
+        return self._from_start(value) if _is_plain_iterator(value.__class__) else value
+
+    def _call_handler(self, handler: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+        """An error that reaches a wrap serializer is unhandled only if that serializer raises it again."""
+        count = len(self.unhandled_errors)
+        try:
+            return handler(*arguments, **options)
+        except Exception:
+            del self.unhandled_errors[count:]
+            raise
 
     def _outcomes(self, items: Iterator[Any]) -> Iterator[Any]:
         # Some iterators continue after an error.

@@ -89,7 +89,7 @@ def prepare(value: object, place: str = "the value") -> Encoded:
         try:
             direct = _encode_directly(value)
         except ValueError:
-            # The walker names the place. If it finds no problem, the first attempt has consumed the cause.
+            # The walker names the place. It finds no problem if the failing iterator is already consumed.
             walker.encode(value, place, UNKNOWN)
             raise
         content = direct or walker.encode(value, place, UNKNOWN)
@@ -102,10 +102,17 @@ def prepare(value: object, place: str = "the value") -> Encoded:
 @contextmanager
 def _recording(findings: Findings) -> Iterator[None]:
     token = current_findings.set(findings)
+    errors = findings.replay.unhandled_errors
     try:
         yield
+    except ValueError:
+        # An iterator's other errors keep their type, so that a worker can retry.
+        if not errors or isinstance(errors[0], TypeError | ValueError):
+            raise
     finally:
         current_findings.reset(token)
+    if errors:
+        raise errors[0]
 
 
 def encode_checkpoint(value: object) -> bytes:
@@ -229,10 +236,6 @@ class _Walker:
             self.findings.is_declared = schema.is_declared
             return dump_model(model, declared, texts)
         except ValueError as error:
-            cause = self.findings.replay.iterator_error_in(error)
-            if cause is not None and not isinstance(cause, TypeError | ValueError):
-                # The value is not at fault, so a worker can retry.
-                raise cause from cause.__cause__
             raise ValueError(
                 f"Pydantic cannot serialize {place}, a {type(model).__name__}: {error}"
             ) from error
