@@ -115,3 +115,14 @@ def test_a_serializer_can_handle_the_error_of_an_iterator() -> None:
 
 def test_each_use_of_a_model_has_all_items() -> None:
     assert [each["items"] for each in json.loads(encode([Serialized(items=[1])] * 2))] == [[1], [1]]
+
+
+def test_a_serializer_can_raise_an_error_that_is_its_own_cause() -> None:
+    class Rejected(Lazy):
+        @pydantic.model_serializer
+        def reject(self) -> None:
+            error = ValueError("bad row")
+            raise error from error
+
+    with pytest.raises(ValueError, match="bad row"):
+        encode(Rejected(items=[]))

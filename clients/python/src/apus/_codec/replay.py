@@ -79,11 +79,14 @@ class Replay:
         return _result(outcomes[index])
 
     def _record_unhandled(self, error: BaseException | None) -> None:
-        # Pydantic wraps an error once for each enclosing serializer.
-        while error is not None and error not in self._iterator_errors:
+        # Pydantic wraps an error once for each enclosing serializer. The causes can form a cycle.
+        visited: set[int] = set()
+        while error is not None and id(error) not in visited:
+            if error in self._iterator_errors:
+                self.unhandled_errors.append(error)
+                return
+            visited.add(id(error))
             error = error.__cause__
-        if error is not None:
-            self.unhandled_errors.append(error)
 
     def _argument(self, value: Any) -> object:
         if type(value).__name__ == "SerializationCallable":
