@@ -164,7 +164,7 @@ test-product: build ## Test random combinations of all features for MINUTES=10, 
 test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEASES: prebuilt programs)
 	@./Scripts/install-missing git python3
 	@for product in example-node mock-services apus ThirdReleasedProgram FourthReleasedProgram \
-		FifthReleasedProgram SixthReleasedProgram; do \
+		FifthReleasedProgram SixthReleasedProgram SeventhReleasedProgram; do \
 		$(BUILD) --product $$product || exit 1; done
 	./Scripts/test-upgrade $(TEST_FOLDER)/debug
 

@@ -425,6 +425,7 @@ if includesSystemTier {
         released("FourthReleasedProgram", "63f6237f", ["ApusAgents", "ApusHTTP"]),
         released("FifthReleasedProgram", "ba50a294", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
         released("SixthReleasedProgram", "159cfec6", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
+        released("SeventhReleasedProgram", "3a5252ae", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
     ]
     #endif
 }

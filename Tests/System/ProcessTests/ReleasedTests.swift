@@ -15,11 +15,17 @@ extension ProcessTests {
             + linuxReleases
 
         #if os(Linux)
-        private static let linuxReleases = [
-            (commit: "c61d97e8", program: "ThirdReleasedProgram"),
-            (commit: "63f6237f", program: "FourthReleasedProgram"),
-            (commit: "ba50a294", program: "FifthReleasedProgram"),
+        private static let linuxReleases =
+            [
+                (commit: "c61d97e8", program: "ThirdReleasedProgram"),
+                (commit: "63f6237f", program: "FourthReleasedProgram"),
+                (commit: "ba50a294", program: "FifthReleasedProgram"),
+            ]
+            + releasesWithBackups
+
+        private static let releasesWithBackups = [
             (commit: "159cfec6", program: "SixthReleasedProgram"),
+            (commit: "3a5252ae", program: "SeventhReleasedProgram"),
         ]
         #else
         private static let linuxReleases: [(commit: String, program: String)] = []
@@ -31,7 +37,7 @@ extension ProcessTests {
             case "FourthReleasedProgram": [["BASELINE_DEPLOY": "1"], ["BASELINE_DEPLOY": "2"]]
             case "FifthReleasedProgram":
                 [["BASELINE_DEPLOY": "1", "APUS_SHARDS": "1"], ["APUS_SHARDS": "1"]]
-            case "SixthReleasedProgram": [["BASELINE_DEPLOY": "1"]]
+            case "SixthReleasedProgram", "SeventhReleasedProgram": [["BASELINE_DEPLOY": "1"]]
             default: [[:]]
             }
         }
@@ -72,11 +78,22 @@ extension ProcessTests {
         }
 
         #if os(Linux)
-        @Test("A backup of release 0.6.0 restores all of its data", arguments: ["on-demand", "continuous"])
-        func releasedBackupIsRestored(name: String) async throws {
-            let program = "SixthReleasedProgram"
+        @Test("The data of a released node that stopped normally is fully readable")
+        func stoppedDataIsReadable() async throws {
+            let program = "SeventhReleasedProgram"
             try await ProcessFixture.with(program: program) { fixture in
-                try await Self.unpack("159cfec6/data.tar.gz", into: fixture.directory)
+                try await Self.unpack("3a5252ae/data.tar.gz", into: fixture.directory)
+                try await Self.check(fixture.directory + "/stopped-data", with: program, in: fixture)
+            }
+        }
+
+        @Test(
+            "A backup of a release restores all of its data",
+            arguments: releasesWithBackups, ["on-demand", "continuous"])
+        func releasedBackupIsRestored(release: (commit: String, program: String), name: String) async throws {
+            let program = release.program
+            try await ProcessFixture.with(program: program) { fixture in
+                try await Self.unpack("\(release.commit)/data.tar.gz", into: fixture.directory)
                 let backup = "\(fixture.directory)/base-backups/\(name)"
                 let data = fixture.directory + "/restored"
                 _ = try await Self.run("apus", ["backup", "restore", backup, "--data", data])

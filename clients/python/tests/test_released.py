@@ -11,7 +11,12 @@ ROOT: Path = Path(__file__).resolve().parents[3]
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the released node is built only on Linux")
 @pytest.mark.parametrize(
-    ("commit", "program"), [("ba50a294", "FifthReleasedProgram"), ("159cfec6", "SixthReleasedProgram")]
+    ("commit", "program"),
+    [
+        ("ba50a294", "FifthReleasedProgram"),
+        ("159cfec6", "SixthReleasedProgram"),
+        ("3a5252ae", "SeventhReleasedProgram"),
+    ],
 )
 def test_a_released_program_runs_unchanged(folder: Path, commit: str, program: str) -> None:
     data = folder / f"released-{commit}"
