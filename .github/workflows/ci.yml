@@ -3,6 +3,7 @@ name: CI
 on:
   push:
     branches: [main]
+    tags: ["[0-9]+.[0-9]+.[0-9]+"]
   pull_request:
 
 permissions:
@@ -48,6 +49,12 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           git config --global --add safe.directory "$GITHUB_WORKSPACE/.git"
           Scripts/install-missing make pkg-config
+      - uses: ./.github/actions/cache-dependencies
+        if: matrix.goal != 'lint' && matrix.goal != 'guide'
+        with:
+          folder: ${{ matrix.goal == 'bench-check' && '.build-dist' || '.build-test' }}
+          # Only these goals compile all dependencies of their folder.
+          saves: ${{ matrix.goal == 'test' || matrix.goal == 'bench-check' }}
       - run: make ${{ matrix.goal }}
 
   sqlite:
@@ -65,6 +72,7 @@ jobs:
         with:
           persist-credentials: false
       - run: Scripts/install-missing make pkg-config
+      - uses: ./.github/actions/cache-dependencies
       - uses: mamba-org/setup-micromamba@v2
       - name: Replace the SQLite library
         run: |
@@ -85,6 +93,9 @@ jobs:
         with:
           persist-credentials: false
       - run: Scripts/install-missing make pkg-config
+      - uses: ./.github/actions/cache-dependencies
+        with:
+          saves: true
       - run: make test
 
   containers:
@@ -104,6 +115,39 @@ jobs:
         if: matrix.goal == 'test-deploy'
       # The chaos run mounts disks and changes firewall rules.
       - run: sudo env "PATH=$PATH" make ${{ matrix.goal }}
+
+  publish:
+    # Remove the notice here and in docs/internals/releases.md when the job has passed.
+    name: Publish the images (has not run yet)
+    if: github.ref_type == 'tag'
+    needs: [linux, containers]
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    permissions:
+      contents: read
+      packages: write
+    env:
+      IMAGE: ${{ vars.IMAGE }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Check that the images have a destination
+        run: ': "${IMAGE:?set the repository variable IMAGE to REGISTRY/OWNER/NAME}"'
+      - run: make image-tools
+      - name: Check that the tag is the programs' version
+        run: docker run --rm apus:local apus --version | grep -wF "$GITHUB_REF_NAME"
+      - name: Push the images
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          docker login "${IMAGE%%/*}" --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
+          # Image names must be lowercase.
+          image=${IMAGE,,}:$GITHUB_REF_NAME
+          docker tag apus:local "$image"
+          docker tag apus:tools "$image-tools"
+          docker push "$image"
+          docker push "$image-tools"
 
   macos:
     name: macOS (not yet verified)
