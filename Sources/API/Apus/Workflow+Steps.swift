@@ -30,8 +30,7 @@ extension Workflow {
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
                 ephemeral: ephemeral, effect: EffectErasure.effect(effect), commit: nil,
-                rollback: rollback.flatMap { erasure.compensation($0, of: name) }, limit: limit,
-                formerName: formerly))
+                rollback: erasure.compensation(rollback, of: name), limit: limit, formerName: formerly))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 

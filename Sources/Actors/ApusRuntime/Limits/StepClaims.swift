@@ -218,9 +218,9 @@ final class StepClaims {
 
     /// Removes an actor's claims if its run has ended, is suspended or is parked. A rollback removes the
     /// claims of remote steps, so that their jobs are cancelled before any compensation runs.
-    func removeIfStopped(_ actor: ActorID, status: StoredRunStatus, isParked: Bool) {
-        let isStopped: Bool = status.hasEnded || status.isSuspended || isParked
-        guard isStopped || status == .rollingBack else { return }
+    func removeIfStopped(_ actor: ActorID, run: RunRecord) {
+        let isStopped: Bool = run.status.hasEnded || run.status.isSuspended || run.parking != nil
+        guard isStopped || run.status == .rollingBack else { return }
         for claim in self[actor].all(isStopped ? .any : .remote) {
             remove(claim)
         }

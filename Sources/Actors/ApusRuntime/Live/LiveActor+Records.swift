@@ -86,10 +86,7 @@ extension LiveActor {
             throw error
         }
         slot.load.countRecord(bytes: body.byteCount, at: shard.reading.monotonic)
-        if changesRun {
-            let isRunParked = runState.shared.core.record.parking != nil
-            partition.claims.removeIfStopped(self.id, status: run.status, isParked: isRunParked)
-        }
+        if changesRun { partition.claims.removeIfStopped(self.id, run: run.record) }
         lastPosition = shard.append(body, to: partition)
         if changes > 0 { parts.database.connection.markRecorded(changes, at: lastPosition) }
         if isIndexed { QueuePaging(actor: self).didAppend() }

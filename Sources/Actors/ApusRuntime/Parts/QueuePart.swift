@@ -74,11 +74,12 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     }
 
     /// Whether the mailbox has returned an incomplete result. The activation must then end without a record.
-    var hasFailedRead: Bool { hasFailedKeyRead || (storage?.failure != nil && mailbox.isPaged) }
+    var hasFailedRead: Bool { hasFailedKeyRead || (mailbox.isPaged && storage?.failure != nil) }
 
     /// Whether the actor's next record must be passed to `index`.
     func needsIndexing(windowBytes: Int) -> Bool {
-        hasFailedKeyRead || mailbox.needsIndexing(windowBytes: windowBytes)
+        if hasFailedKeyRead || mailbox.hasUnrecordedChanges { return true }
+        return mailbox.isPaged || mailbox.needsPaging(windowBytes: windowBytes)
     }
 
     /// Returns the changes to the mailbox's index that must share a record with `operations`.

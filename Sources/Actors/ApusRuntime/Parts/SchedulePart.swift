@@ -33,11 +33,7 @@ final class SchedulePart: ActorPart {
     /// The time until which due schedules are postponed because the actor has exceeded the outbox limit.
     private var postponedUntil: Timestamp?
 
-    var wakeTime: Timestamp? {
-        // Each turn reads this. Calling `isEmpty` in the other module would copy the table.
-        if table.schedules.isEmpty, table.firings.isEmpty { return nil }
-        return table.wakeTime
-    }
+    var wakeTime: Timestamp? { table.isEmpty ? nil : table.wakeTime }
 
     func restore(_ host: any PartHost) throws {
         table = try ScheduleTable(host.storage.items(in: .schedule))

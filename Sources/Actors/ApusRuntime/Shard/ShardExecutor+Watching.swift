@@ -165,7 +165,6 @@ extension ShardExecutor {
 
     /// Abandons the detached threads that have trapped or exceeded their time limit.
     private func checkDetachedThreads(_ now: UInt64) {
-        if detachedThreads.withLock({ $0.isEmpty }) { return }
         var lost: [(DetachedThread, ThreadLoss)] = []
         var slow: [DetachedThread] = []
         detachedThreads.withLock { detachedThreads in

@@ -70,7 +70,6 @@ final class Canceller: Sendable {
     /// never resume.
     func takeTraps() -> [Trap] {
         queue.withLock { queue in
-            if queue.busyThreads.isEmpty { return [] }
             let trapped = queue.busyThreads.compactMap {
                 UnsafeMutablePointer<apus_actor_thread>(bitPattern: $0)
             }

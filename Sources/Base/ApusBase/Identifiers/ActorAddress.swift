@@ -105,9 +105,7 @@ public struct ActorKey: Hashable, Comparable, Sendable, CustomStringConvertible 
     }
 
     public static func == (a: Self, b: Self) -> Bool {
-        // Unequal strings also have unequal bytes, and this comparison copies no string.
-        guard a.parts == b.parts else { return false }
-        return a.parts.elementsEqual(b.parts) { first, second in
+        a.parts.elementsEqual(b.parts) { first, second in
             var (first, second) = (first, second)
             return first.withUTF8 { bytes in second.withUTF8 { $0.elementsEqual(bytes) } }
         }

@@ -117,12 +117,12 @@ package enum DurableFile<Failure: FileFailure> {
     package static func writeAll(
         _ descriptor: Int32, _ bytes: [UInt8], at offset: Int, path: String
     ) throws(Failure) {
-        let write = FileCalls.currentWrite
+        let calls = FileCalls.current
         var done = 0
         while done < bytes.count {
             // The buffer is not empty, so it has a base address.
             let count = bytes.withUnsafeBytes { buffer in
-                write(descriptor, buffer.baseAddress! + done, buffer.count - done, offset + done)
+                calls.write(descriptor, buffer.baseAddress! + done, buffer.count - done, offset + done)
             }
             guard count > 0 else { throw errnoError("writing", path) }
             done += count

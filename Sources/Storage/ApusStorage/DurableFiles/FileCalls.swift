@@ -3,13 +3,11 @@ import Synchronization
 
 /// The system calls that `DurableFile` uses. Tests replace them to simulate a failing disk.
 package struct FileCalls: Sendable {
-    package typealias Write =
-        @Sendable (_ descriptor: Int32, _ bytes: UnsafeRawPointer, _ count: Int, _ offset: Int) -> Int
-
     /// Opens a file with the flags of open(2). A new file gets the mode 0644.
     package var open: @Sendable (_ path: UnsafePointer<CChar>, _ flags: Int32) -> Int32
     package var close: @Sendable (_ descriptor: Int32) -> Int32
-    package var write: Write
+    package var write:
+        @Sendable (_ descriptor: Int32, _ bytes: UnsafeRawPointer, _ count: Int, _ offset: Int) -> Int
     /// Behaves like `fsync` if `isWhole` is true, and otherwise like `fdatasync`.
     package var sync: @Sendable (_ descriptor: Int32, _ isWhole: Bool) -> Int32
     package var syncDirectory: @Sendable (_ path: UnsafePointer<CChar>) -> Int32
@@ -64,7 +62,4 @@ package struct FileCalls: Sendable {
         get { shared.calls.withLock { $0 } }
         set { shared.calls.withLock { $0 = newValue } }
     }
-
-    /// The current `write`, without a copy of the other calls. Each commit of the journal reads it.
-    static var currentWrite: Write { shared.calls.withLock { $0.write } }
 }

@@ -70,12 +70,8 @@ package struct MailboxCore: Sendable {
         for name in Array(queues.keys) { queues[name]?.loadFirstMessages(from: index) }
     }
 
-    /// Whether the actor's next record must be passed to `record`.
-    ///
-    /// This changes nothing. It is `mutating` because a class would otherwise copy the mailbox for each call.
-    package mutating func needsIndexing(windowBytes: Int) -> Bool {
-        index.hasUnrecordedChanges || index.isPaged || needsPaging(windowBytes: windowBytes)
-    }
+    /// Whether a change in memory is missing from the records that were passed to `record`.
+    package var hasUnrecordedChanges: Bool { index.hasUnrecordedChanges }
 
     package func needsPaging(windowBytes: Int) -> Bool {
         !index.isPaged && byteCount > windowBytes

@@ -37,7 +37,7 @@ struct ItemWrites {
     /// The number of writes after the last `compact()`.
     private var compactedCount: Int = 0
 
-    mutating func append(_ write: consuming Write) {
+    mutating func append(_ write: Write) {
         if all.isEmpty {
             // Reserve capacity up front, because a workflow run usually writes several items.
             all.reserveCapacity(12)

@@ -28,18 +28,15 @@ extension StateFile {
             let actor = Int64(bitPattern: change.id.rawValue)
             for range in change.deletedRanges { try deleteItems(range, of: actor) }
             let isStored = change.creation == nil
-            let items: [ItemWrites.Write] = change.items.all
             // Skip deletions for a new actor, which has no stored items.
-            for index in items.indices where isStored || !items[index].isDeletion {
-                switch items[index].key.space {
-                case .blobChunk:
-                    try writeChunk(Array(items[index].key.id), items[index].body.map { Array($0) }, of: actor)
-                case .page:
-                    try writePage(Array(items[index].key.id), items[index].body.map { Array($0) }, of: actor)
-                case _ where items[index].isDeletion:
+            for item in change.items.all where isStored || !item.isDeletion {
+                switch item.key.space {
+                case .blobChunk: try writeChunk(Array(item.key.id), item.body.map { Array($0) }, of: actor)
+                case .page: try writePage(Array(item.key.id), item.body.map { Array($0) }, of: actor)
+                case _ where item.isDeletion:
                     let sql = "DELETE FROM item WHERE actor = ?1 AND space = ?2 AND id = ?3"
-                    try run(try connection.statement(sql), with: items, index..<index + 1)
-                default: puts.append(items[index])
+                    try run(try connection.statement(sql), with: [item], 0..<1)
+                default: puts.append(item)
                 }
             }
         }
