@@ -46,9 +46,16 @@ package struct RunCore: ~Copyable, Sendable {
         let belongsToStep: Bool
     }
 
-    package internal(set) var history: WorkflowCore
+    private let storage: RunStorage
+    package internal(set) var history: WorkflowCore {
+        _read { yield storage.history }
+        _modify { yield &storage.history }
+    }
     /// The run's stored status.
-    package internal(set) var record: RunRecord
+    package internal(set) var record: RunRecord {
+        _read { yield storage.record }
+        _modify { yield &storage.record }
+    }
     /// Whether the actor's next journal record must include `record`.
     package var isChanged = false
     /// Whether the current execution has been stopped.
@@ -76,8 +83,7 @@ package struct RunCore: ~Copyable, Sendable {
 
     /// Creates a new run.
     package init(startedAt time: Timestamp) {
-        record = RunRecord(status: .running, since: time.rawValue, startedAt: time.rawValue)
-        history = record.emptyHistory
+        storage = RunStorage(RunRecord(status: .running, since: time.rawValue, startedAt: time.rawValue))
         needsReplay = false
         isQuarantined = false
         isChanged = true
@@ -85,13 +91,12 @@ package struct RunCore: ~Copyable, Sendable {
 
     /// Creates a run from its stored record and wake time. The history is loaded separately.
     package init(_ record: RunRecord, wake: WakeTime) {
-        self.record = record
+        storage = RunStorage(record)
         let hasCrashed = wake == .interrupted && !record.status.hasEnded
-        if hasCrashed { self.record.crashWakeCount += 1 }
+        if hasCrashed { storage.record.crashWakeCount += 1 }
         needsReplay = wake != .interrupted
         // An ordinary stall stores `.nextStart`; see `wakeTime`.
         isQuarantined = record.status == .stalled && wake == .never
-        history = record.emptyHistory
         history.setCrashCount(self.record.crashWakeCount)
         followsCrash = self.record.crashWakeCount > 0
     }
