@@ -41,31 +41,39 @@ struct Audit: Sendable {
     /// Half of a step's default timeout. A process that repeats a call sooner cannot have timed out.
     private static let retrySecondsMin: Int = 15
 
+    private let plan: Plan
     private let observer: Observer
     private let ledger: Ledger.TrafficCounts
-    /// The idempotency keys of steps that completed before the kill, and so must not run again.
-    private let completedBefore: Set<String>
+    /// The idempotency keys of steps that called a service although they were already recorded.
+    private let executedAgain: Set<String>
     /// The process ID of the killed node.
     private let killedNode: String
+    /// Whether a partition of a running node changed its owner, which also interrupts steps.
+    private let hadOtherMoves: Bool
     private let byPath: [String: [MockServiceCall]]
     private let keysCalled: Set<String>
-    /// The number of steps that called a service both before and after the kill.
+    /// The number of steps that called a service from the killed process, and again from another.
     let interruptedSteps: Int
 
     init(
-        observer: Observer, ledger: Ledger.TrafficCounts, calls: [MockServiceCall],
-        completedBefore: Set<String>, killedNode: String
+        plan: Plan, observer: Observer, ledger: Ledger.TrafficCounts, calls: [MockServiceCall],
+        recorded: RecordedSteps, killedNode: String, hadOtherMoves: Bool
     ) {
+        self.plan = plan
         self.observer = observer
         self.ledger = ledger
-        self.completedBefore = completedBefore
         self.killedNode = killedNode
+        self.hadOtherMoves = hadOtherMoves
+        let laterKeys = calls.dropFirst(recorded.callCount).compactMap(\.idempotencyKey)
+        executedAgain = recorded.idempotencyKeys.intersection(laterKeys)
         // A call with an injected failure had no effect.
         let successes = calls.filter { $0.status == 200 }
         byPath = Dictionary(grouping: successes, by: \.path)
         keysCalled = Set(successes.compactMap(\.idempotencyKey))
-        interruptedSteps = Dictionary(grouping: successes, by: \.idempotencyKey).values
-            .count { Set($0.map(\.node)).count > 1 }
+        interruptedSteps = Dictionary(grouping: successes, by: \.idempotencyKey).values.count { calls in
+            let nodes = Set(calls.map(\.node))
+            return nodes.count > 1 && nodes.contains(killedNode)
+        }
     }
 
     /// One check for each example. A check throws if it cannot read the node.
@@ -80,7 +88,7 @@ struct Audit: Sendable {
         let looks = try await runs(&tally, steps: 3)
         let emails = Dictionary(grouping: calls("/v3/mail/send")) { $0.member("customerId") ?? "" }
         let signups = Dictionary(grouping: calls("/capture")) { $0.member("distinct_id") ?? "" }
-        effects(calls("/v1/customers"), expected: Plan.onboardings, "customers", &tally)
+        effects(calls("/v1/customers"), expected: plan.onboardings, "customers", &tally)
         for look in looks {
             let customer = look.history.entries.first { $0.path == "create-customer" }?.value?.string ?? "?"
             let run = look.actor.name
@@ -112,7 +120,7 @@ struct Audit: Sendable {
     /// Each change adds one, so a counter must have returned each of 1, 2, 3, … exactly once.
     private func counter() async throws -> Tally {
         var tally = Tally("counter")
-        for key in Plan.keys("c", Plan.counters) {
+        for key in Plan.keys("c", plan.counters) {
             let all = 2 * Plan.changesOfCounter
             let count = try await actor("counter", key)?.state?["count"]?.integer ?? 0
             let answered = Set(ledger.counts[key] ?? [])
@@ -129,7 +137,7 @@ struct Audit: Sendable {
 
     private func worker() async throws -> Tally {
         var tally = Tally("worker")
-        for worker in 1...Plan.workers {
+        for worker in 1...plan.workers {
             let done = try await actor("worker", "w-\(worker)")?.state?["processed"]?.integer ?? 0
             tally.runs += 1
             tally.work += done
@@ -149,7 +157,7 @@ struct Audit: Sendable {
         }
         let emails = Dictionary(grouping: calls("/v3/mail/send")) { $0.member("template") ?? "" }
         for template in ["welcome", "tips", "offer"] {
-            effects(emails[template] ?? [], expected: Plan.drips, "emails of template \(template)", &tally)
+            effects(emails[template] ?? [], expected: plan.drips, "emails of template \(template)", &tally)
         }
         return tally
     }
@@ -160,7 +168,7 @@ struct Audit: Sendable {
             tally.lost.append("\(look.actor.name) is not complete")
         }
         for path in ["/users/migrate", "/orders/migrate", "/products/migrate", "/migration/complete"] {
-            effects(calls(path), expected: Plan.migrations, path, &tally)
+            effects(calls(path), expected: plan.migrations, path, &tally)
         }
         return tally
     }
@@ -181,7 +189,7 @@ struct Audit: Sendable {
     private func agent() async throws -> Tally {
         var tally = Tally("agent")
         let answers = Dictionary(grouping: calls("/v1/chat/completions")) { $0.member("prompt") ?? "" }
-        for agent in 1...Plan.agents {
+        for agent in 1...plan.agents {
             let messages = try await actor("agent", "a-\(agent)")?.state?["messages"]?.array ?? []
             let roles = messages.map { $0["role"]?.string ?? "?" }
             tally.runs += 1
@@ -207,7 +215,7 @@ struct Audit: Sendable {
             tally.lost.append("\(look.actor.name) is not fulfilled")
         }
         for path in ["/orders/validate", "/v1/charges", "/orders/ship"] {
-            effects(calls(path), expected: Plan.orderProcessors, path, &tally)
+            effects(calls(path), expected: plan.orderProcessors, path, &tally)
         }
         return tally
     }
@@ -224,22 +232,25 @@ struct Audit: Sendable {
         tally.repeated += calls.count - keys.count
         tally.expect(keys.count, expected, what)
         for (key, calls) in keys {
-            // Only the kill, or a timeout on a very slow machine, may cause a step to repeat its call.
-            for (earlier, later) in zip(calls, calls.dropFirst())
-            where earlier.node == later.node
-                && abs(later.startedAt - earlier.startedAt) < Self.retrySecondsMin
-            {
+            for (earlier, later) in zip(calls, calls.dropFirst()) where !mayRepeat(earlier, as: later) {
                 tally.doubled.append("\(what) was repeated without a failure, with the key \(key)")
             }
-            if completedBefore.contains(key), calls.contains(where: { $0.node != killedNode }) {
+            if executedAgain.contains(key) {
                 tally.doubled.append("\(what) was recorded before the kill, but was executed again")
             }
         }
     }
 
+    /// Only a change of owner, or a timeout on a very slow machine, may cause a step to repeat its call.
+    private func mayRepeat(_ earlier: MockServiceCall, as later: MockServiceCall) -> Bool {
+        let spansKill = earlier.node != later.node && [earlier.node, later.node].contains(killedNode)
+        let mayHaveTimedOut = abs(later.startedAt - earlier.startedAt) >= Self.retrySecondsMin
+        return spansKill || mayHaveTimedOut || hadOtherMoves
+    }
+
     private func runs(_ tally: inout Tally, steps: Int) async throws -> [ObservedRun] {
         var looks: [ObservedRun] = []
-        for key in Plan.finite.first(where: { $0.kind == tally.program })?.keys ?? [] {
+        for key in plan.finite.first(where: { $0.kind == tally.program })?.keys ?? [] {
             let path = "/actors/\(tally.program)/\(key)"
             if !ledger.created.contains(path) { tally.lost.append("\(path) was never acknowledged") }
             tally.runs += 1

@@ -1,3 +1,5 @@
+import ApusBase
+import ApusProtocol
 import ApusTransport
 import Foundation
 import NIOHTTP1
@@ -16,6 +18,28 @@ struct Observer: Sendable {
 
     func command(_ method: String, _ path: String, _ body: String = "") async throws {
         _ = try await send(HTTPMethod(rawValue: method), path, body)
+    }
+
+    func perform<Output: Decodable>(_ request: AdminRequest<Output>) async throws -> Output {
+        try JSONDecoder().decode(Output.self, from: Data(try await responseBody(of: request)))
+    }
+
+    /// Waits until the node's partition map satisfies `condition`, and returns it.
+    func partitionMap(where condition: (RoutingMap) -> Bool = { _ in true }) async throws -> RoutingMap {
+        var watchdog = Watchdog()
+        while true {
+            let map = try RoutingMap.decode(Payload(try await responseBody(of: ClusterAPI.map.request())))
+            if condition(map) { return map }
+            try await watchdog.pause(waitingFor: "new owners in the partition map")
+        }
+    }
+
+    private func responseBody<Output>(of request: AdminRequest<Output>) async throws -> [UInt8] {
+        let input = String(decoding: request.body, as: UTF8.self)
+        guard let body = try await send(HTTPMethod(rawValue: request.method), request.target, input) else {
+            throw StageFailure(description: "\(request.target) returned status 404")
+        }
+        return body
     }
 
     private func send(_ method: HTTPMethod, _ path: String, _ body: String) async throws -> [UInt8]? {

@@ -1,6 +1,18 @@
 import Foundation
 
 extension Show {
+    static func milliseconds(_ duration: Duration) -> String { "\(Int(duration / .milliseconds(1))) ms" }
+
+    /// Prints how long the failover took, and where the runs moved.
+    mutating func report(_ failover: Failover, from killed: Child) {
+        let summary = "the failover took \(Self.milliseconds(failover.duration)); \(killed.name) stays down"
+        screen.printLine(screen.style(.green, summary))
+        for share in failover.shares where share.partitionCount > 0 {
+            let partitions = share.partitionCount == 1 ? "1 partition" : "\(share.partitionCount) partitions"
+            screen.print(["        \(share.node.name) took over \(share.runCount) runs in \(partitions)"])
+        }
+    }
+
     /// Prints the results table and the verdict. Returns `true` if nothing was lost or duplicated.
     mutating func report(_ tallies: [Tally]) -> Bool {
         let lost = tallies.flatMap(\.lost).count
@@ -60,7 +72,15 @@ extension Show {
     }
 
     /// Prints the commands for repeating the demo manually.
-    mutating func printNextSteps() {
+    mutating func printNextSteps(for layout: Deployment.Layout) {
+        guard layout == .singleNode else {
+            screen.print([
+                "", "Try it yourself:", "",
+                "  make run-cluster      Keep three nodes running, and watch them in the inspector",
+                "  make new NAME=shop    Write your own actor",
+            ])
+            return
+        }
         let own = CommandLine.arguments[0]
         let node = "http://127.0.0.1:7420"
         screen.print([

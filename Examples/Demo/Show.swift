@@ -1,61 +1,155 @@
+import ApusProtocol
 import ApusTransport
 import Foundation
 
 /// Runs the phases of the demo. Each phase ends on a condition, never after a fixed time.
 struct Show {
     static let serviceDelayMs: Int = 300
-    static let failingJobs: Int = 10
-    /// The number of calls that the mock services answer before they stop responding.
-    static let answeredCallsMin: Int = 500
-    /// The number of steps that must wait for a response at the kill.
-    static let heldStepsMin: Int = 50
-    static let daySeconds: String = "0.6"
 
-    let stage: Stage
-    var screen = Screen()
-    private let ledger = Ledger()
-    private let asks: [Ask] = Ask.all
-    private var outside = Child(name: "", pid: 0, port: 0)
-    private var node = Child(name: "", pid: 0, port: 0)
-    private var observer: Observer { Observer(node) }
-    private var services: Observer { Observer(outside) }
-    private var requestCount: Int { asks.count + Ask.awaitingOrders.count }
+    var screen: Screen = Screen()
+    private let stage: Stage
+    private let ledger: Ledger = Ledger()
+    private let plan: Plan
+    private let asks: [Ask]
+    private let services: Observer
+    private var deployment: Deployment
+    /// The nodes that must be running.
+    private var liveNodes: [Child]
+    private var observer: Observer { Observer(liveNodes[0]) }
+    private var requestCount: Int { asks.count + plan.awaitedOrders }
 
-    init(stage: Stage) { self.stage = stage }
+    /// Starts the mock services and the nodes.
+    init(_ layout: Deployment.Layout, stage: Stage) async throws {
+        self.stage = stage
+        plan = Plan(for: layout)
+        asks = Ask.all(in: plan)
+        let server = try await stage.startServices()
+        services = Observer(server)
+        screen.printLine("started mock services for payments, mail and shipping (pid \(server.pid))")
+        try await services.command(
+            "POST", "/_fail", #"{"path":"/jobs/","times":\#(plan.failingJobs),"status":500}"#)
+        try await services.command("POST", "/_fail", Self.delay(ms: Self.serviceDelayMs))
+        screen.printLine(
+            "they respond after \(Self.serviceDelayMs) ms, and fail the first \(plan.failingJobs) job calls")
+        deployment = try await Deployment(layout, services: server, stage: stage)
+        liveNodes = deployment.nodes
+        for node in liveNodes {
+            screen.printLine(
+                "started \(node.name) with the example actors (pid \(node.pid)) on port \(node.port)")
+        }
+    }
 
     /// Returns `true` if nothing was lost or duplicated.
     mutating func run() async throws -> Bool {
-        try await startPrograms()
-        screen.printLine("sending \(requestCount) requests to \(Plan.runs.count) runs")
-        let first = asks.count * 40 / 100
-        let second = asks.count * 55 / 100
-        send(asks[..<first])
-        try await waitForRequests(first)
-        try await waitForCalls("answered", Self.answeredCallsMin + Self.failingJobs) { $0.count }
+        let isProved =
+            switch deployment.layout {
+            case .singleNode: try await runWithRestart()
+            case .cluster: try await runWithFailover()
+            }
+        printNextSteps(for: deployment.layout)
+        return isProved
+    }
 
-        // These steps and requests cannot finish before the kill, however fast the machine is.
+    private mutating func runWithRestart() async throws -> Bool {
+        let victim = try await startLoad()
+        let recorded = try await readRecordedSteps()
+        let kill = try await killNode(at: victim, recorded: recorded)
+        let node = try await deployment.restartNode(at: victim)
+        liveNodes = [node]
+        let outage = Self.milliseconds(.now - kill.time)
+        screen.printLine(
+            screen.style(.green, "restarted the node (pid \(node.pid)), serving after \(outage)"))
+        try await waitForRuns()
+        return try await audit(kill, recorded: recorded, hadOtherMoves: false)
+    }
+
+    private mutating func runWithFailover() async throws -> Bool {
+        try await deployment.formCluster()
+        screen.printLine("formed a cluster with \(Deployment.partitionCount) partitions, each on two nodes")
+        let firstMap = try await observer.partitionMap()
+        let victim = try await startLoad()
+        let recorded = try await readRecordedSteps()
+        // On an overloaded machine, a replica may have fallen behind.
+        try await deployment.waitForReplicas()
+        let mapBeforeKill = try await observer.partitionMap()
+        let kill = try await killNode(at: victim, recorded: recorded)
+        let failover = try await Failover(
+            after: kill, before: mapBeforeKill, survivors: liveNodes, plan: plan)
+        report(failover, from: kill.node)
+        try await waitForRuns()
+
+        let allMoves = try await observer.partitionMap().ownerChanges(since: firstMap)
+        let otherMoves = allMoves - failover.shares.map(\.partitionCount).reduce(0, +)
+        if otherMoves > 0 {
+            screen.printLine("partitions that also moved between running nodes: \(otherMoves)")
+        }
+        return try await audit(kill, recorded: recorded, hadOtherMoves: otherMoves > 0)
+    }
+
+    // MARK: Phases
+
+    /// The number of requests that are sent while the mock services respond.
+    private var answeredAskCount: Int { asks.count * 40 / 100 }
+    /// The number of requests that are acknowledged before the kill is prepared.
+    private var earlyAskCount: Int { asks.count * 55 / 100 }
+
+    /// Starts steps and requests that cannot finish before the kill, however fast the machine is.
+    /// - Returns: The index of the node that is executing the most steps.
+    private mutating func startLoad() async throws -> Int {
+        screen.printLine("sending \(requestCount) requests to \(plan.runs.count) runs")
+        send(asks[..<answeredAskCount])
+        try await waitForRequests(answeredAskCount)
+        try await waitForCalls("answered", plan.answeredCallsMin + plan.failingJobs) { $0.count }
+
         try await delayResponses(byMs: 3_600_000)
         let answered: Int = try await recordedCalls().count
         screen.printLine("the mock services stop responding, so that steps are executing at the kill")
-        send(Ask.awaitingOrders[...])
-        send(asks[first..<second])
-        try await waitForRequests(second)
-        try await waitForCalls("unanswered", Self.heldStepsMin) {
+        send(asks[answeredAskCount..<earlyAskCount])
+        try await waitForRequests(earlyAskCount)
+        try await waitForCalls("unanswered", plan.heldStepsMin) {
             Set($0.dropFirst(answered).map(\.idempotencyKey)).count
         }
 
-        let killed: Child = node
-        let recordedSteps: Set<String> = try await readRecordedSteps()
-        try await kill(whileSending: asks[second...], recordedSteps: recordedSteps.count)
-        try await delayResponses(byMs: Self.serviceDelayMs)
-        try await restart()
-        try await waitForRequests(requestCount)
-        try await waitForRuns()
+        let callers = try await recordedCalls().dropFirst(answered).map(\.node)
+        let counts = deployment.nodes.map { node in callers.count { $0 == "\(node.pid)" } }
+        let busiest = counts.indices.max { counts[$0] < counts[$1] } ?? 0
+        send(Ask.awaitingOrders(in: plan)[...], through: busiest)
+        return busiest
+    }
 
-        let calls: [MockServiceCall] = try await recordedCalls()
+    /// Sends the remaining requests, and kills a node as soon as some of them are acknowledged. The mock
+    /// services then respond again.
+    private mutating func killNode(at index: Int, recorded: RecordedSteps) async throws -> Kill {
+        let node = liveNodes.remove(at: index)
+        let target: Int = ledger.now.acknowledged + 2 * Traffic.requestsInFlightMax
+        let (kills, killed) = AsyncStream.makeStream(of: Kill.self)
+        // The sender kills the node, because a fast node would answer every request between two polls.
+        send(asks[earlyAskCount...]) { [stage, ledger] acknowledged in
+            guard acknowledged == target else { return }
+            killed.yield(Kill(node: node, time: .now, startedRuns: ledger.now.started))
+            stage.kill(node)
+        }
+        try await waitForRequests(target)
+        guard let kill = await kills.first(where: { _ in true }) else { throw CancellationError() }
+        while stage.isRunning(node.pid) { try await Task.sleep(for: .milliseconds(2)) }
+        screen.printLine(screen.style(.red, "killed \(node.name) (pid \(node.pid), SIGKILL)"))
+        screen.print([
+            "        before the kill: \(target) requests acknowledged",
+            "        at least \(recorded.idempotencyKeys.count) steps were recorded, and must not run again",
+            "        clients retry unanswered requests with the same idempotency key",
+        ])
+        try await delayResponses(byMs: Self.serviceDelayMs)
+        try await services.command("POST", "/_release")
+        return kill
+    }
+
+    private mutating func audit(
+        _ kill: Kill, recorded: RecordedSteps, hadOtherMoves: Bool
+    ) async throws -> Bool {
         let audit = Audit(
-            observer: observer, ledger: ledger.now, calls: calls, completedBefore: recordedSteps,
-            killedNode: "\(killed.pid)")
+            plan: plan, observer: observer, ledger: ledger.now, calls: try await recordedCalls(),
+            recorded: recorded,
+            killedNode: "\(kill.node.pid)", hadOtherMoves: hadOtherMoves)
         var tallies: [Tally] = []
         for check in audit.checks {
             screen.progress(tallies.count, of: audit.checks.count, "programs checked")
@@ -64,57 +158,6 @@ struct Show {
         screen.printLine(
             "the kill interrupted \(ledger.now.interrupted) requests and \(audit.interruptedSteps) steps")
         return report(tallies)
-    }
-
-    // MARK: Processes
-
-    private mutating func startPrograms() async throws {
-        outside = try await stage.start(.services, ["0"], [:])
-        screen.printLine("started mock services for payments, mail and shipping (pid \(outside.pid))")
-        try await services.command(
-            "POST", "/_fail", #"{"path":"/jobs/","times":\#(Self.failingJobs),"status":500}"#)
-        try await services.command("POST", "/_fail", Self.delay(ms: Self.serviceDelayMs))
-        screen.printLine(
-            "they respond after \(Self.serviceDelayMs) ms, and fail the first \(Self.failingJobs) job calls")
-        node = try await startNode(port: 0)
-        screen.printLine("started a node with the example actors (pid \(node.pid)) on port \(node.port)")
-    }
-
-    private func startNode(port: Int) async throws -> Child {
-        try await stage.start(
-            .node, ["\(port)", stage.directory.appendingPathComponent("data").path],
-            [
-                "APUS_OUTSIDE_URL": "http://127.0.0.1:\(outside.port)",
-                "APUS_EXAMPLE_DAY_SECONDS": Self.daySeconds,
-            ])
-    }
-
-    /// Sends the remaining requests, and kills the node as soon as it has acknowledged some of them.
-    private mutating func kill(whileSending rest: ArraySlice<Ask>, recordedSteps: Int) async throws {
-        let target: Int = ledger.now.acknowledged + 2 * Traffic.requestsInFlightMax
-        // The sender kills the node, because a fast node would answer every request between two polls.
-        send(rest) { [stage, node] acknowledged in if acknowledged == target { stage.kill(node) } }
-        try await waitForRequests(target, isNodeRequired: false)
-        while stage.isRunning(node.pid) { try await Task.sleep(for: .milliseconds(2)) }
-        screen.printLine(screen.style(.red, "killed the node (pid \(node.pid), SIGKILL)"))
-        screen.print([
-            "        before the kill: \(target) requests acknowledged",
-            "        at least \(recordedSteps) steps were recorded, and must not run again",
-            "        clients retry unanswered requests with the same idempotency key",
-        ])
-    }
-
-    private mutating func restart() async throws {
-        let begin = ContinuousClock.now
-        node = try await startNode(port: node.port)
-        let took = (ContinuousClock.now - begin) / .milliseconds(1)
-        screen.printLine(
-            screen.style(.green, "restarted the node (pid \(node.pid)), serving after \(Int(took)) ms"))
-    }
-
-    private func requireRunning(_ child: Child) throws {
-        if stage.isRunning(child.pid) { return }
-        throw StageFailure(description: "\(child.name) (pid \(child.pid)) exited unexpectedly")
     }
 
     // MARK: Mock services
@@ -132,20 +175,24 @@ struct Show {
 
     // MARK: Progress
 
-    private func send(_ asks: ArraySlice<Ask>, onAcknowledged: @escaping @Sendable (Int) -> Void = { _ in }) {
-        let traffic = Traffic(caller: observer.caller, ledger: ledger, onAcknowledged: onAcknowledged)
-        Task { await traffic.run(asks) }
+    private func send(
+        _ asks: ArraySlice<Ask>, through entry: Int? = nil,
+        onAcknowledged: @escaping @Sendable (Int) -> Void = { _ in }
+    ) {
+        let callers = deployment.nodes.map { Observer($0).caller }
+        let traffic = Traffic(callers: callers, ledger: ledger, onAcknowledged: onAcknowledged)
+        Task { await traffic.run(asks, through: entry) }
     }
 
-    private mutating func waitForRequests(_ count: Int, isNodeRequired: Bool = true) async throws {
+    private mutating func waitForRequests(_ count: Int) async throws {
         var watchdog = Watchdog()
         while case let totals = ledger.now, totals.acknowledged < count {
             if let rejection = totals.rejections.first {
-                throw StageFailure(description: "the node rejected a valid request: \(rejection)")
+                throw StageFailure(description: "a node rejected a valid request: \(rejection)")
             }
-            if isNodeRequired { try requireRunning(node) }
+            try stage.requireRunning(liveNodes)
             screen.progress(totals.acknowledged, of: requestCount, "requests done")
-            try await watchdog.pause(at: totals.acknowledged, waitingFor: "the node to answer a request")
+            try await watchdog.pause(at: totals.acknowledged, waitingFor: "a node to answer a request")
         }
     }
 
@@ -154,14 +201,13 @@ struct Show {
     ) async throws {
         var watchdog = Watchdog()
         while case let found = count(try await recordedCalls()), found < wanted {
-            try requireRunning(node)
+            try stage.requireRunning(liveNodes)
             screen.progress(found, of: wanted, "calls \(adjective)")
             try await watchdog.pause(at: found, waitingFor: "a step to call the mock services")
         }
     }
 
-    /// Returns the idempotency keys of the steps that the node reports as completed.
-    private mutating func readRecordedSteps() async throws -> Set<String> {
+    private mutating func readRecordedSteps() async throws -> RecordedSteps {
         let paths: Set<String> = ledger.now.created
         var keys: Set<String> = []
         for (index, path) in paths.enumerated() {
@@ -169,12 +215,13 @@ struct Show {
             let history: HistoryDocument? = try await observer.document("\(path)/history")
             keys.formUnion(history?.completedSteps.compactMap(\.idempotencyKey) ?? [])
         }
-        return keys
+        return RecordedSteps(idempotencyKeys: keys, callCount: try await recordedCalls().count)
     }
 
     /// Waits until each run has ended or, if it is a loop, has processed its messages.
     private mutating func waitForRuns() async throws {
-        let paths: [String] = Plan.runs
+        try await waitForRequests(requestCount)
+        let paths: [String] = plan.runs
         for (index, path) in paths.enumerated() {
             var watchdog = Watchdog()
             screen.progress(index, of: paths.count, "runs done")
@@ -185,6 +232,8 @@ struct Show {
                     waitingFor: "\(actor.name), whose run is \(actor.run?.status ?? "absent")")
             }
         }
-        screen.printLine("all \(requestCount) requests acknowledged, all \(paths.count) runs done")
+        let names = liveNodes.map(\.name).joined(separator: " and ")
+        screen.printLine(
+            "all \(requestCount) requests acknowledged, all \(paths.count) runs done on \(names)")
     }
 }

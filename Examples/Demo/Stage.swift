@@ -6,6 +6,9 @@ struct Child: Sendable {
     var name: String
     var pid: pid_t
     var port: Int
+
+    var address: String { "127.0.0.1:\(port)" }
+    var url: String { "http://\(address)" }
 }
 
 struct StageFailure: Error, CustomStringConvertible {
@@ -31,23 +34,30 @@ final class Stage: Sendable {
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
     }
 
+    func startServices() async throws -> Child {
+        try await start("the mock services", ["services", "0"], [:])
+    }
+
     /// Starts this program as a server, and waits until the server prints its port.
-    func start(
-        _ role: ServerRole, _ arguments: [String], _ environment: [String: String]
-    ) async throws -> Child {
-        let program = role.rawValue
-        let log = directory.appendingPathComponent("\(program)-\(UUID().uuidString.prefix(8)).log").path
-        let pid = try Self.spawn(executable, [program] + arguments, environment, log: log)
-        running.withLock { _ = $0.insert(pid) }
+    func start(_ name: String, _ arguments: [String], _ environment: [String: String]) async throws -> Child {
+        let logName = "\(name.replacing(" ", with: "-"))-\(UUID().uuidString.prefix(8)).log"
+        let log = directory.appendingPathComponent(logName).path
+        // The lock prevents a concurrent cleanup from missing the new process.
+        let pid = try running.withLock { running in
+            if isOver { throw CancellationError() }
+            let pid = try Self.spawn(executable, arguments, environment, log: log)
+            running.insert(pid)
+            return pid
+        }
         var watchdog = Watchdog()
         while true {
             let said = (try? String(contentsOfFile: log, encoding: .utf8)) ?? ""
-            if let port = Self.port(in: said) { return Child(name: program, pid: pid, port: port) }
+            if let port = Self.port(in: said) { return Child(name: name, pid: pid, port: port) }
             guard isRunning(pid) else {
-                throw StageFailure(
-                    description: "\(program) exited during startup. Its output:\n\(said.suffix(2_000))")
+                let command = arguments.joined(separator: " ")
+                throw StageFailure(description: "\(name) exited during startup (`demo \(command)`)")
             }
-            try await watchdog.pause(.milliseconds(10), waitingFor: "the \(program) process to start")
+            try await watchdog.pause(.milliseconds(10), waitingFor: "\(name) to start")
         }
     }
 
@@ -72,6 +82,12 @@ final class Stage: Sendable {
                 return false
             }
             return true
+        }
+    }
+
+    func requireRunning(_ children: [Child]) throws {
+        for child in children where !isRunning(child.pid) {
+            throw StageFailure(description: "\(child.name) (pid \(child.pid)) exited unexpectedly")
         }
     }
 
@@ -120,8 +136,16 @@ final class Stage: Sendable {
         posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, log, O_WRONLY | O_CREAT | O_APPEND, 0o600)
         posix_spawn_file_actions_adddup2(&actions, STDOUT_FILENO, STDERR_FILENO)
         posix_spawnattr_setpgroup(&attributes, 0)
-        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETPGROUP))
-        let variables = ProcessInfo.processInfo.environment.merging(environment) { $1 }
+        // The demo ignores some signals and its threads block others, but `kill` must end a child.
+        var signals = sigset_t()
+        sigemptyset(&signals)
+        posix_spawnattr_setsigmask(&attributes, &signals)
+        for number in [SIGINT, SIGTERM, SIGHUP] { sigaddset(&signals, number) }
+        posix_spawnattr_setsigdefault(&attributes, &signals)
+        let flags = POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF
+        posix_spawnattr_setflags(&attributes, Int16(flags))
+        var variables = ProcessInfo.processInfo.environment.merging(environment) { $1 }
+        variables[ServerRole.parentVariable] = "\(getpid())"
         let words = ([path] + arguments).map { strdup($0) } + [nil]
         let settings = variables.map { strdup("\($0.key)=\($0.value)") } + [nil]
         defer { for text in words + settings { free(text) } }

@@ -3,44 +3,6 @@ import ApusTransport
 import NIOHTTP1
 import Synchronization
 
-/// The size of the workload for each example.
-enum Plan {
-    static let onboardings = 150
-    static let orders = 100
-    /// Every fifth order is rejected.
-    static func isApproved(_ order: Int) -> Bool { order % 5 != 0 }
-    static let orderProcessors = 100
-    static let drips = 100
-    static let migrations = 50
-    static let auctions = 50
-    static let counters = 20
-    /// The number of increments by action, and also by completable message.
-    static let changesOfCounter = 10
-    static let workers = 10
-    static let jobsOfWorker = 12
-    static let agents = 10
-    static let promptsOfAgent = 5
-
-    /// The kinds whose runs finish, with their actors' keys.
-    static let finite: [(kind: String, keys: [String])] = [
-        ("onboarding", keys("u", onboardings)), ("order", keys("o", orders)),
-        ("orderProcessor", keys("p", orderProcessors)), ("emailDrip", keys("m", drips)),
-        ("migration", keys("g", migrations)), ("auction", keys("a", auctions)),
-    ]
-
-    /// The paths of all actors: those whose runs finish, and then those whose runs are loops.
-    static let runs: [String] =
-        (finite + [
-            ("counter", keys("c", counters)), ("worker", keys("w", workers)), ("agent", keys("a", agents)),
-        ])
-        .flatMap { kind, keys in keys.map { "/actors/\(kind)/\($0)" } }
-
-    static func keys(_ letter: String, _ count: Int) -> [String] { (1...count).map { "\(letter)-\($0)" } }
-
-    static func job(_ worker: Int, _ number: Int) -> String { "/jobs/w-\(worker)/\(number)" }
-    static func prompt(_ agent: Int, _ number: Int) -> String { "question \(number) of a-\(agent)" }
-}
-
 /// One planned request. It is sent with an idempotency key, so retries are safe.
 struct Ask: Sendable {
     enum Purpose: Hashable, Sendable {
@@ -59,18 +21,27 @@ struct Ask: Sendable {
     var moment: Double
     var idempotencyKey: String = ""
 
+    /// The path of the request's actor, as `/actors/KIND/KEY`.
+    var actorPath: String {
+        "/" + path.trimmingPrefix("/v2").split(separator: "/").prefix(3).joined(separator: "/")
+    }
+
     /// Requests that wait for the results of orders which are decided only after the kill.
-    static let awaitingOrders: [Ask] = stride(from: 1, to: 20, by: 2).map {
-        Ask(purpose: .awaitRun, method: .POST, path: "/v2/actors/order/o-\($0)/await", body: "", moment: 0)
+    static func awaitingOrders(in plan: Plan) -> [Ask] {
+        stride(from: 1, to: 2 * plan.awaitedOrders, by: 2).map {
+            Ask(
+                purpose: .awaitRun, method: .POST, path: "/v2/actors/order/o-\($0)/await", body: "", moment: 0
+            )
+        }
     }
 
     /// All other requests, in sending order.
-    static var all: [Ask] {
+    static func all(in plan: Plan) -> [Ask] {
         var asks: [Ask] = []
         func spread(_ index: Int, of count: Int, from: Double, to: Double) -> Double {
             from + (to - from) * Double(index) / Double(count)
         }
-        for (kind, keys) in Plan.finite {
+        for (kind, keys) in plan.finite {
             // Email drips start early, because they take the longest.
             let end = kind == "emailDrip" ? 0.3 : 0.7
             for (index, key) in keys.enumerated() {
@@ -81,17 +52,17 @@ struct Ask: Sendable {
                         moment: moment))
             }
         }
-        for order in 1...Plan.orders {
+        for order in 1...plan.orders {
             // Half of the orders are decided quickly. The others wait until after the crash.
-            let moment = spread(order, of: Plan.orders, from: 0, to: 0.7) + 0.1
+            let moment = spread(order, of: plan.orders, from: 0, to: 0.7) + 0.1
             asks.append(
                 send(
                     "order/o-\(order)", "approval", #"{"approved":\#(Plan.isApproved(order))}"#,
                     at: order % 2 == 0 ? moment : max(moment, 0.75)))
         }
-        for index in 0..<Plan.changesOfCounter * Plan.counters {
-            let counter = "c-\(index % Plan.counters + 1)"
-            let moment = spread(index, of: Plan.changesOfCounter * Plan.counters, from: 0, to: 1)
+        for index in 0..<Plan.changesOfCounter * plan.counters {
+            let counter = "c-\(index % plan.counters + 1)"
+            let moment = spread(index, of: Plan.changesOfCounter * plan.counters, from: 0, to: 1)
             asks.append(
                 Ask(
                     purpose: .count(counter), method: .POST,
@@ -103,14 +74,14 @@ struct Ask: Sendable {
                     path: "/actors/counter/\(counter)/queues/requests",
                     body: #"{"body":{"delta":1},"wait":true}"#, moment: moment))
         }
-        for worker in 1...Plan.workers {
+        for worker in 1...plan.workers {
             for job in 1...Plan.jobsOfWorker {
                 let moment = spread(job, of: Plan.jobsOfWorker + 1, from: 0, to: 0.8)
                 asks.append(
                     send("worker/w-\(worker)", "tasks", #"{"url":"\#(Plan.job(worker, job))"}"#, at: moment))
             }
         }
-        for agent in 1...Plan.agents {
+        for agent in 1...plan.agents {
             for prompt in 1...Plan.promptsOfAgent {
                 let moment = spread(prompt, of: Plan.promptsOfAgent + 1, from: 0, to: 0.9)
                 asks.append(
@@ -141,6 +112,8 @@ final class Ledger: Sendable {
         var counts: [String: [Int]] = [:]
         /// Paths of actors whose creation was acknowledged.
         var created: Set<String> = []
+        /// Paths of actors that acknowledged any request.
+        var started: Set<String> = []
         var rejections: [String] = []
     }
 
@@ -158,25 +131,30 @@ struct Traffic: Sendable {
     /// Bounds the load, so that the demo sends only as fast as the node responds.
     static let requestsInFlightMax: Int = 32
 
-    let caller: HTTPCaller
+    /// The nodes. A retry goes to the next one.
+    let callers: [HTTPCaller]
     let ledger: Ledger
     /// Called after each acknowledgement, with the total number so far.
     let onAcknowledged: @Sendable (Int) -> Void
 
+    /// Sends each request to the node at `entry` first, or spreads the requests if it is `nil`.
     @concurrent
-    func run(_ asks: ArraySlice<Ask>) async {
+    func run(_ asks: ArraySlice<Ask>, through entry: Int?) async {
         await withTaskGroup(of: Void.self) { group in
             for (index, ask) in asks.enumerated() {
                 if index >= Self.requestsInFlightMax { await group.next() }
-                group.addTask { await perform(ask) }
+                group.addTask { await perform(ask, through: entry ?? index) }
             }
         }
     }
 
-    private func perform(_ ask: Ask) async {
+    private func perform(_ ask: Ask, through entry: Int) async {
         let headers: [(String, String)] =
             ask.purpose == .awaitRun ? [] : [("Idempotency-Key", ask.idempotencyKey)]
+        var position = entry
         while !Task.isCancelled {
+            let caller = callers[position % callers.count]
+            position += 1
             do {
                 let reply: HTTPReply = try await caller.send(
                     ask.method, ask.path, headers: headers, body: Array(ask.body.utf8), timeout: .seconds(600)
@@ -204,6 +182,7 @@ struct Traffic: Sendable {
                 let value: Int? = json?["output"]?.integer ?? json?["response"]?["count"]?.integer
                 totals.counts[counter, default: []].append(value ?? 0)
             }
+            totals.started.insert(ask.actorPath)
             totals.acknowledged += 1
             return totals.acknowledged
         }

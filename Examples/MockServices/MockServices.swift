@@ -20,6 +20,7 @@ struct MockServices: AsyncParsableCommand {
               POST /_fail      inject a fault; times -1 lasts until it is cleared:
                                {"path": prefix, "times": n, "status": 500, "delayMs": 0}
               DELETE /_fail    clear all faults
+              POST /_release   send the responses that are being delayed
             """)
 
     @Option(help: "The HOST:PORT to listen on. Port 0 selects a free port.")

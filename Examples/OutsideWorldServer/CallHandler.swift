@@ -1,5 +1,6 @@
 import NIOCore
 import NIOHTTP1
+import Synchronization
 
 /// Reads one request, gets its response from `World`, and writes the response after any injected delay.
 ///
@@ -9,9 +10,19 @@ final class CallHandler: ChannelInboundHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
 
+    /// The pipeline event that ends the delay of a response.
+    struct Release: Sendable {}
+
+    private struct DelayedResponse {
+        let response: World.Response
+        let keepAlive: Bool
+        let timer: Scheduled<Void>
+    }
+
     private let world: World
     private var head: HTTPRequestHead?
     private var body: [UInt8] = []
+    private var delayed: DelayedResponse?
 
     init(world: World) { self.world = world }
 
@@ -39,10 +50,29 @@ final class CallHandler: ChannelInboundHandler {
                 return write(response, keepAlive: head.isKeepAlive, context: context)
             }
             // Runs on the connection's event loop. The write is skipped if the connection has closed.
-            context.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(response.delayMs)) {
-                self.write(response, keepAlive: head.isKeepAlive, context: context)
+            let timer = context.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(response.delayMs)) {
+                self.endDelay(context: context)
             }
+            delayed = DelayedResponse(response: response, keepAlive: head.isKeepAlive, timer: timer)
+            let channel = context.channel
+            world.delayedChannels.withLock { $0[ObjectIdentifier(channel)] = channel }
         }
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if event is Release {
+            endDelay(context: context)
+        } else {
+            context.fireUserInboundEventTriggered(event)
+        }
+    }
+
+    private func endDelay(context: ChannelHandlerContext) {
+        guard let pending = delayed.take() else { return }
+        pending.timer.cancel()
+        let channel = ObjectIdentifier(context.channel)
+        world.delayedChannels.withLock { $0[channel] = nil }
+        write(pending.response, keepAlive: pending.keepAlive, context: context)
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }

@@ -9,6 +9,7 @@ import Synchronization
 ///
 /// - `GET /_calls` lists the calls in order. Filter with `?prefix=PATH`. `DELETE /_calls` clears them.
 /// - `POST /_fail` adds a `Fault`. `GET /_fail` lists the faults, and `DELETE /_fail` clears them.
+/// - `POST /_release` sends the responses that are being delayed.
 /// - Any other path is recorded and returns 200 with a `ServiceAnswer`.
 package final class OutsideWorldServer: Sendable {
     /// Size limits. When the call log is full, further calls are rejected with 507.
@@ -90,6 +91,8 @@ package final class OutsideWorldServer: Sendable {
 final class World: Sendable {
     let limits: OutsideWorldServer.Limits
     let log: Mutex<CallLog>
+    /// The connections whose response is being delayed.
+    let delayedChannels: Mutex<[ObjectIdentifier: any Channel]> = Mutex([:])
 
     init(limits: OutsideWorldServer.Limits) {
         self.limits = limits
@@ -107,7 +110,7 @@ final class World: Sendable {
         let parts = head.uri.split(separator: "?", maxSplits: 1).map(String.init)
         let path = parts.first ?? "/"
         switch path {
-        case "/_calls", "/_fail":
+        case "/_calls", "/_fail", "/_release":
             return control(head.method, path, query: parts.dropFirst().first, body: body)
         default: return receive(head, body: body)
         }
@@ -159,6 +162,11 @@ final class World: Sendable {
                 return Self.refusal(.badRequest, validationError)
             }
             log.withLock { $0.add(fault) }
+            return Response(status: .ok, json: Data(#"{"ok":true}"#.utf8))
+        case (.POST, "/_release"):
+            for channel in delayedChannels.withLock({ Array($0.values) }) {
+                channel.pipeline.fireUserInboundEventTriggered(CallHandler.Release())
+            }
             return Response(status: .ok, json: Data(#"{"ok":true}"#.utf8))
         default:
             return Self.refusal(.methodNotAllowed, "\(method.rawValue) \(path) is not supported")
