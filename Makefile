@@ -14,27 +14,42 @@ BRANCH =
 CONTEXT =
 LOAD =
 SCENARIO = mix
+CONFIGURATION = release
+PORT =
 PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting ApusAgents ApusModels ApusProviders
 # The programs in Tests/Released must stay exactly as they were written for their releases.
 SWIFT_SOURCES = Package.swift Sources $(filter-out Tests/Released/,$(wildcard Tests/*/)) Examples Benchmarks/Sources Template
 # These scripts must also run on macOS, so they use only POSIX sh.
-POSIX_SCRIPTS = Scripts/build-quietly Scripts/install-missing Scripts/new-project Template/project/apus \
-	Template/project/dev clients/python/run-tests deploy/build-image deploy/wait-for-cluster
+POSIX_SCRIPTS = Scripts/build-quietly Scripts/debug-flags Scripts/install-missing Scripts/new-project \
+	Template/project/apus Template/project/dev clients/python/run-tests deploy/build-image deploy/wait-for-cluster
 # Test targets that need no sockets, child processes or long simulations.
 FAST_TESTS = ^Apus(\w+Core|Base|Protocol|Transport)Tests\.
 # All debug goals share one folder and one set of flags, so each module is compiled once. The flags shorten the
 # build, and the separate folder keeps them from invalidating the output of a plain `swift build`.
 TEST_FOLDER ?= .build-test
-TEST_BUILD = --scratch-path $(TEST_FOLDER) --enable-all-traits -debug-info-format none -Xswiftc -index-ignore-system-modules \
-	$(if $(and $(filter Linux,$(shell uname)),$(shell command -v ld.lld 2> /dev/null)),-Xswiftc -use-ld=lld) \
-	-Xswiftc -driver-batch-size-limit -Xswiftc 100 -Xcxx -index-ignore-system-symbols
+TEST_BUILD = --scratch-path $(TEST_FOLDER) $(shell APUS_INCREMENTAL='$(APUS_INCREMENTAL)' ./Scripts/debug-flags)
 # SwiftPM passes the traits to the compiler in hash order, and a different order recompiles every module. Tests
-# run in a separate command, so they keep random hashing.
-SWIFT = env SWIFT_DETERMINISTIC_HASHING=1 swift
+# run in a separate command, so they keep random hashing. SwiftPM also plans the build again whenever its
+# environment changes, so it receives none of the variables that differ between invocations of make.
+SWIFT = env $(addprefix -u ,MAKEFLAGS MAKELEVEL MAKEOVERRIDES MAKE_TERMERR MAKE_TERMOUT MFLAGS FILTER PORT) \
+	SWIFT_DETERMINISTIC_HASHING=1 swift
 BUILD = ./Scripts/build-quietly $(TEST_FOLDER)/build.log $(SWIFT) build $(TEST_BUILD)
+ifeq ($(shell uname),Linux)
+# `swift test` would plan the build again before it starts this program.
+TEST = $(abspath $(TEST_FOLDER))/debug/apusPackageTests.xctest --testing-library swift-testing
+else
 TEST = swift test $(TEST_BUILD) --skip-build --disable-xctest
+endif
 TEST_QUIETLY = ./Scripts/test-quietly $(TEST_FOLDER)/test.log $(TEST)
+# `make build` creates this file. The quick tier then uses that build instead of compiling its tests again.
+BOTH_TIERS = $(TEST_FOLDER)/both-tiers
+SYSTEM_TARGETS = $(filter-out SmokeTests,$(notdir $(wildcard Tests/System/*Tests)))
+TEST_QUICK_TIER = APUS_SYSTEM_TESTS=0 APUS_SILENT_SECONDS_MAX=$${APUS_SILENT_SECONDS_MAX:-300} $(TEST_QUIETLY) \
+	$(foreach target,$(SYSTEM_TARGETS),--skip '^$(target)\.')
 SHOW_WARNINGS = grep '^[^ ].*warning:' $(TEST_FOLDER)/build.log | sort -u
+# Prints a command's elapsed time from the manual's table, so that the two always agree.
+build_time = awk -F ' *[|] *' '$$2 == "`$(1)`" { print "From a fresh clone, this takes about " $$3 " on two cores." }' \
+	docs/start/install.md
 filter_option = $(if $(value FILTER),--filter '$(subst ','\'',$(value FILTER))')
 # All release goals share another folder and the flags of the shipped programs. PROGRAMS names prebuilt programs.
 RELEASE = $(abspath $(or $(PROGRAMS),.build-dist/release))
@@ -45,6 +60,15 @@ DEBIAN_PACKAGES = libsqlite3-dev libuv1-dev libssl-dev tzdata zlib1g-dev
 COMPOSE = $(shell docker compose version > /dev/null 2>&1 && echo docker compose || echo docker-compose)
 APUS_PROJECT ?= apus
 COMPOSE_FILE = deploy/docker-compose$(if $(filter zones,$(LAYOUT)),.zones).yml
+ifeq ($(CONFIGURATION),debug)
+CLUSTER_IMAGE = image-debug
+export APUS_IMAGE ?= apus:debug
+export APUS_TOOLS_IMAGE ?= apus:debug
+else ifeq ($(CONFIGURATION),release)
+CLUSTER_IMAGE = image-tools
+else
+$(error CONFIGURATION must be debug or release)
+endif
 CHAOS_PROGRAMS = example-node mock-services apus apus-load apus-probe
 chaos_mix = mix --seconds $$(( $(MINUTES) * 60 )) $(if $(FAULTS),--faults "$(FAULTS)")
 chaos_scale = scale
@@ -62,16 +86,24 @@ chaos = $(if $(chaos_$(SCENARIO)),,$(error SCENARIO must be mix or scale)) \
 
 # Package.swift declares the targets of the system tier only if this variable is 1.
 build test-system test-product test-upgrade test-inspector test-model reference: export APUS_SYSTEM_TESTS = 1
-build-quick test test-fast: export APUS_SYSTEM_TESTS = 0
-test test-fast: export APUS_SILENT_SECONDS_MAX ?= 300
+build-demo build-quick: export APUS_SYSTEM_TESTS = $(if $(wildcard $(BOTH_TIERS)),1,0)
 
 ##@ Get started
-.PHONY: run new deps help
+.PHONY: run run-single run-cluster build-demo new deps help
 
-run: deps ## Run the demo: kill a busy node and verify that no data is lost
-	@echo "Building the demo. The first build takes about 6 minutes on two cores."
-	@$(BUILD) --product demo
+run: build-demo ## Run the demo: kill one of three busy nodes and verify that no data is lost
 	@$(TEST_FOLDER)/debug/demo
+
+run-single: build-demo ## Run the demo with a single node, which restarts after the kill
+	@$(TEST_FOLDER)/debug/demo single
+
+run-cluster: build-demo ## Run three nodes without Docker until Ctrl-C (option: PORT=7421)
+	@exec $(TEST_FOLDER)/debug/demo cluster $(PORT)
+
+build-demo: deps
+	@echo "Building the demo."
+	@test -e $(TEST_FOLDER)/debug/demo || $(call build_time,make run)
+	@$(BUILD) --product demo
 
 # Unlike Bash, zsh and dash do not expand the tilde in NAME=~/shop.
 new: deps ## Create the project NAME=shop beside this clone (options: APUS=URL, BRANCH)
@@ -101,16 +133,20 @@ help: ## List the goals
 
 build: deps ## Build all libraries, programs and tests of both tiers
 	@echo "Building all libraries, programs and tests."
+	@mkdir -p $(TEST_FOLDER) && touch $(BOTH_TIERS)
 	@$(BUILD) --build-tests
 	@$(SHOW_WARNINGS)
 
 build-quick: deps
-	@echo "Building the libraries, the examples and the quick tier of tests."
-	@$(BUILD) --build-tests
+	@echo "Building the tests."
+	@test -e $(TEST_FOLDER)/debug/apusPackageTests.xctest || $(call build_time,make test)
+	@$(BUILD) --product apusPackageTests
 	@$(SHOW_WARNINGS)
+	@# SwiftPM builds only one of a target's products for the tests that depend on it.
+	@$(BUILD) --product example-node > /dev/null
 
 test: build-quick ## Run the quick tier: all modules, a short simulation and one cluster (FILTER=PATTERN)
-	@$(TEST_QUIETLY) $(filter_option)
+	@$(TEST_QUICK_TIER) $(filter_option)
 
 test-system: build ## Run the system tier: processes, long simulations, clients and the manual (FILTER=PATTERN)
 	@./Scripts/install-missing binutils curl nginx-light python3 python3-venv
@@ -121,7 +157,7 @@ else
 endif
 
 test-fast: build-quick ## Run only the test suites without I/O
-	@$(TEST_QUIETLY) --filter '$(FAST_TESTS)'
+	@$(TEST_QUICK_TIER) --filter '$(FAST_TESTS)'
 
 lint: ## Check the Swift, Python and shell sources without changing files
 	@./Scripts/install-missing dash python3 python3-venv shellcheck
@@ -218,8 +254,10 @@ chaos-local: deps ## Run the chaos test in network namespaces instead of Docker 
 	@$(call build_release,$(CHAOS_PROGRAMS))
 	@$(if $(PROGRAMS),export APUS_BIN="$(RELEASE)";) $(call chaos,processes)
 
-check-apple: build-quick ## Compile the C code and type-check the Swift code for macOS and iOS
+check-apple: deps ## Compile the C code and type-check the Swift code for macOS and iOS
 	@./Scripts/install-missing libsqlite3-dev pkg-config python3-venv
+	@# The programs of the system tier need Linux.
+	@APUS_SYSTEM_TESTS=0 $(BUILD) --build-tests
 	@./Scripts/check-apple $(TEST_FOLDER)/debug
 
 check-arm64: deps ## Cross-compile the C code and the demo for arm64 Linux, and run them under qemu
@@ -236,7 +274,7 @@ bench: deps ## Run the speed and memory benchmarks (option: SECTIONS)
 	@$(call build_release,bench)
 	cd Benchmarks && "$(RELEASE)/bench" $(SECTIONS)
 
-bench-check: deps ## Check the instructions, allocations and retains of a release build against their limits
+bench-check: deps ## Check the instructions and allocations of a release build against their limits
 	@$(call build_release,count-steps)
 	./Scripts/count-instructions --release "$(RELEASE)"
 
@@ -251,7 +289,7 @@ bench-peers: deps ## Compare durable steps with DBOS and Temporal (needs tempora
 	Benchmarks/peers/compare "$(RELEASE)"
 
 ##@ Documentation
-.PHONY: docs reference guide
+.PHONY: docs reference recording guide
 
 docs: deps ## Build the API reference in .build/docs
 	@mkdir -p .build
@@ -262,12 +300,16 @@ docs: deps ## Build the API reference in .build/docs
 reference: build ## Regenerate the CLI, configuration, limits and metrics pages in docs/reference
 	APUS_UPDATE_REFERENCE="$(CURDIR)/docs/reference" $(TEST) --filter '^ProjectTests\.\w+PageTests'
 
+recording: build-demo ## Record the demo for the README in docs/demo.svg
+	@./Scripts/install-missing python3
+	./Scripts/record-demo $(TEST_FOLDER)/debug/demo docs/demo.svg
+
 guide: deps ## Build, test and run a new project and the tutorial outside this repository
 	@./Scripts/install-missing curl
 	@./Scripts/try-guide
 
 ##@ Containers
-.PHONY: image image-tools image-chaos cluster-up cluster-backup cluster-down deploy-check
+.PHONY: image image-tools image-chaos image-debug cluster-up cluster-backup cluster-down deploy-check
 
 image: ## Build the container image apus:local (without a registry, run deploy/base-images first)
 	deploy/build-image runtime
@@ -278,14 +320,21 @@ image-tools: image ## Build apus:tools, which adds the mock services and apus-lo
 image-chaos: image-tools
 	deploy/build-image chaos
 
-cluster-up: image-tools ## Start a cluster in containers: three nodes, or LAYOUT=zones with five in three zones
+image-debug:
+	@echo "Building apus:debug. Its programs are not optimized, so do not use it for production or benchmarks."
+	@$(call build_time,make cluster-up CONFIGURATION=debug)
+	deploy/build-image debug
+
+cluster-up: $(CLUSTER_IMAGE) ## Start three nodes in containers (LAYOUT=zones: five; CONFIGURATION=debug: builds faster)
 	@deploy/operator-token .cluster
 	$(COMPOSE) -p $(APUS_PROJECT) -f $(COMPOSE_FILE) up -d
 	@deploy/wait-for-cluster $(COMPOSE_FILE)
 
 cluster-backup: ## Back up the cluster now and every hour to the folder BACKUPS=backups
 	@mkdir -p "$(BACKUPS)"
-	APUS_BACKUPS="$$(cd "$(BACKUPS)" && pwd)" APUS_BACKUP_USER=$$(id -u):$$(id -g) \
+	@# Use the nodes' image, which is the only one that is certain to exist.
+	APUS_IMAGE=$${APUS_IMAGE:-$$(docker inspect -f '{{.Config.Image}}' $${APUS_NAME:-apus}-node1 2> /dev/null)} \
+		APUS_BACKUPS="$$(cd "$(BACKUPS)" && pwd)" APUS_BACKUP_USER=$$(id -u):$$(id -g) \
 		$(COMPOSE) -p $(APUS_PROJECT) -f $(COMPOSE_FILE) -f deploy/docker-compose.backup.yml up -d backup
 
 cluster-down: ## Stop the cluster and its backups (VOLUMES=delete also deletes the data)

@@ -3,6 +3,8 @@ import PackageDescription
 
 /// Adds the tests of `make test-system`, their fixtures and the benchmarks.
 let includesSystemTier: Bool = Context.environment["APUS_SYSTEM_TESTS"] == "1"
+/// Makes the first debug build slower, and the build after an edit to Apus faster.
+let buildsIncrementally: Bool = Context.environment["APUS_INCREMENTAL"] == "1"
 
 let settings: [SwiftSetting] = [
     .enableUpcomingFeature("ExistentialAny"), .enableUpcomingFeature("MemberImportVisibility"),
@@ -18,6 +20,15 @@ let engine: [SwiftSetting] = settings + [.unsafeFlags(["-enforce-exclusivity=unc
 let inlinable: [SwiftSetting] = engine + [.unsafeFlags(["-enable-cmo-everything"], release)]
 /// For test support only. The trap tests need debug information.
 let optimized: [SwiftSetting] = settings + [.unsafeFlags(["-O", "-Xfrontend", "-g"])]
+/// Compiles a debug module in one job, which checks each declaration once instead of once for each batch of
+/// files and once more for the module's interface. It does not optimize. Indexing fails without threads.
+let wholeModule: SwiftSetting = .unsafeFlags(
+    [
+        "-whole-module-optimization", "-no-emit-module-separately-wmo", "-disable-batch-mode",
+        "-num-threads", "4", "-Xfrontend", "-disable-llvm-verify",
+    ], .when(platforms: [.linux], configuration: .debug))
+/// Compiles the tests in `#if SYSTEM_TIER`, which the quick tier does not run.
+let tiered: [SwiftSetting] = includesSystemTier ? settings + [.define("SYSTEM_TIER")] : settings
 
 let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
 let deque: Target.Dependency = .product(name: "DequeModule", package: "swift-collections")
@@ -88,7 +99,7 @@ func tests(_ name: String, in subject: String, _ dependencies: [Target.Dependenc
     let testedModule: [Target.Dependency] = subject == "System" ? [] : [.target(name: name)]
     return .testTarget(
         name: "\(name)Tests", dependencies: testedModule + dependencies + ["TestTiers"],
-        path: "Tests/\(subject)/\(name)Tests", swiftSettings: settings)
+        path: "Tests/\(subject)/\(name)Tests", swiftSettings: tiered)
 }
 
 let package = Package(
@@ -316,8 +327,8 @@ let package = Package(
         .executableTarget(
             name: "ApusDemo",
             dependencies: [
-                "Apus", "ApusBase", "ApusGateway", "ApusServer", "ApusTransport",
-                "OutsideWorldServer", logging, nioHTTP1,
+                "Apus", "ApusBase", "ApusClusterCore", "ApusGateway", "ApusProtocol", "ApusServer",
+                "ApusTransport", "OutsideWorldServer", logging, nioHTTP1,
             ], path: "Examples/Demo", swiftSettings: settings),
         .target(
             name: "OutsideWorldServer", dependencies: ["ApusBase", nioCore, nioHTTP1, nioPosix],
@@ -331,7 +342,7 @@ let package = Package(
             swiftSettings: settings),
         .testTarget(
             name: "TestTiers", dependencies: ["CTestParallelism"], path: "Tests/Support/TestTiers",
-            swiftSettings: settings),
+            swiftSettings: tiered),
         support("FaultyDisk", ["ApusStorage", "CFaultyDisk"]),
         support("RogueActors", ["Apus"], optimized),
         support(
@@ -425,9 +436,16 @@ if includesSystemTier {
         released("FourthReleasedProgram", "63f6237f", ["ApusAgents", "ApusHTTP"]),
         released("FifthReleasedProgram", "ba50a294", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
         released("SixthReleasedProgram", "159cfec6", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
-        released("SeventhReleasedProgram", "3a5252ae", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
+        released(
+            "SeventhReleasedProgram", "3a5252ae", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
     ]
     #endif
+}
+
+if !buildsIncrementally {
+    for target in package.targets where target.type != .system {
+        target.swiftSettings = (target.swiftSettings ?? []) + [wholeModule]
+    }
 }
 
 // Only `make docs` needs the plugin, so packages that depend on Apus do not fetch it.

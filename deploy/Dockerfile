@@ -1,17 +1,18 @@
-# Builds three images:
+# Builds four images:
 #
 #   runtime   the example node and the `apus` command (the default target)
 #   tools     adds the mock services and the verifying load
 #   chaos     adds a library that injects disk and clock faults
+#   debug     the node, `apus` and the mock services without optimization, for a first trial
 #
 #   docker build -f deploy/Dockerfile -t apus .
 #
 # To package your own program, start from the Dockerfile that `apus new` creates.
 # If no registry is reachable, create the two base images with deploy/base-images.
 
-FROM swift:6.3-bookworm AS build
+FROM swift:6.3-bookworm AS source
 WORKDIR /apus
-COPY Scripts/install-missing Scripts/build-quietly Scripts/build-release Scripts/
+COPY Scripts/install-missing Scripts/build-quietly Scripts/build-release Scripts/debug-flags Scripts/
 RUN Scripts/install-missing libsqlite3-dev libuv1-dev libssl-dev zlib1g-dev
 COPY Package.swift ./
 COPY Sources Sources
@@ -23,7 +24,18 @@ COPY inspector inspector
 COPY Examples Examples
 COPY Template Template
 COPY Benchmarks/Sources Benchmarks/Sources
-# The cache keeps compiled modules between builds. It requires BuildKit.
+
+# The caches keep compiled modules between builds. They require BuildKit.
+FROM source AS build-debug
+RUN --mount=type=cache,target=/apus/.build-debug,sharing=locked \
+    for product in example-node apus mock-services; do \
+        Scripts/build-quietly .build-debug/build.log env SWIFT_DETERMINISTIC_HASHING=1 swift build \
+            --scratch-path .build-debug $(Scripts/debug-flags) --disable-index-store --static-swift-stdlib \
+            --product $product \
+        && install -D -t /out .build-debug/debug/$product || exit; \
+    done
+
+FROM source AS build
 RUN --mount=type=cache,target=/apus/.build-dist,sharing=locked \
     Scripts/build-release example-node apus \
     && install -D -t /out .build-dist/release/example-node .build-dist/release/apus
@@ -43,7 +55,7 @@ RUN cd /tools && strip apus-load apus-probe mock-services
 COPY deploy/chaos/faults.c deploy/chaos/faults.c
 RUN cc -std=c11 -O2 -Wall -Wextra -Werror -shared -fPIC -o /libchaos.so deploy/chaos/faults.c
 
-FROM debian:bookworm-slim AS runtime
+FROM debian:bookworm-slim AS base
 COPY Scripts/install-missing /usr/local/sbin/install-missing
 # The link `announced` keeps commands working that were written for earlier images.
 RUN install-missing ca-certificates libsqlite3-0 libssl3 libuv1 tzdata \
@@ -52,7 +64,6 @@ RUN install-missing ca-certificates libsqlite3-0 libssl3 libuv1 tzdata \
     && useradd --system --uid 7420 --gid apus --home-dir /var/lib/apus --shell /usr/sbin/nologin apus \
     && install -d -o apus -g apus -m 0750 /var/lib/apus \
     && ln -s example-node /usr/local/bin/announced
-COPY --from=build /out/ /usr/local/bin/
 COPY deploy/cluster-init /usr/local/bin/cluster-init
 USER apus
 ENV APUS_DATA=/var/lib/apus APUS_LISTEN=0.0.0.0:7420
@@ -63,6 +74,12 @@ HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \
     CMD ["apus", "status", "--node", "http://127.0.0.1:7420"]
 STOPSIGNAL SIGTERM
 CMD ["example-node", "serve"]
+
+FROM base AS debug
+COPY --from=build-debug /out/ /usr/local/bin/
+
+FROM base AS runtime
+COPY --from=build /out/ /usr/local/bin/
 
 FROM runtime AS tools
 USER root

@@ -1,5 +1,6 @@
 # These flags shorten the build by omitting debug information and part of the index. Changing them rebuilds everything.
-FLAGS = -debug-info-format none -Xswiftc -index-ignore-system-modules \
+# Without a fixed choice of colors, `make run` and `make dev` would each compile Apus.
+FLAGS = --no-color-diagnostics -debug-info-format none -Xswiftc -index-ignore-system-modules \
 	$(if $(and $(filter Linux,$(shell uname)),$(shell command -v ld.lld 2> /dev/null)),-Xswiftc -use-ld=lld) \
 	-Xswiftc -driver-batch-size-limit -Xswiftc 100
 
