@@ -12,6 +12,7 @@ from types import MappingProxyType
 from typing import Annotated, Any, Literal, Self
 
 import pydantic
+import pydantic_core
 import pytest
 
 import apus
@@ -216,3 +217,36 @@ def test_a_model_can_contain_a_dataclass_that_names_a_local_type() -> None:
         line: Line
 
     assert decode({"line": {"part": {"count": 1}}}, Order).line.part.count == 1
+
+
+def test_an_overridden_model_dump_can_call_model_dump_json() -> None:
+    class File(pydantic.BaseModel):
+        at: datetime
+        data: bytes
+        note: str | None = None
+
+        def model_dump(self, **options: Any) -> Any:
+            return json.loads(self.model_dump_json(exclude_none=True))
+
+    file = File(at=datetime(2026, 7, 1, tzinfo=UTC), data=CONTENT)
+    assert encode(file) == b'{"at":"2026-07-01T00:00:00Z","data":"+/8AAQ=="}'
+    assert decode_checkpoint(parse(encode_checkpoint(file)), File) == file
+
+
+@pytest.mark.parametrize(
+    "dump",
+    [
+        lambda model: json.loads(model.model_copy(deep=True).model_dump_json()),
+        lambda model: pydantic.TypeAdapter(type(model)).dump_python(model, mode="json"),
+        lambda model: json.loads(pydantic_core.to_json(model)),
+        pydantic_core.to_jsonable_python,
+        lambda model: pydantic_core.to_jsonable_python(vars(model)),
+    ],
+)
+def test_the_override_of_a_model_with_plain_fields_can_use_any_serializer(dump: Any) -> None:
+    class Overridden(model_of(int)):
+        def model_dump(self, **options: Any) -> Any:
+            return dump(self)
+
+    model = Overridden(item=7)
+    assert json.loads(encode(model)) == model.model_dump()

@@ -14,6 +14,7 @@ Node: TypeAlias = dict[str, Any]
 # Some `bytes` nodes of a model's schema, by their `id`.
 Leaves: TypeAlias = frozenset[int]
 NO_LEAVES: Leaves = frozenset()
+WRITTEN_ALIAS: str = "serialization_alias"
 
 _FIELDS: tuple[str, ...] = ("fields", "computed_fields", "arguments_schema")
 _ITEMS: tuple[str, ...] = ("items_schema", "values_schema")
@@ -100,27 +101,32 @@ class ModelSchema:
         # A model that names a later class has unresolved fields until it is rebuilt.
         if hasattr(target, "model_rebuild"):
             target.model_rebuild(raise_errors=False)
-        self._root: Node = dict(TypeAdapter(target).core_schema)
-        self._definitions: dict[str, Node] = {each["ref"]: each for each in self._root.get("definitions", ())}
+        self.root: Node = dict(TypeAdapter(target).core_schema)
+        self._definitions: dict[str, Node] = {each["ref"]: each for each in self.root.get("definitions", ())}
         self._target: Any = target
         self._shares_nodes: bool = shares_nodes
         if not shares_nodes:
-            self._root = self._inlined(self._root, frozenset())
-        top = self._root
+            self.root = self._inlined(self.root, frozenset())
+        top = self.root
         while "config" not in top and (inner := top.get("schema") or self._referent(top)):
             top = inner
         self._scope: Scope = Scope(top.get("config", {}), target.__name__, is_checkpoint)
         self._classes: set[Any] = set()
+        self.has_unions: bool = False
         # The names of the dataclass fields that have `metadata={"json": ...}`, by the `id` of their node.
         self._json_names: dict[int, str] = {}
+        # The names of the fields that validation accepts without their alias, by the `id` of their node.
+        self.plain_names: dict[int, str] = {}
+        # Those of these fields whose alias it does not accept.
+        self.ignored_aliases: set[int] = set()
         # The `bytes` nodes that lack a configured encoding in some direction, by their `id`.
         self.plain_bytes: dict[int, Scope] = {}
         # The encoding of each `bytes` node that no validator decodes.
         self.read_encodings: dict[int, str | None] = {}
         # The validators of bytes that may or may not decode: they need a whole model, or reject the sample.
         self.unknown_validators: set[int] = set()
-        self._rewritten(self._root, self._scope, self._record)
-        for only_written in self.read_encodings.keys() - bytes_leaves(self._root):
+        self._rewritten(self.root, self._scope, self._record)
+        for only_written in self.read_encodings.keys() - bytes_leaves(self.root):
             del self.read_encodings[only_written]
         # All rows of a list have the same Swift type.
         self.for_swift: Callable[[Schema, str], tuple[ModelSchema, Leaves]]
@@ -146,6 +152,13 @@ class ModelSchema:
                 self.plain_bytes[id(original)] = scope
         if node.get("type") in ("function-after", "function-wrap") and "val_json_bytes" not in scope.config:
             self._record_validator(original, scope)
+        self.has_unions |= "choices" in node
+        ignores_aliases = scope.config.get("validate_by_alias") is False
+        if ignores_aliases or scope.config.get("validate_by_name") or scope.config.get("populate_by_name"):
+            for index, field in children(original, "fields"):
+                self.plain_names[id(field)] = field_name(field, index)
+                if ignores_aliases:
+                    self.ignored_aliases.add(id(field))
         if is_model(node.get("cls")):
             self._classes.add(node["cls"])
         if node.get("type") == "dataclass":
@@ -169,8 +182,8 @@ class ModelSchema:
 
     def build(self, builder: Callable[[Any, Any], Any], change: Change) -> Any:
         """Builds a serializer or a validator from a changed copy. Returns `None` if nothing has changed."""
-        schema = self._rewritten(self._root, self._scope, change)
-        if schema == self._root:
+        schema = self._rewritten(self.root, self._scope, change)
+        if schema == self.root:
             return None
         # For a complete class, Pydantic would ignore the copy and reuse the class's own objects.
         with _building:
@@ -188,7 +201,7 @@ class ModelSchema:
         node = self._named(original)
         for key in _CHILDREN:
             for index, child in children(original, key):
-                inner = scope.of_field(_name(child, index)) if key in _FIELDS else scope
+                inner = scope.of_field(field_name(child, index)) if key in _FIELDS else scope
                 node[key] = _replacing(node[key], index, self._rewritten(child, inner, change))
         if "serialization" in node:
             serializer = node["serialization"] = dict(node["serialization"])
@@ -206,9 +219,18 @@ class ModelSchema:
     def _referent(self, node: Node) -> Node | None:
         return self._definitions.get(node.get("schema_ref", ""))
 
-    def walk(self, start: Place, alias: str, root: Node | None = None) -> Iterator[tuple[Node, Place]]:
-        """Pairs each node with the positions that it may describe. `alias` selects the names of fields."""
-        pending = [(root or self._root, start)]
+    def walk(
+        self,
+        start: Place,
+        alias: str,
+        root: Node | None = None,
+        choose: Callable[[Node, Place], list[Node]] | None = None,
+    ) -> Iterator[tuple[Node, Place]]:
+        """Pairs each node with the positions that it may describe. `alias` selects the names of fields.
+
+        `choose` returns the alternatives to visit. By default, the walk visits all members of a union.
+        """
+        pending = [(root or self.root, start)]
         visited: set[Hashable] = set()
         while pending:
             node, place = pending.pop()
@@ -216,7 +238,8 @@ class ModelSchema:
                 continue
             visited.add((id(node), place.identity))
             yield node, place
-            pending += [(child, place) for child in self.alternatives(node)]
+            alternatives = choose(node, place) if choose else self.alternatives(node)
+            pending += [(child, place) for child in alternatives]
             for key in _ITEMS:
                 for index, child in children(node, key):
                     is_repeated = index is None or "variadic_item_index" in node
@@ -234,21 +257,20 @@ class ModelSchema:
         referent = self._referent(node)
         return [referent] if referent else [child for key in _INNER for _, child in children(node, key)]
 
+    def is_optional(self, node: Node) -> bool:
+        return node["type"] in ("nullable", "none") or any(map(self.is_optional, self.alternatives(node)))
+
     def fields(self, node: Node, alias: str) -> Iterator[tuple[Node, list[list[Any]]]]:
         """Yields each field of an object or a named tuple, with the paths at which JSON can have it."""
         for key in _FIELDS:
             for index, field in children(node, key):
-                match self._named(field).get(alias) or field.get("alias") or _name(field, index):
+                match self._named(field).get(alias) or field.get("alias") or field_name(field, index):
                     case _ if index is None:
                         yield field, [[]]
                     case _ if node["type"] in ("named-tuple", "arguments"):
                         yield field, [[index]]
-                    case str(name):
-                        yield field, [[name]]
-                    case [list(), *_] as paths:
-                        yield field, list(paths)
-                    case path:
-                        yield field, [path]
+                    case declared:
+                        yield field, alias_paths(declared)
 
     def _for_swift(self, swift: Schema, alias: str) -> tuple["ModelSchema", Leaves]:
         """Returns a schema and its `bytes` nodes that are a `String` in Swift, and warns about each."""
@@ -311,5 +333,21 @@ def _replacing(container: Any, index: Any, child: Node) -> Any:
     return copy
 
 
-def _name(field: Node, index: object) -> str:
+def field_name(field: Node, index: object) -> str:
     return str(field.get("name") or field.get("property_name") or index)
+
+
+def alias_paths(alias: str | list[Any]) -> list[list[Any]]:
+    """An alias is a name, a path, or a list of paths."""
+    if isinstance(alias, str):
+        return [[alias]]
+    return list(alias) if isinstance(alias[0], list) else [alias]
+
+
+def is_required(field: Node) -> bool:
+    is_member = field.get("type") in ("model-field", "dataclass-field", "typed-dict-field")
+    return is_member and field.get("required", True) and field["schema"]["type"] != "default"
+
+
+def has_fields(node: Node) -> bool:
+    return node.get("type") in ("model-fields", "dataclass-args", "typed-dict")

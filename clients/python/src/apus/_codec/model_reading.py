@@ -4,11 +4,13 @@ import copy
 import json
 import warnings
 from collections.abc import Callable, Hashable
+from contextlib import suppress
 from contextvars import ContextVar
 from functools import lru_cache, partial
 from typing import Any
 
-from .core_schemas import Leaves, ModelSchema, Node, Scope, children
+from .core_schemas import Leaves, ModelSchema, Node, Scope, children, is_required
+from .fit import ModelFit
 from .model_bytes import DECODERS, bytes_in
 from .scalars import ExactNumber, RemoteDate, disguised_values, parse, remote_date
 
@@ -29,7 +31,7 @@ _ARRAY_READERS: tuple[str, ...] = (
 _dumps: Callable[[Any], str] = json.JSONEncoder(check_circular=False).encode
 
 
-class _Slot:
+class Slot:
     """A replaceable part of a JSON value. All missing parts are identical, which ends a recursive walk."""
 
     def __init__(self, container: Any = None, key: str | int = 0) -> None:
@@ -41,14 +43,18 @@ class _Slot:
     def value(self) -> Any:
         return None if self._container is None else self._container[self._key]
 
+    @property
+    def exists(self) -> bool:
+        return self._container is not None
+
     def replace(self, value: object) -> None:
         self._container[self._key] = value
 
-    def member(self, name: str | int) -> "_Slot":
-        return _Slot(self.value, name) if name in self._keys() else _Slot()
+    def member(self, name: str | int) -> "Slot":
+        return Slot(self.value, name) if name in self._keys() else Slot()
 
-    def members(self) -> list["_Slot"]:
-        return [_Slot(self.value, key) for key in self._keys()]
+    def members(self) -> list["Slot"]:
+        return [Slot(self.value, key) for key in self._keys()]
 
     def _keys(self) -> Any:
         if isinstance(self.value, list):
@@ -58,6 +64,9 @@ class _Slot:
 
 class ModelReader:
     """Converts JSON values to one model type. The `bytes` in `texts` are UTF-8."""
+
+    # Selects the names that the fields have in the JSON.
+    _alias: str = ALIAS
 
     def __init__(self, schema: ModelSchema, target: Any, texts: Leaves) -> None:
         self._schema: ModelSchema = schema
@@ -75,35 +84,56 @@ class ModelReader:
             completed = self._edited(value, partial(self._complete, set()))
             if completed == value and not _has_extreme(value):
                 raise
+        if self._schema.has_unions:
+            # A member that is added for one type of a union would make that type look like the best match.
+            selected = self._edited(value, partial(self._complete, set()), is_selective=True)
+            if selected != completed:
+                with suppress(ValueError):
+                    return self._validate(selected, is_extreme=_has_extreme(selected))
         return self._validate(completed, is_extreme=_has_extreme(completed))
 
     def _validate(self, value: Any, *, is_extreme: bool) -> Any:
         return self._validator(is_extreme)(_dumps(self._edited(value, _keep_digits) if is_extreme else value))
 
-    def _edited(self, value: Any, edit: Callable[[Node, _Slot], None], root: Node | None = None) -> Any:
-        """Returns a copy of a JSON value, after `edit` has visited each part with its schema."""
-        whole = _Slot([copy.deepcopy(value)])
-        for node, slot in self._schema.walk(whole, ALIAS, root):
+    def _edited(
+        self,
+        value: Any,
+        edit: Callable[[Node, Slot], None],
+        root: Node | None = None,
+        *,
+        is_selective: bool = False,
+    ) -> Any:
+        """Returns a copy of a JSON value, after `edit` has visited each part with its schema.
+
+        With `is_selective`, it visits only the type of a union whose fields fit best.
+        """
+        whole = Slot([copy.deepcopy(value)])
+        fit = ModelFit(self._schema, self._alias)
+
+        def choose(node: Node, slot: Slot) -> list[Node]:
+            return fit.best_alternatives(slot.value, node)
+
+        for node, slot in self._schema.walk(whole, self._alias, root, choose if is_selective else None):
             edit(node, slot)
         return whole.value
 
-    def _complete(self, arrays: set[Hashable], node: Node, slot: _Slot) -> None:
+    def _complete(self, arrays: set[Hashable], node: Node, slot: Slot) -> None:
         """Adds the members that Swift omits for nil, and turns alternating keys and values into an object.
 
         `arrays` collects the slots for which a member of a union accepts an array.
         """
         value = slot.value
         if node.get("type") in ("union", "tagged-union"):
-            parts = self._schema.walk(slot, ALIAS, node)
+            parts = self._schema.walk(slot, self._alias, node)
             arrays.update(part.identity for each, part in parts if each.get("type") in _ARRAY_READERS)
         if isinstance(value, dict):
             missing = {
                 paths[0][0]: field
-                for field, paths in self._schema.fields(node, ALIAS)
-                if _is_required(field) and not any(path[0] in value for path in paths)
+                for field, paths in self._schema.fields(node, self._alias)
+                if is_required(field) and not any(path[0] in value for path in paths)
             }
             # If another member is missing too, the value may belong to another type of a union.
-            if all(map(self._is_optional, missing.values())):
+            if all(map(self._schema.is_optional, missing.values())):
                 value.update(dict.fromkeys(missing))
         elif isinstance(value, list) and "keys_schema" in node:
             prefers_array = slot.identity in arrays or not reads_text_pairs.get()
@@ -111,11 +141,6 @@ class ModelReader:
                 return
             if len(value) % 2 == 0 and not any(isinstance(key, dict | list) for key in value[::2]):
                 slot.replace(dict(zip(value[::2], value[1::2], strict=True)))
-
-    def _is_optional(self, node: Node) -> bool:
-        return node["type"] in ("nullable", "none") or any(
-            map(self._is_optional, self._schema.alternatives(node))
-        )
 
     def _validator(self, reads_remote_dates: bool) -> Callable[[str], Any]:
         if reads_remote_dates not in self._validators:
@@ -132,7 +157,7 @@ class ModelReader:
     def _adapted(self, reads_remote_dates: bool, node: Node, scope: Scope, original: Node) -> Node:
         match node.get("type"):
             case "bytes" if id(original) in self._encodings:
-                return _validating("before", lambda value: self._decoded(id(original), value)) | {
+                return validating("before", lambda value: self._decoded(id(original), value)) | {
                     "schema": node
                 }
             case "function-after" if self._encodings and id(original) in self._schema.unknown_validators:
@@ -151,15 +176,15 @@ class ModelReader:
                 kept = [index for index, choice in members if id(choice) not in self._encodings]
                 return node | {"choices": [node["choices"][index] for index in kept]}
             case "datetime" if reads_remote_dates:
-                choices = [_validating("plain", _remote_date), node]
+                choices = [validating("plain", _remote_date), node]
                 return {"type": "union", "choices": choices}
             case "model" if node.get("custom_init") and self._encodings:
                 # A user's `__init__` calls the validator of its own class.
                 decode = partial(self._edited, edit=self._decode, root=original)
-                return _validating("before", decode) | {"schema": node}
+                return validating("before", decode) | {"schema": node}
         return node
 
-    def _decode(self, node: Node, slot: _Slot) -> None:
+    def _decode(self, node: Node, slot: Slot) -> None:
         if id(node) in self._encodings and slot.value is not None:
             slot.replace(self._decoded(id(node), slot.value))
 
@@ -170,13 +195,8 @@ class ModelReader:
 reader_of: Callable[[ModelSchema, Any, Leaves], ModelReader] = lru_cache(maxsize=1024)(ModelReader)
 
 
-def _validating(mode: str, function: Callable[[Any], Any]) -> Node:
+def validating(mode: str, function: Callable[[Any], Any]) -> Node:
     return {"type": f"function-{mode}", "function": {"type": "no-info", "function": function}}
-
-
-def _is_required(field: Node) -> bool:
-    is_member = field.get("type") in ("model-field", "dataclass-field", "typed-dict-field")
-    return is_member and field.get("required", True) and field["schema"]["type"] != "default"
 
 
 def _has_extreme(value: object) -> bool:
@@ -185,7 +205,7 @@ def _has_extreme(value: object) -> bool:
     return isinstance(value, ExactNumber) or remote_date(value) is not None
 
 
-def _keep_digits(node: Node, slot: _Slot) -> None:
+def _keep_digits(node: Node, slot: Slot) -> None:
     """Passes long decimals and remote dates as text, because Pydantic parses numbers as `float`."""
     if node.get("type") == "decimal" and isinstance(slot.value, ExactNumber):
         slot.replace(slot.value.digits)

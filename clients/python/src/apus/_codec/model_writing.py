@@ -2,6 +2,7 @@
 
 import copy
 import dataclasses
+import json
 import math
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Set, ValuesView
@@ -17,6 +18,8 @@ from .hints import dataclass_members
 from .model_bytes import ENCODERS, bytes_in
 from .replay import Replay
 from .scalars import (
+    NUMBER_PREFIX,
+    REJECTION_PREFIX,
     USUAL_OFFSETS,
     ExactNumber,
     RemoteDate,
@@ -73,16 +76,23 @@ def dumper(schema: ModelSchema, model_type: Any, texts: Leaves) -> Function:
     )
     if getattr(model_type, "model_dump", None) in (None, BaseModel.model_dump):
         return lambda model: serializer.to_python(model, mode="json", by_alias=True)
+    if serializer is model_type.__pydantic_serializer__:
+        return lambda model: copy.copy(model).model_dump(mode="json", by_alias=True)
 
-    def to_python(twin: Any, **options: Any) -> Any:
+    def original(twin: Any) -> Any:
         model = copy.copy(twin)
         del vars(model)["__pydantic_serializer__"]
-        return serializer.to_python(model, **options)
+        return model
+
+    stand_in = SimpleNamespace(
+        to_python=lambda twin, **options: serializer.to_python(original(twin), **options),
+        to_json=lambda twin, **options: serializer.to_json(original(twin), **options),
+    )
 
     def call_override(model: Any) -> Any:
         # The user's `model_dump` runs on a copy, on which the inherited method finds the adapted serializer.
         twin = copy.copy(model)
-        vars(twin)["__pydantic_serializer__"] = SimpleNamespace(to_python=to_python)
+        vars(twin)["__pydantic_serializer__"] = stand_in
         return twin.model_dump(mode="json", by_alias=True)
 
     return call_override
@@ -151,6 +161,8 @@ class _Leaf:
                 serializer = _plain(partial(self.constant, _constants(node)))
             case "datetime" if has_iso_dates and node.get("tz_constraint") != "naive":
                 serializer = _plain(self.date)
+            case "json" if self.scope.is_checkpoint:
+                serializer = {"type": "function-wrap", "function": _quoted_if_text, "info_arg": True}
             case "set" | "frozenset" | "generator":
                 items = {
                     "type": "list",
@@ -272,6 +284,13 @@ class _Leaf:
             findings.text_key_fields.add(self.scope.name)
             return key
         return key if isinstance(key, str | tuple) else self.untyped(key)
+
+
+def _quoted_if_text(value: object, handler: Function, info: Any) -> object:
+    """The reader of a `Json` field could not otherwise distinguish the string "7" from the JSON of 7."""
+    content = handler(value)
+    is_text = isinstance(content, str) and not content.startswith((NUMBER_PREFIX, REJECTION_PREFIX))
+    return json.dumps(content, ensure_ascii=False) if is_text and not info.round_trip else content
 
 
 def _constants(node: Node) -> list[Any]:

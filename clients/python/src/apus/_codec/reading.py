@@ -3,18 +3,20 @@
 import dataclasses
 import json
 from collections import OrderedDict
-from collections.abc import Iterable
 from contextlib import suppress
 from contextvars import ContextVar
 from enum import Enum
 from typing import Any, Literal
 from uuid import UUID
 
-from .core_schemas import is_model, schema_of
+from .checkpoint_reading import checkpoint_reader_of
+from .core_schemas import WRITTEN_ALIAS, is_model, schema_of
+from .fit import fit_of, is_certain
 from .hints import COLLECTIONS, MAPPINGS, Hint, has_default, json_name, member_types, resolve
 from .model_reading import ALIAS, reader_of, reads_text_pairs
 from .scalars import EXACT_FORM, SCALARS, Pairs, mismatch, parse, read_scalar
 from .schema import UNKNOWN, Schema
+from .writing import encode_checkpoint
 
 is_reading_checkpoint: ContextVar[bool] = ContextVar("is_reading_checkpoint", default=False)
 
@@ -76,6 +78,7 @@ def _read_model(value: Any, target: Any, swift: Schema) -> Any:
             value = value[EXACT_FORM]
         elif hasattr(target, "model_dump"):
             texts = frozenset(schema.plain_bytes)
+        return checkpoint_reader_of(schema, target, texts).read(value)
     return reader_of(schema, target, texts).read(value)
 
 
@@ -93,20 +96,38 @@ def _read_union(value: Any, hint: Hint, place: str, swift: Schema) -> Any:
         token = reads_text_pairs.set(False)
         try:
             with suppress(TypeError):
-                return _read_first(value, alternatives, place, swift)
+                return _read_best(value, alternatives, place, swift)
         finally:
             reads_text_pairs.reset(token)
-    return _read_first(value, alternatives, place, swift)
+    return _read_best(value, alternatives, place, swift)
 
 
-def _read_first(value: Any, alternatives: Iterable[Any], place: str, swift: Schema) -> Any:
+def _read_best(value: Any, alternatives: list[Any], place: str, swift: Schema) -> Any:
     problems: list[str] = []
-    for alternative in alternatives:
+    for index, alternative in enumerate(alternatives):
         try:
-            return read(value, alternative, place, swift)
+            result = read(value, alternative, place, swift)
         except (TypeError, ValueError) as error:
             problems.append(str(error))
+            continue
+        for better in _better_alternatives(value, alternative, alternatives[index + 1 :]):
+            with suppress(TypeError, ValueError):
+                return read(value, better, place, swift)
+        return result
     raise TypeError(", and ".join(problems))
+
+
+def _better_alternatives(value: Any, accepted: Any, others: list[Any]) -> list[Any]:
+    """Returns the types whose fields fit the value better than those of `accepted`, best first."""
+    if not others or not isinstance(value, dict | list):
+        return []
+    alias = WRITTEN_ALIAS if is_reading_checkpoint.get() else ALIAS
+    if is_certain(value, accepted, alias):
+        return []
+    accepted_fit = fit_of(value, accepted, alias)
+    candidates = [(fit_of(value, each, alias), each) for each in others]
+    candidates.sort(key=lambda candidate: (candidate[0].objects == 0, candidate[0].loss))
+    return [each for fit, each in candidates if fit.improves_on(accepted_fit)]
 
 
 def _is_case_of(members: dict[str, Any], hint: Hint) -> bool:
@@ -167,4 +188,21 @@ def _read_dataclass(members: dict[str, Any], hint: Hint, place: str, swift: Sche
         if name not in members and not resolve(types[field.name]).is_optional:
             raise TypeError(f"{place} has no member {name!r}")
         values[field.name] = read(members.get(name), types[field.name], f"{place}.{name}", swift.member(name))
-    return hint.origin(**values)
+    result = hint.origin(**values)
+    if is_reading_checkpoint.get():
+        _restore_assigned_fields(result, members, types, place)
+    return result
+
+
+def _restore_assigned_fields(result: Any, members: dict[str, Any], types: dict[str, Any], place: str) -> None:
+    """Sets each field with `init=False`, unless the initializer has already derived the saved value."""
+    for field in dataclasses.fields(result):
+        name = json_name(field)
+        if field.init or name not in members:
+            continue
+        # Such a field can be a read-only property, or have a type that JSON cannot be converted to.
+        with suppress(AttributeError, TypeError, ValueError):
+            is_set = hasattr(result, field.name)
+            if not is_set or parse(encode_checkpoint(getattr(result, field.name))) != members[name]:
+                saved = read(members[name], types[field.name], f"{place}.{name}")
+                object.__setattr__(result, field.name, saved)

@@ -15,7 +15,7 @@ from functools import lru_cache
 from typing import Any
 from uuid import UUID
 
-from .core_schemas import NO_LEAVES, is_model, schema_of
+from .core_schemas import NO_LEAVES, WRITTEN_ALIAS, is_model, schema_of
 from .hints import dataclass_members
 from .model_bytes import warn_about_text_bytes
 from .model_writing import SECRET_ADVICE, Findings, WrittenBytes, current_findings, dump_model, dumper
@@ -231,7 +231,7 @@ class _Walker:
                     return dump_model(model, declared, frozenset(declared.plain_bytes))
                 self.findings.replay.call_counts = call_counts
                 return {EXACT_FORM: dump_model(model, declared)}
-            declared, texts = declared.for_swift(schema, "serialization_alias")
+            declared, texts = declared.for_swift(schema, WRITTEN_ALIAS)
             self.has_text_bytes |= bool(texts)
             self.findings.is_declared = schema.is_declared
             return dump_model(model, declared, texts)
