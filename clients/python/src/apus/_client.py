@@ -51,7 +51,12 @@ class AsyncClient:
     ) -> None:
         router, token = router_for(nodes, follows_map=routing), token_or_default(token)
         self._session: Session = Session(
-            self._transport(tls_or_default(tls)), router, token, timeout, headers
+            self._transport(tls_or_default(tls)),
+            router,
+            token,
+            timeout,
+            headers,
+            retries_tokens=callable(token),
         )
 
     async def __aenter__(self) -> Self:

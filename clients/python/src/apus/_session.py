@@ -31,6 +31,7 @@ from ._outgoing import Outgoing
 from ._paths import escaped_path, probe_paths
 from ._proxies import Proxies
 from ._routing import PartitionMap, Router
+from ._token_retry import TokenFunctionError, TokenRetry, needs_token
 from ._transport import Transport, UnusableProxyError
 
 Headers: TypeAlias = Mapping[str, str] | Callable[[], Mapping[str, str]]
@@ -127,10 +128,14 @@ class Session:
         token: str | Callable[[], str] | None,
         timeout: float,
         headers: Headers | None = None,
+        *,
+        retries_tokens: bool = False,
     ) -> None:
         self.transport: Transport = transport
         self.router: Router = router
         self._token: str | Callable[[], str] | None = token
+        # False for a fixed token, and for a worker, which has its own rules for rejections.
+        self.retries_tokens: bool = retries_tokens
         self._timeout: float = timeout
         self._extra_headers: Headers = headers or {}
         # For each server, the time that its last error response has named in `Retry-After`.
@@ -166,9 +171,12 @@ class Session:
 
     async def load_types(self, address: Address | None, deadline: float = math.inf) -> None:
         async def download(end: float) -> Any:
-            with suppress(ApusError, httpx.RequestError, _ProxyError):
+            try:
                 url = await self._route(address, end)
                 return (await self._exchange(url, Request("GET", "/api/openapi.json"), end)).document
+            except (ApusError, httpx.RequestError, _ProxyError) as error:
+                if isinstance(error, TokenFunctionError) and not self.types.document:
+                    raise error.cause from None
 
         # Half of the time remains for the request itself.
         await self.types.load(download, (time.monotonic() + deadline) / 2)
@@ -181,7 +189,8 @@ class Session:
             return await self._attempt(url, request, deadline, FIRST_ATTEMPT_SECONDS)
         return None
 
-    async def send(self, request: Request) -> Reply:
+    async def send(self, request: Request, tokens: TokenRetry | None = None) -> Reply:
+        tokens = tokens or TokenRetry(has_token_function=self.retries_tokens)
         started = time.monotonic()
         timeout = self._timeout if request.timeout is None else request.timeout
         attempt_seconds, pause = FIRST_ATTEMPT_SECONDS, 0.025
@@ -207,10 +216,15 @@ class Session:
                 )
                 if not request.is_poll or reply.document.get("status") != "timedOut":
                     return reply
+                tokens.made_progress()
                 await self.avoid_if_cut_off(url)
                 problem: Exception = TimeoutError("timed out")
                 was_sent, attempt_seconds, delay = True, FIRST_ATTEMPT_SECONDS, 0
             except ApusError as error:
+                if needs_token(error):
+                    self.types.request_failed()
+                    await self._pause(tokens.delay_after(error, deadline))
+                    continue
                 problem = error
                 was_sent = True
                 if needs_backoff(error):
@@ -372,8 +386,17 @@ class Session:
             raise httpx.ReadError("the connection closed before the content")
         return b"".join(chunks)
 
+    def _current_token(self) -> str:
+        try:
+            return self._token() if callable(self._token) else self._token or ""
+        except Exception as error:
+            # `send` has its own rules for these errors.
+            if isinstance(error, ApusError | httpx.RequestError):
+                raise
+            raise TokenFunctionError(error) from None
+
     def _headers(self, request: Request, seconds_left: float) -> dict[bytes, bytes]:
-        token = (self._token() if callable(self._token) else self._token or "").strip()
+        token = self._current_token().strip()
         interval = KEEP_ALIVE_MILLISECONDS if self.router.has_choice else SINGLE_NODE_KEEP_ALIVE_MILLISECONDS
         own = {
             "Accept-Encoding": "identity",

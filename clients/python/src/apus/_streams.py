@@ -14,12 +14,14 @@ from ._cursor import Cursor, Opened, TaskReader, ThreadReader
 from ._documents import StreamEvent
 from ._errors import StreamInterruptedError, error_from, needs_backoff, needs_failover, unexpected_response
 from ._session import Request, Session, is_event_stream, longest_silence
+from ._token_retry import TokenRetry, needs_token
 
 Item = TypeVar("Item")
 Value = TypeVar("Value")
 
 # The name with which `server_events` reports a keep-alive comment. No event can have it.
 KEEP_ALIVE: str = "\n"
+RESUME_SECONDS: float = 0.25
 
 
 class AsyncStream(Generic[Item]):
@@ -118,8 +120,13 @@ async def follow(
     """
     request = replace(request, is_stream=True)
     can_resume = True
+    tokens = TokenRetry(has_token_function=session.retries_tokens)
     while True:
-        reply = await session.send(request)
+        reply = await session.send(request, tokens)
+        # An action can itself throw `unauthenticated` each time that its stream is opened again.
+        if request.method == "GET" or not tokens.was_accepted:
+            tokens.made_progress()
+        delay = RESUME_SECONDS
         try:
             yield Opened()
             if not is_event_stream(reply.response):
@@ -132,6 +139,10 @@ async def follow(
                 return
             async with aclosing(server_events(session, reply.response)) as events:
                 async for event in events:
+                    if event.name == "error":
+                        delay = _delay_after(event.data, tokens, can_resume=can_resume)
+                        break
+                    tokens.made_progress()
                     if event.name == KEEP_ALIVE:
                         # A cut-off node ends other streams with an error, but not subscriptions.
                         if allows_gaps and await session.avoid_if_cut_off(reply.url):
@@ -139,9 +150,6 @@ async def follow(
                         continue
                     if event.name == "end":
                         return
-                    if event.name == "error":
-                        _raise_unless_temporary(event.data)
-                        break
                     can_resume = allows_gaps or event.id is not None
                     if event.id is not None:
                         request = replace(request, last_event_id=event.id, idempotency_key=None)
@@ -155,7 +163,7 @@ async def follow(
                 "stream", "interrupted", "the stream was cut off after a value without a position"
             )
         request = replace(request, timeout=math.inf)
-        await session.transport.sleep(0.25)
+        await session.transport.sleep(delay)
 
 
 async def server_events(session: Session, response: httpx.Response) -> AsyncGenerator[ServerEvent, None]:
@@ -168,7 +176,11 @@ async def server_events(session: Session, response: httpx.Response) -> AsyncGene
                 yield event
 
 
-def _raise_unless_temporary(document: Any) -> None:
+def _delay_after(document: Any, tokens: TokenRetry, *, can_resume: bool) -> float:
+    """Returns the seconds until the stream is opened again, or raises the error if it is final."""
     error = error_from(document)
+    if needs_token(error) and can_resume:
+        return tokens.delay_after(error)
     if not (needs_failover(error) or needs_backoff(error) or isinstance(error, StreamInterruptedError)):
         raise error
+    return RESUME_SECONDS
