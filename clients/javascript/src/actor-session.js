@@ -1,12 +1,14 @@
 import { backoff } from "./clock.js"
-import { ApusError, clientError, tell } from "./errors.js"
+import { ApusError, clientError, isTokenFailure, tell } from "./errors.js"
 
 /** @typedef {import("../types/index.js").ConnectionState} ConnectionState */
 /** @typedef {import("../types/index.js").ConnectionOptions} ConnectionOptions */
 
 /** @type {ConnectionState} */
-export const connecting = Object.freeze(
-  { status: "connecting", id: undefined, user: undefined, presence: new Map(), error: undefined })
+export const connecting = Object.freeze({
+  status: "connecting", isCurrent: false, id: undefined, user: undefined, presence: new Map(),
+  error: undefined,
+})
 
 /** The limits of the pause between attempts, in milliseconds. */
 const pauses = /** @type {[number, number]} */ ([50, 10_000])
@@ -48,6 +50,8 @@ export class ActorSession {
   /** Undefined unless the connection is open or opening. @type {AbortController | undefined} */
   #controller
   #number = 0
+  /** Whether the stream was interrupted, and its next attempt has not begun. */
+  #isInterrupted = false
   /** The presence while it arrives in parts. @type {Map<string, any> | undefined} */
   #partial
   #settle = { resolve: () => {}, reject: _error => {} }
@@ -132,14 +136,15 @@ export class ActorSession {
   /** @param {AbortSignal} signal */
   async #run(signal) {
     const { parameters, presence } = this.#options
-    const { clock, random } = this.#host.world
+    const { clock, random, renewsToken } = this.#host.world
     /** @type {string | undefined} */
     let position
     let [failures, wasOpen] = [0, false]
     while (!signal.aborted) {
       try {
         const input = { number: this.#number, parameters, presence }
-        const values = this.actor.callStream("apus:connect", input, { after: position, signal })
+        const options = { after: position, signal, isRetriedByCaller: true, interrupted: this.#interrupted }
+        const values = this.actor.callStream("apus:connect", input, options)
         for await (const value of values) {
           if (signal.aborted) return
           if (wasOpen && position === undefined) this.#emit("gap")
@@ -151,10 +156,13 @@ export class ActorSession {
         if (!(error instanceof ApusError)) return this.#end(error)
         if (error.is("connection", "closed") && error.metadata.reason === "timed_out") {
           [position, this.#number] = [undefined, ++lastNumber]
+        } else if (renewsToken && isTokenFailure(error) && !this.#host.isConnected()) {
+          // The client calls its token function again. A caller that awaits `ready` still learns the reason.
+          this.#settle.reject(error)
         } else if (!isOutage(error) && !(wasOpen && isObstacle(error))) {
           return this.#end(error)
         }
-        this.#update({ status: "connecting", error })
+        this.#update({ status: "connecting", isCurrent: false, error })
       }
       await new Promise(resolve => {
         const done = () => {
@@ -168,6 +176,11 @@ export class ActorSession {
     }
   }
 
+  #interrupted = () => {
+    this.#isInterrupted = true
+    if (this.state.isCurrent) this.#update({ isCurrent: false })
+  }
+
   /** @param {any} value */
   #received(value) {
     const { type, name, payload, id, user } = value
@@ -176,6 +189,7 @@ export class ActorSession {
     else if (type === "gap") this.#emit("gap")
     else if (type === "presence") this.#presenceChanged(value)
     else if (type === "connected") {
+      this.#isInterrupted = false
       if (id !== this.state.id || user !== this.state.user) this.#update({ id, user })
       if (this.#options.presence === false) this.#opened({})
     }
@@ -193,7 +207,7 @@ export class ActorSession {
   /** @param {Partial<ConnectionState>} changes */
   #opened(changes) {
     if (!this.#controller) return
-    this.#update({ ...changes, status: "connected", error: undefined })
+    this.#update({ ...changes, status: "connected", isCurrent: !this.#isInterrupted, error: undefined })
     this.#settle.resolve()
   }
 
@@ -204,7 +218,7 @@ export class ActorSession {
     this.#host.open.delete(this)
     globalThis.removeEventListener?.("pagehide", this.#pageHidden)
     this.#settle.reject(error ?? clientError("closed", "the connection was closed"))
-    this.#update({ status: "closed", presence: new Map(), error })
+    this.#update({ status: "closed", isCurrent: false, presence: new Map(), error })
   }
 
   /** @param {Partial<ConnectionState>} changes */

@@ -54,7 +54,7 @@ export class Actor {
    * Performs an action or a query.
    * @param {string} action
    * @param {unknown} [input]
-   * @param {Limits} [limits]
+   * @param {Limits & { interrupted?: () => void }} [limits]
    * @returns {Promise<any>}
    */
   async call(action, input, limits) {
@@ -66,7 +66,7 @@ export class Actor {
    * Calls an action that returns a stream.
    * @param {string} action
    * @param {unknown} [input]
-   * @param {import("../types/index.js").StreamOptions} [options]
+   * @param {import("../types/index.js").StreamOptions & import("./exchange.js").Recovery} [options]
    */
   callStream(action, input, options = {}) {
     checkPosition(options.after)
@@ -280,9 +280,9 @@ export class Actor {
    * @param {import("../types/index.js").ListenerOptions} options
    * @returns {() => void} ends that
    */
-  on(event, handler, { subscribed = () => {}, failed = complaint(this, event) } = {}) {
+  on(event, handler, { subscribed = () => {}, interrupted, failed = complaint(this, event) } = {}) {
     if (!isText(event)) throw new TypeError("the event name must be a string")
-    return this.#client.subscribe(this.#address, event, { event: handler, subscribed, failed })
+    return this.#client.subscribe(this.#address, event, { event: handler, subscribed, interrupted, failed })
   }
 
   /**

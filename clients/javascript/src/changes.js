@@ -22,7 +22,10 @@ export function merge(sight, { actor = sight.actor, entries, retained }) {
   const merged = entries || retained ? mergeEntries(known ?? [], entries ?? [], retained) : known
   const isSame = known && merged?.length === known.length
     && merged.every((entry, place) => entry === known[place])
-  return { actor: actor ?? undefined, isKnown: true, error: undefined, entries: isSame ? known : merged }
+  return {
+    actor: actor ?? undefined, isKnown: true, isCurrent: true, error: undefined,
+    entries: isSame ? known : merged,
+  }
 }
 
 /** @param {readonly Entry[]} known @param {readonly Entry[]} changed @param {Changes["retained"]} retained */

@@ -1,5 +1,5 @@
 import { backoff } from "./clock.js"
-import { tell } from "./errors.js"
+import { isTemporary, tell } from "./errors.js"
 import { parse } from "./json.js"
 import { uuid } from "./session.js"
 import { MessageBuilder, isBehind } from "./ui-message.js"
@@ -17,7 +17,8 @@ import { MessageBuilder, isBehind } from "./ui-message.js"
  */
 
 /** The state before the first response, and during server rendering. @type {ChatState} */
-export const loading = Object.freeze({ messages: [], status: "loading", error: undefined, hasOlder: false })
+export const loading = Object.freeze(
+  { messages: [], status: "loading", isCurrent: false, error: undefined, hasOlder: false })
 
 /** @param {string} promptID */
 const answerID = promptID => `${promptID}-answer`
@@ -26,7 +27,7 @@ const answerID = promptID => `${promptID}-answer`
 const isUnfinished = ({ answer }) => !answer || ["queued", "running"].includes(answer.metadata?.status ?? "")
 
 /** Whether sending the request again can succeed without the user doing anything. @param {any} error */
-const isTransient = ({ group, code }) => group === "node" || group === "stream"
+const isTransient = ({ group, code }) => isTemporary({ group, code }) || ["node", "stream"].includes(group)
   || ["timed_out", "outcome_unknown", "deadline_exceeded", "limited"].includes(code)
 
 /** A conversation with an agent. While it has subscribers, it mirrors the transcript and streams answers. */
@@ -37,9 +38,17 @@ export class Chat {
   #exchanges = []
   /** Each answer that is being streamed, by the ID of its prompt. @type {Map<string, AbortController>} */
   #followed = new Map()
+  /** Those of them that wait for their stream to resume. @type {WeakSet<AbortController>} */
+  #lagging = new WeakSet()
   /** The cursor of the page before the oldest loaded exchange. @type {number | undefined} */
   #before
   #isLoaded = false
+  /** Whether the node reports new prompts. */
+  #isSubscribed = false
+  /** Whether the transcript has been read since the subscription last started. */
+  #hasCaughtUp = false
+  /** Counts the starts of the subscription. */
+  #subscriptions = 0
   /** Why the transcript could not be read. @type {Error | undefined} */
   #readError
   /** Why the last command failed. @type {Error | undefined} */
@@ -52,17 +61,17 @@ export class Chat {
   #refreshing = { isActive: false, isStale: false }
   #actor
   #client
-  #clock
+  #world
 
   /**
    * @param {import("./actor.js").Actor} actor
    * @param {import("./client.js").Client} client
-   * @param {import("./clock.js").Clock} clock
+   * @param {import("./connections.js").World} world
    */
-  constructor(actor, client, clock) {
+  constructor(actor, client, world) {
     this.#actor = actor
     this.#client = client
-    this.#clock = clock
+    this.#world = world
   }
 
   /** @param {(state: ChatState) => void} listener @returns {() => void} unsubscribes */
@@ -158,7 +167,7 @@ export class Chat {
     const { signal } = this.#session = new AbortController()
     const refresh = () => void this.#refresh()
     const stops = [
-      this.#actor.on("prompted", refresh, { subscribed: refresh, failed: refresh }),
+      this.#followPrompts(),
       // A denied client never confirms the subscription, and the read reports the reason.
       this.#client.on("status", status => { if (status === "denied") refresh() }),
     ]
@@ -170,17 +179,66 @@ export class Chat {
     })
   }
 
+  /** Subscribes to new prompts, and again after each rejection. @returns {() => void} unsubscribes */
+  #followPrompts() {
+    const { clock, settings } = this.#world
+    let isRejected = false
+    /** Ends the subscription, or the pause after its rejection. */
+    let stop = () => {}
+    const interrupted = () => {
+      this.#isSubscribed = false
+      if (this.state.isCurrent) this.#publish()
+    }
+    const subscribe = () => {
+      isRejected = false
+      stop = this.#actor.on("prompted", () => this.#refresh(), {
+        subscribed: () => {
+          this.#isSubscribed = true
+          this.#hasCaughtUp = false
+          this.#subscriptions++
+          void this.#refresh()
+        },
+        interrupted,
+        failed: error => {
+          isRejected = !error.is("client")
+          if (isRejected) stop = clock.after(settings.resubscribe, subscribe)
+          interrupted()
+          void this.#refresh()
+        },
+      })
+    }
+    const unwatch = this.#client.on("status", status => {
+      if (!isRejected || status !== "connected" && status !== "closed") return
+      stop()
+      // A new connection can have a token with other permissions.
+      if (status === "connected") subscribe()
+    })
+    subscribe()
+    return () => {
+      isRejected = false
+      unwatch()
+      stop()
+      interrupted()
+    }
+  }
+
   /** Reads the latest page of the transcript. Requests during a read cause one more read. */
   async #refresh() {
     const refreshing = this.#refreshing
     refreshing.isStale = true
     if (refreshing.isActive) return
     refreshing.isActive = true
+    const interrupted = () => {
+      this.#hasCaughtUp = false
+      if (this.state.isCurrent) this.#publish()
+    }
     for (let failures = 0; refreshing.isStale && this.#session;) {
       refreshing.isStale = false
+      const subscriptions = this.#subscriptions
       try {
-        this.#merge(parse(await this.#actor.call("uiMessages", {})))
+        this.#merge(parse(await this.#actor.call("uiMessages", {}, { interrupted })))
         this.#readError = undefined
+        this.#hasCaughtUp = subscriptions === this.#subscriptions
       } catch (error) {
         this.#readError = error
         refreshing.isStale ||= isTransient(error)
@@ -230,11 +288,20 @@ export class Chat {
     const follower = new AbortController()
     const { signal } = follower
     this.#followed.set(promptID, follower)
+    const interrupted = () => {
+      this.#lagging.add(follower)
+      if (this.state.isCurrent) this.#publish()
+    }
+    const opened = () => {
+      if (this.#lagging.delete(follower)) this.#publish()
+    }
     for (let failures = 1; !signal.aborted; failures++) {
       const builder = new MessageBuilder(answerID(promptID))
       let isCatchingUp = true
       try {
-        for await (const text of this.#actor.callStream("uiStream", answerID(promptID), { signal })) {
+        const chunks = this.#actor.callStream("uiStream", answerID(promptID), { signal, interrupted, opened })
+        for await (const text of chunks) {
+          opened()
           builder.apply(parse(text))
           // The text on display stays until the replay reaches it, or differs from it.
           isCatchingUp &&= this.#isBehind(promptID, builder)
@@ -253,6 +320,7 @@ export class Chat {
         void this.#refresh()
         break
       }
+      interrupted()
       await this.#pause(failures, signal)
     }
     if (this.#followed.get(promptID) === follower) this.#followed.delete(promptID)
@@ -286,7 +354,8 @@ export class Chat {
         signal?.removeEventListener("abort", finish)
         resolve(undefined)
       }
-      const cancel = this.#clock.after(signal ? backoff([50, 5_000], failures, Math.random()) : 0, finish)
+      const { clock, random } = this.#world
+      const cancel = clock.after(signal ? backoff([50, 5_000], failures, random()) : 0, finish)
       signal?.addEventListener("abort", finish)
     })
   }
@@ -295,7 +364,9 @@ export class Chat {
     const messages = this.#exchanges.flatMap(({ prompt, answer }) =>
       answer && answer.metadata?.status !== "queued" ? [prompt, answer] : [prompt])
     const error = this.#readError ?? this.#commandError
-    this.state = { messages, status: this.#status(), error, hasOlder: this.#before !== undefined }
+    const isLagging = [...this.#followed.values()].some(follower => this.#lagging.has(follower))
+    const isCurrent = this.#isSubscribed && this.#hasCaughtUp && !isLagging && !this.#readError
+    this.state = { messages, status: this.#status(), isCurrent, error, hasOlder: this.#before !== undefined }
     for (const listener of [...this.#listeners]) tell(listener)
   }
 

@@ -130,6 +130,15 @@ export class Client {
     this.#connections.connect()
   }
 
+  /** Calls the token function again, checks the connections, and repeats rejected observations. */
+  refresh() {
+    if (this.#status === "idle" || this.#status === "closed") return
+    for (const link of [...this.#connections.links]) link.refreshToken()
+    if (this.#status === "connected") this.#connections.refresh()
+    else this.connect()
+    for (const observation of this.#observations.values()) observation.look()
+  }
+
   /** Ends the client: what waits for a reply is rejected, and no more events come. */
   close() {
     if (this.#status === "closed") return
@@ -145,15 +154,16 @@ export class Client {
    * For `Actor`.
    * @param {Address} address
    * @param {import("./exchange.js").Operation} operation
-   * @param {{ timeoutMs?: number, signal?: AbortSignal }} limits
+   * @param {{ timeoutMs?: number, signal?: AbortSignal, interrupted?: () => void }} limits
    * @returns {Promise<any>} the frame of the reply
    */
   async request(address, operation, limits = {}) {
     checkOptions(limits)
-    const { timeoutMs = this.timeoutMs, signal } = limits
+    const { timeoutMs = this.timeoutMs, signal, interrupted } = limits
+    const call = interrupted ? { ...operation, interrupted } : operation
     this.#beginRequest(timeoutMs)
     try {
-      const reply = await this.#dispatcher.request(address, operation, { timeoutMs, signal })
+      const reply = await this.#dispatcher.request(address, call, { timeoutMs, signal })
       // Who follows the actor sees at once what was done here.
       const isReading = operation.type === "get" || operation.type === "history"
       if (!isReading) this.#observations.get(address.json)?.look()
@@ -169,15 +179,16 @@ export class Client {
    * For `Actor`.
    * @param {Address} address
    * @param {import("./exchange.js").Operation} operation
-   * @param {import("../types/index.js").StreamOptions} options
+   * @param {import("../types/index.js").StreamOptions & import("./exchange.js").Recovery} options
    * @returns {ReplyStream<any>}
    */
   stream(address, operation, options = {}) {
     checkOptions(options)
-    const { timeoutMs = this.timeoutMs, signal, after } = options
+    const { timeoutMs = this.timeoutMs, signal, after, isRetriedByCaller, interrupted, opened } = options
+    const call = { ...operation, isRetriedByCaller, interrupted, opened }
     return new ReplyStream((cancellation, caller) => {
       this.#beginRequest(timeoutMs)
-      return this.#dispatcher.stream(address, operation, { timeoutMs, signal: cancellation, after }, caller)
+      return this.#dispatcher.stream(address, call, { timeoutMs, signal: cancellation, after }, caller)
     }, { signal, after })
   }
 
@@ -232,7 +243,7 @@ export class Client {
 
   /** For `Actor`. @param {Actor} actor */
   chat(actor) {
-    return new Chat(actor, this, this.#world.clock)
+    return new Chat(actor, this, this.#world)
   }
 
   /**
@@ -294,6 +305,7 @@ export class Client {
       this.#cancelOffline = this.#world.clock.after(this.#world.settings.notice, () => this.#turn(false))
     }
     this.#tell("status", status)
+    for (const observation of this.#observations.values()) observation.statusChanged(this.#status)
   }
 
   /** @param {boolean} online */

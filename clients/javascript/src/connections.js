@@ -1,5 +1,6 @@
 import { Atlas } from "./atlas.js"
-import { ApusError, clientError } from "./errors.js"
+import { backoff } from "./clock.js"
+import { ApusError, clientError, isTemporary } from "./errors.js"
 import { Link } from "./link.js"
 import { Places } from "./places.js"
 import { whyRefused } from "./refusal.js"
@@ -38,6 +39,8 @@ export class Connections {
   #cancelSeek = () => {}
   /** Takes back the next look at a refusal that may be none. */
   #cancelPardon = () => {}
+  /** The rejections since a token was last accepted. @type {{ count: number, since: number } | undefined} */
+  #rejections
 
   /**
    * @param {import("./node-urls.js").NodeURL[]} seeds
@@ -120,6 +123,7 @@ export class Connections {
   refresh() {
     if (!this.isActive) return
     for (const link of this.links) link.probe()
+    if (this.#rejections && this.world.renewsToken) this.places.forgive()
     this.places.hurry()
     this.seek()
   }
@@ -148,7 +152,9 @@ export class Connections {
   update() {
     if (!this.isActive) return
     const links = [...this.links]
-    if (links.some(link => link.phase === "open" && link.isTrusted)) return this.#turn("connected")
+    // A node also welcomes an invalid token, so a rejection stands until a request succeeds.
+    const isOpen = links.some(link => link.phase === "open" && link.isTrusted)
+    if (isOpen && !this.#rejections) return this.#turn("connected")
     // A refusal is the last word until somebody is connected.
     if (this.status === "denied") return
     const isBusy = links.some(link => link.phase !== "leaving") || this.places.isAsking
@@ -256,25 +262,42 @@ export class Connections {
     if (error?.is("access", "unauthenticated") && (isMap || !link.isAuthenticated)) {
       return this.#tokenRejected(link, error)
     }
-    link.isAuthenticated = true
+    // A node can send these frames without having checked the token.
+    link.isAuthenticated ||= frame.type !== "pong" && !(error && isTemporary(error))
+    if (link.isAuthenticated && this.#rejections) {
+      this.#rejections = undefined
+      this.#cancelPardon()
+      this.update()
+      // A status listener can close the client.
+      if (link.phase === "gone") return
+    }
     if (isMap) this.atlas.answered(link, frame)
     else this.dispatcher?.received(link, frame)
   }
 
   /**
-   * A token that has expired is replaced by reconnecting. A rejected new token is final until `connect()`.
+   * A token that has expired is replaced by reconnecting. If the new token is rejected too, a token function
+   * is called again with backoff. The rejection of a fixed token is final until `connect()`.
    * @param {Link} link
    * @param {ApusError} error
    */
   #tokenRejected(link, error) {
+    link.wasClosedDeliberately = true
     // A new token reaches the nodes of a cluster one after another.
     if (link.isAuthenticated || this.usable.some(other => other.isAuthenticated)) {
       this.places.failed(link.place, link.isAuthenticated)
       return this.drop(link)
     }
+    const { clock, settings, random, renewsToken } = this.world
+    const rejections = this.#rejections ??= { count: 0, since: clock.now() }
+    rejections.count++
     this.error = error
     this.places.deny(error)
-    this.#deny(error)
+    this.#deny(error, {
+      retryAfterMs: renewsToken ? backoff(settings.backoff, rejections.count, random()) : Infinity,
+      keepsWaits: renewsToken && clock.now() - rejections.since < settings.tokenGrace,
+    })
+    for (const other of this.links) other.wasClosedDeliberately = true
     this.#dropAll()
   }
 
@@ -329,9 +352,13 @@ export class Connections {
     const { error, isFinal, isGuess } = await whyRefused(place, this.world)
     place.isAsked = false
     if (!this.isActive || this.usable.length > 0) return
+    // Another node has rejected the token in the meantime. That error and its retry stay in effect.
+    if (place.denial) return
     this.error = error
     if (isFinal) place.denial = error
-    if (this.places.seeds.every(seed => seed.denial)) return this.#deny(error, isGuess)
+    if (this.places.seeds.every(seed => seed.denial)) {
+      return this.#deny(error, { retryAfterMs: isGuess ? this.world.settings.denial : Infinity })
+    }
     if (this.status === "denied") this.#turn("disconnected")
     this.update()
     this.seek()
@@ -339,14 +366,14 @@ export class Connections {
 
   /**
    * @param {import("./errors.js").ApusError} error
-   * @param {boolean} [isGuess] it is tried again after a while
+   * @param {{ retryAfterMs: number, keepsWaits?: boolean }} options
    */
-  #deny(error, isGuess) {
+  #deny(error, { retryAfterMs, keepsWaits }) {
     this.#cancelPardon()
     this.#turn("denied")
-    this.dispatcher?.refuseAll(error)
-    if (!isGuess) return
-    this.#cancelPardon = this.world.clock.after(this.world.settings.denial, () => {
+    this.dispatcher?.refuseAll(error, { keepsWaits })
+    if (this.status === "closed") return
+    this.#cancelPardon = this.world.clock.after(retryAfterMs, () => {
       this.places.forgive()
       this.seek()
     })

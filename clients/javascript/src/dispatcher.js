@@ -1,5 +1,5 @@
 import { backoff } from "./clock.js"
-import { ApusError, clientError, tell } from "./errors.js"
+import { ApusError, clientError, isTemporary, tell } from "./errors.js"
 import { Request, Subscription } from "./exchange.js"
 import { StreamRequest, interrupted } from "./reply-stream.js"
 
@@ -109,12 +109,27 @@ export class Dispatcher {
   /**
    * Ends everything that waits for a reply, and all subscriptions too if they are to end.
    * @param {ApusError} error
+   * @param {{ endsSubscriptions?: boolean, keepsWaits?: boolean }} options `keepsWaits`: established requests
+   *   continue
    */
-  refuseAll(error, { endsSubscriptions = false } = {}) {
+  refuseAll(error, { endsSubscriptions = false, keepsWaits = false } = {}) {
     for (const exchange of [...this.#all]) {
-      if (exchange instanceof Request) this.#fail(exchange, error)
-      else if (endsSubscriptions) this.#finish(exchange)
+      if (exchange instanceof Request) {
+        if (!keepsWaits || !exchange.isEstablished) this.#fail(exchange, error)
+      } else if (endsSubscriptions) this.#finish(exchange)
+      else this.#reportInterruption(exchange, error)
     }
+  }
+
+  /**
+   * The listener can end the exchange, so call this method after placing it.
+   * @param {Exchange} exchange
+   * @param {ApusError} [error]
+   */
+  #reportInterruption(exchange, error) {
+    if (!this.#all.has(exchange)) return
+    if (exchange instanceof Subscription) tell(() => exchange.listener.interrupted?.(error))
+    else if (exchange instanceof Request) tell(() => exchange.operation.interrupted?.())
   }
 
   /** @param {Request} request @param {unknown} error */
@@ -248,15 +263,20 @@ export class Dispatcher {
    */
   lost(link) {
     const orphans = [...link.exchanges.values()]
-    for (const exchange of orphans) this.#leave(exchange)
+    for (const exchange of orphans) {
+      exchange.wasAuthenticated ||= link.isAuthenticated
+      this.#leave(exchange)
+    }
     const { lossesMax } = this.#world.settings
     this.#placeAll(orphans.filter(exchange => {
+      if (link.wasClosedDeliberately) return true
       // The network has probably ended a suspect link, so its loss does not count against the request.
       if (!exchange.mayEndNode || link.isSuspect || ++exchange.losses < lossesMax) return true
       this.#fail(exchange, new ApusError("request", "outcome_unknown", `the connection was lost ${lossesMax} `
         + "times before a response arrived; the request may have been executed"))
       return false
     }))
+    for (const exchange of orphans) this.#reportInterruption(exchange)
   }
 
   /**
@@ -311,7 +331,10 @@ export class Dispatcher {
     this.#stopAwaiting(request)
     request.cancelTimeout()
     Object.assign(request, { isOpen: true, deadline: Infinity, pauses: 0, redirects: 0 })
-    if (frame.type === "opened") return
+    if (frame.type === "opened") {
+      tell(() => request.operation.opened?.())
+      return
+    }
     // From the first value on, the position identifies a resent call.
     if (request.sequence !== undefined) this.#session.done(request.sequence)
     Object.assign(request, { sequence: undefined, losses: 0 })
@@ -326,16 +349,25 @@ export class Dispatcher {
    */
   #refused(exchange, link, error) {
     const next = this.#connections.atlas.next(error, exchange.address, link)
-    if (!next) return this.#fail(exchange, error)
+    const isResuming = exchange instanceof Request && exchange.isEstablished && exchange.isAwaited
+    const outlivesError = isTemporary(error) && (exchange instanceof Subscription || isResuming)
+    if (!next && !outlivesError) return this.#fail(exchange, error)
     this.#leave(exchange)
     if (exchange instanceof Request) exchange.refusedBy = link
     if (next === "follow") exchange.redirects++
-    if (next !== "later") return this.#place(exchange)
+    const { settings } = this.#world
+    if (next === "follow" || next === "elsewhere") this.#place(exchange)
+    else this.#placeLater(exchange, error, next ? settings.patience : settings.backoff)
+    this.#reportInterruption(exchange, next ? undefined : error)
+  }
+
+  /** @param {Exchange} exchange @param {ApusError} error @param {[number, number]} limits of the pause */
+  #placeLater(exchange, error, limits) {
     const { clock, settings, random } = this.#world
     // Who was sent around in vain is passed on from then on.
     if (error.is("node", "not_owner")) exchange.redirects = settings.redirectsMax
     exchange.pauses++
-    const pause = backoff(settings.patience, exchange.pauses, random())
+    const pause = backoff(limits, exchange.pauses, random())
     exchange.cancelPause = clock.after(pause, () => this.#place(exchange))
   }
 }

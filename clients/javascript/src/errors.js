@@ -67,3 +67,23 @@ export function report(error) {
   if (typeof globalThis.reportError === "function") globalThis.reportError(error)
   else console.error(error)
 }
+
+/**
+ * Whether a node cannot serve a request now, although the request itself is acceptable.
+ * @param {{ group?: string, code?: string }} error
+ * @returns {boolean}
+ */
+export function isTemporary({ group, code }) {
+  return group === "node" && code !== "not_member"
+    || ["access.limited", "cluster.unavailable"].includes(`${group}.${code}`)
+}
+
+/**
+ * Whether another call of the token function may resolve an error.
+ * @param {unknown} error
+ * @returns {boolean}
+ */
+export function isTokenFailure(error) {
+  return error instanceof ApusError
+    && (error.is("access", "unauthenticated") || error.is("client", "token_failed"))
+}

@@ -26,6 +26,8 @@ export class Exchange {
    * Whether it may end the node that performs it. What waits is repeated for as long as somebody wants it.
    */
   mayEndNode = false
+  /** Whether it has been sent on a connection with an accepted token. */
+  wasAuthenticated = false
 
   /**
    * @param {number} id
@@ -43,7 +45,12 @@ export class Exchange {
  * @property {"call" | "send" | "request" | "create" | "get" | "history" | "destroy"} type
  * @property {string} [json] further members of its frame, each behind a comma
  * @property {boolean} [isReading] whether it is a call that changes nothing
+ * @property {boolean} [isRetriedByCaller] whether the caller reports a rejection and calls again
+ * @property {() => void} [interrupted] called when the request has to be sent again
+ * @property {() => void} [opened] called each time that a node accepts the call as a stream
  */
+
+/** @typedef {Pick<Operation, "isRetriedByCaller" | "interrupted" | "opened">} Recovery */
 
 /** Waits for one reply. */
 export class Request extends Exchange {
@@ -71,6 +78,12 @@ export class Request extends Exchange {
     this.isPatient = operation.type === "request"
   }
 
+  /** Whether it is an open stream or a wait, which continues after a temporary rejection. */
+  get isEstablished() {
+    const isLasting = this.isPatient || this.deadline === Infinity
+    return isLasting && this.wasAuthenticated && !this.operation.isRetriedByCaller
+  }
+
   get isReading() {
     return this.operation.isReading ?? (this.operation.type === "get" || this.operation.type === "history")
   }
@@ -96,6 +109,8 @@ export class Request extends Exchange {
  * @property {(payload: any) => void} event
  * @property {(how: { gap: boolean }) => void} subscribed the node has it; events may have been missed if
  *   `gap`
+ * @property {(error?: import("./errors.js").ApusError) => void} [interrupted] no events arrive until the next
+ *   `subscribed`
  * @property {(error: import("./errors.js").ApusError) => void} failed no more events will come
  */
 

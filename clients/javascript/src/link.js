@@ -9,6 +9,8 @@ export const versionOfMaps = 2
 const progressProtocol = "apus.v1.json.progress"
 /** Far above the largest frame of a node. */
 const frameLengthMax = 1 << 28
+/** The code with which a node closes a socket whose token has expired, or whose reader is too slow. */
+const policyViolation = 1008
 
 /**
  * What a connection tells its owner.
@@ -16,6 +18,7 @@ const frameLengthMax = 1 << 28
  * @property {(link: Link, version: number) => void} greeted the node has said welcome
  * @property {(link: Link, frame: any) => void} heard
  * @property {(link: Link) => void} lost it has ended, or could not be made
+ * @property {(link: Link) => void} drop closes it, and reconnects without a pause
  * @property {(silent: Link) => void} probeOthers checks whether the other links are silent too
  * @property {(link: Link, cause: unknown) => void} tokenFailed the token function has thrown
  * @property {(link: Link) => number} silence how long it may say nothing, in milliseconds
@@ -48,6 +51,8 @@ export class Link {
   requests = 0
   /** Whether the network may have changed, and nothing has arrived since then. */
   isSuspect = false
+  /** Whether either side has closed it deliberately, which rules out a crash of the node. */
+  wasClosedDeliberately = false
 
   /** @type {any} */
   #socket
@@ -65,11 +70,11 @@ export class Link {
   /**
    * @param {import("./places.js").Place} place
    * @param {string} session
-   * @param {{ WebSocket: any, clock: import("./clock.js").Clock, settings: import("./settings.js").Settings,
-   *   getToken?: import("./connections.js").TokenSource, renewsToken?: boolean }} world
+   * @param {import("./connections.js").World} world
    * @param {LinkOwner} owner
    */
-  constructor(place, session, { WebSocket, clock, settings, getToken, renewsToken }, owner) {
+  constructor(place, session, world, owner) {
+    const { WebSocket, clock, settings, getToken, renewsToken } = world
     this.place = place
     this.since = clock.now()
     /** When something was sent to an actor last. */
@@ -78,7 +83,10 @@ export class Link {
     this.#clock = clock
     this.#owner = owner
     this.settings = settings
-    if (renewsToken && getToken) this.#renewal = new TokenRenewal(frame => this.send(frame), clock, getToken)
+    if (renewsToken) {
+      const link = { send: frame => this.send(frame), replace: () => this.#replace() }
+      this.#renewal = new TokenRenewal(link, world)
+    }
     this.#cancelTimer = clock.after(settings.connect, () => this.#end())
     try {
       this.#socket = new WebSocket(place.url.socket, ["apus.v1.json", progressProtocol])
@@ -94,7 +102,10 @@ export class Link {
     }
     this.#socket.onmessage = event => this.#received(event.data)
     // Node.js 20 and 22 report a failed connection attempt with `error` and no `close`.
-    this.#socket.onclose = this.#socket.onerror = () => this.#end()
+    this.#socket.onclose = this.#socket.onerror = event => {
+      this.wasClosedDeliberately = event?.code === policyViolation
+      this.#end()
+    }
   }
 
   /**
@@ -118,6 +129,18 @@ export class Link {
     const proof = token ? `,"token":${JSON.stringify(token)}` : ""
     this.send(`{"type":"hello","version":${version},"session":"${session}"${proof}}`)
     if (token) this.#renewal?.present(token)
+  }
+
+  /** Calls the token function again, if there is one. */
+  refreshToken() {
+    if (!this.#renewal || !this.wasOpen || this.phase === "gone") return
+    if (this.phase === "connecting") this.#replace()
+    else this.#renewal.refresh()
+  }
+
+  #replace() {
+    this.wasClosedDeliberately = true
+    this.#owner.drop(this)
   }
 
   get isUsable() {

@@ -16,7 +16,7 @@ const pausePerEntry = 0.1
  */
 export class Observation {
   /** @type {Sight} */
-  sight = { actor: undefined, isKnown: false, error: undefined, entries: undefined }
+  sight = { actor: undefined, isKnown: false, isCurrent: false, error: undefined, entries: undefined }
   /** With whether they want the history. @type {Map<(sight: Sight) => void, boolean>} */
   #listeners = new Map()
   #actor
@@ -56,7 +56,7 @@ export class Observation {
     const entry = sight => listener(sight)
     if (!this.isWanted) globalThis.document?.addEventListener("visibilitychange", this.#look)
     this.#listeners.set(entry, history)
-    if (this.sight.isKnown) tell(() => entry(this.sight))
+    if (this.sight.isKnown || this.sight.error) tell(() => entry(this.sight))
     this.look()
     return () => {
       if (!this.#listeners.delete(entry) || this.isWanted) return
@@ -72,14 +72,30 @@ export class Observation {
     if (!isSeen) {
       this.#stop?.()
       this.#stop = undefined
+      this.#markStale()
     } else if (this.#isOld) this.#ask()
     else this.#stop ??= this.#subscribe(this.#listener, this.#at)
+  }
+
+  /** @param {import("../types/index.js").Status} status the client's new status */
+  statusChanged(status) {
+    if (status === "closed") this.#cancelPause()
+    // A new connection can have a token with other permissions.
+    if (status === "connected") this.look()
+    else if (this.#isOld) this.#markStale()
+  }
+
+  /** @param {Error | undefined} error */
+  #markStale(error = this.sight.error) {
+    const hasChanged = this.sight.isCurrent || error?.message !== this.sight.error?.message
+    if (hasChanged) this.#tell({ ...this.sight, isCurrent: false, error })
   }
 
   /** @param {Sight} sight */
   #tell(sight) {
     this.sight = sight
-    for (const listener of [...this.#listeners.keys()]) tell(() => listener(sight))
+    // A listener can change the sight, for example by closing the client.
+    for (const listener of [...this.#listeners.keys()]) tell(() => listener(this.sight))
   }
 
   // A node that tells changes
@@ -87,6 +103,7 @@ export class Observation {
   /** @type {import("./exchange.js").Listener} */
   #listener = {
     subscribed: () => {},
+    interrupted: error => this.#markStale(error),
     event: changes => {
       this.#at = changes.at
       this.#coming = merge(this.#coming ?? this.sight, changes)
@@ -99,7 +116,7 @@ export class Observation {
       this.#stop = undefined
       this.#isOld = error.is("event", "unknown")
       if (this.#isOld) return this.look()
-      this.#tell({ ...this.sight, error })
+      this.#tell({ ...this.sight, isCurrent: false, error })
       if (!error.is("client", "closed")) this.#cancelPause = this.#clock.after(pauses.calm, this.#look)
     },
   }
@@ -116,7 +133,7 @@ export class Observation {
     const sight = await this.#answer()
     this.#isAsking = false
     const hasChanged = sight.entries !== this.sight.entries || sight.error !== this.sight.error
-      || sight.isKnown !== this.sight.isKnown || format(sight.actor) !== format(this.sight.actor)
+      || sight.isCurrent !== this.sight.isCurrent || format(sight.actor) !== format(this.sight.actor)
     if (hasChanged) this.#tell(sight)
     const hasEnded = ends.includes(sight.actor?.run?.status ?? "")
     const usual = hasEnded || sight.error ? pauses.calm : pauses.goingOn
@@ -134,9 +151,9 @@ export class Observation {
       return merge(this.sight, { actor, entries, retained: entries && rangesOf(entries) })
     } catch (error) {
       if (error.is?.("actor", "not_found")) {
-        return { actor: undefined, isKnown: true, error: undefined, entries: undefined }
+        return { actor: undefined, isKnown: true, isCurrent: true, error: undefined, entries: undefined }
       }
-      return { ...this.sight, error }
+      return { ...this.sight, isCurrent: false, error }
     }
   }
 }

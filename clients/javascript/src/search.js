@@ -1,5 +1,5 @@
 import { backoff } from "./clock.js"
-import { ApusError, clientError } from "./errors.js"
+import { ApusError, clientError, isTokenFailure } from "./errors.js"
 import { format, parse } from "./json.js"
 import { checkOptions } from "./settings.js"
 
@@ -16,6 +16,8 @@ const conditions = [
  * @type {WeakSet<object>}
  */
 const outages = new WeakSet()
+/** The errors that a token function has thrown. @type {WeakSet<object>} */
+const tokenErrors = new WeakSet()
 
 /**
  * Whether an actor did not meet a command's conditions. Nodes up to release 0.6 state that only in `detail`.
@@ -83,22 +85,31 @@ export class Search {
   async *watch(filter = {}, options = {}) {
     checkOptions(options, { interval: "intervalMs" })
     const { intervalMs = 1000 } = options
-    const { clock } = this.#world
+    const { clock, settings, random, renewsToken } = this.#world
     const { signal } = options
     const isOver = () => signal?.aborted || this.#client.status === "closed"
     let last
+    /** The token failures since the last page. @type {{ count: number, since: number } | undefined} */
+    let failures
     while (!isOver()) {
       const start = clock.now()
       let page
       try {
         page = await this.list(filter, options)
+        failures = undefined
       } catch (error) {
         if (isOver()) return
         // Report a failure of the first search, which may mean that the URL is wrong.
-        if (last === undefined || !outages.has(/** @type {object} */ (error))) throw error
+        if (last === undefined) throw error
+        if (renewsToken && (isTokenFailure(error) || tokenErrors.has(error))) {
+          failures ??= { count: 0, since: start }
+          failures.count++
+          if (start - failures.since >= settings.tokenGrace) throw error
+        } else if (!outages.has(error)) throw error
       }
+      const tokenPause = failures ? backoff(settings.backoff, failures.count, random()) : 0
       // Watchers slow down with the node, so that they cannot keep it overloaded.
-      const pause = Math.max(intervalMs, Math.min(4 * (clock.now() - start), 5000))
+      const pause = Math.max(intervalMs, tokenPause, Math.min(4 * (clock.now() - start), 5000))
       if (page && format(page) !== last) {
         last = format(page)
         yield page
@@ -232,7 +243,11 @@ export class Search {
   async #attempt(node, target, method, body, signal) {
     const { fetch, getToken, clock } = this.#world
     const url = node + target
-    const token = await getToken?.()
+    let token
+    try { token = await getToken?.() } catch (error) {
+      tokenErrors.add(Object(error))
+      throw error
+    }
     const headers = {
       ...token && { authorization: `Bearer ${token}` },
       ...body && { "content-type": "application/json", "idempotency-key": body.key },

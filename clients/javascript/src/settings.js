@@ -37,6 +37,13 @@ export const settings = {
    * Until a refused page looks whether it is still refused, if it cannot know that it was the node who spoke.
    */
   denial: 60_000,
+  /**
+   * How long an open stream, a wait or a watched search continues while all tokens are rejected. These have
+   * no status, so only an error can show that they are no longer current.
+   */
+  tokenGrace: 60_000,
+  /** The pause before a chat repeats a subscription that a node has rejected. */
+  resubscribe: 10_000,
   /** Before a request is said again that nobody could take. */
   patience: /** @type {[number, number]} */ ([50, 1_000]),
   /** How often a request is sent on to another owner before it is put off. */

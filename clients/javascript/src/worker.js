@@ -145,7 +145,8 @@ export class Worker {
       const input = { worker: this.#name, slots: this.#advertisedSlots }
       const call = { json: `,"action":"apus:work","input":${JSON.stringify(input)}`, isReading: true }
       const began = world.clock.now()
-      const events = client.stream(address, { type: "call", ...call }, { signal, timeoutMs: 10_000 })
+      const events = client.stream(
+        address, { type: "call", ...call }, { signal, timeoutMs: 10_000, isRetriedByCaller: true })
       try {
         for await (const event of events) this.#received(event)
         this.#wasAccepted = true

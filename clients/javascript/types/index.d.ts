@@ -85,8 +85,8 @@ export interface ClientOptions {
    */
   direct?: boolean
   /**
-   * The access token. A function, which may be `async`, is called for each connection and again before the
-   * token expires.
+   * The access token. A function, which may be `async`, is called for each connection, before the token
+   * expires, on `refresh()`, and with backoff while nodes reject its tokens.
    */
   token?: string | (() => string | undefined | PromiseLike<string | undefined>)
   /** A browser-compatible `WebSocket` class. Node.js 22 and later have one built in. */
@@ -119,6 +119,11 @@ export interface Client<Registry = any> {
    * subscriptions connect automatically.
    */
   connect(): void
+  /**
+   * Calls the token function again, and reconnects if the new token has other permissions or claims. Also
+   * checks the open connections, and ends a reconnection delay.
+   */
+  refresh(): void
   /** Closes the client, rejects pending requests and ends all subscriptions. */
   close(): void
 }
@@ -293,8 +298,10 @@ export interface ConnectionOptions<Type = any> {
 }
 
 export interface ConnectionState<Type = any> {
-  /** A lost socket or a failover does not change the status; use `client.online` to show those. */
+  /** A lost socket or a failover does not change the status; use `isCurrent` or `client.online`. */
   status: "connecting" | "connected" | "closed"
+  /** Whether `presence` is up to date and events are arriving. */
+  isCurrent?: boolean
   /** The ID of this connection at the actor. */
   id: string | undefined
   /** The user that the actor assigned to this connection. */
@@ -318,7 +325,10 @@ export interface Connection<Type = any> {
   readonly actor: Actor<Type>
   /** An immutable snapshot, which is replaced on each change. */
   readonly state: ConnectionState<Type>
-  /** Resolves when the actor has accepted the connection, and rejects with the error of `onConnect`. */
+  /**
+   * Resolves when the actor has accepted the connection, and rejects with the error of `onConnect`. It also
+   * rejects for an invalid token. With a token function, the connection then keeps trying until you close it.
+   */
   readonly ready: Promise<void>
   subscribe(listener: (state: ConnectionState<Type>) => void): () => void
   /** Handles an event. Add handlers before you await `ready`, or you miss the events of `onConnect`. */
@@ -375,6 +385,8 @@ export interface ChatState {
    * `error`: the transcript cannot be read. A failed answer is reported in its message's `metadata`.
    */
   status: "loading" | "ready" | "submitted" | "streaming" | "approval" | "error"
+  /** Whether `messages` is up to date and changes are arriving. */
+  isCurrent?: boolean
   /** Why the transcript cannot be read, or why the last `send`, `stop` or `approve` failed. */
   error: Error | undefined
   /** Whether `loadOlder` would add messages. */
@@ -479,6 +491,8 @@ export interface ListenerOptions {
    * been missed during a gap, so read the actor's state again.
    */
   subscribed?(how: { gap: boolean }): void
+  /** Called when no events can arrive until the next `subscribed`, and after each failed attempt. */
+  interrupted?(error?: ApusError): void
   /**
    * Called when the subscription fails permanently, for example because the kind has no such event. By
    * default, the error is logged to the console.
@@ -680,6 +694,8 @@ export interface Sight<State = any> {
   actor: Description<State> | undefined
   /** Whether a node has responded. */
   isKnown: boolean
+  /** Whether `actor` is up to date and changes are arriving. Otherwise, it is the last known value. */
+  isCurrent?: boolean
   /** The error of the last request, if it failed. */
   error: Error | undefined
   /** The run's history in order, if an observer requested it. The array is replaced only on a change. */

@@ -79,6 +79,8 @@ export interface WorkflowUse<Kind = any> {
   exists: boolean
   /** Whether a node has responded. */
   isKnown: boolean
+  /** Whether the values are up to date and changes are arriving. Otherwise, they are the last known ones. */
+  isCurrent?: boolean
   error: Error | ApusError | undefined
   /** Sends the decision `{ approved }` to a queue. The default queue is `approval`. */
   approve(approved?: boolean, queue?: string): Promise<number>
@@ -91,7 +93,8 @@ export interface WorkflowUse<Kind = any> {
   recover(options?: SteeringOptions): Promise<SteeringOutcome>
 }
 
-export type ActorStateUse<Kind = any> = Pick<WorkflowUse<Kind>, "state" | "exists" | "isKnown" | "error">
+export type ActorStateUse<Kind = any> =
+  Pick<WorkflowUse<Kind>, "state" | "exists" | "isKnown" | "isCurrent" | "error">
 
 export interface AgentOptions<Registry = any> {
   /** The kind of the actor that runs the agent. */

@@ -28,7 +28,7 @@ export class ActorConnection extends Actor {
    * @param {import("../../types/index.js").ListenerOptions} options
    * @returns {() => void} ends that
    */
-  on(event, handler, { subscribed = () => {}, failed = complaint(this, event) } = {}) {
+  on(event, handler, { subscribed = () => {}, interrupted, failed = complaint(this, event) } = {}) {
     let stop = () => {}
     const subscription = {
       begin: () => {
@@ -38,6 +38,7 @@ export class ActorConnection extends Actor {
             settled()
             return subscribed(how)
           },
+          interrupted,
           failed: error => { settled(); failed(error) },
         })
         stop = () => { settled(); end() }

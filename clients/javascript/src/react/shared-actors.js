@@ -1,3 +1,5 @@
+import { isTemporary } from "../errors.js"
+
 /**
  * How an actor stands for the components that use it.
  * @typedef {object} Standing
@@ -135,7 +137,7 @@ export class SharedActors {
       // A repeated error causes no render, or an input that differs in each render would be retried forever.
       if (!shared.error || shared.error.code !== error.code) shared.error = error
       // The node has too much to do, or the like.
-      if (error.group === "node") setTimeout(() => this.#again(shared), 5_000)
+      if (error.group === "node" || isTemporary(error)) setTimeout(() => this.#again(shared), 5_000)
     }
     this.#update(shared)
   }

@@ -7,6 +7,6 @@ import { useWorkflow } from "./use-workflow.js"
  * @returns {import("../../types/react.js").ActorStateUse}
  */
 export function useActorState(client, options) {
-  const { state, exists, isKnown, error } = useWorkflow(client, options)
-  return { state, exists, isKnown, error }
+  const { state, exists, isKnown, isCurrent, error } = useWorkflow(client, options)
+  return { state, exists, isKnown, isCurrent, error }
 }

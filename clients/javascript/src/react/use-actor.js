@@ -86,6 +86,7 @@ export function useActor(actors, options) {
     useCommitEffect(() => { latest.current = { handler, options } })
     useEffect(() => plain?.on(event, payload => latest.current.handler(payload), {
       subscribed: how => latest.current.options?.subscribed?.(how),
+      interrupted: reason => latest.current.options?.interrupted?.(reason),
       failed: reason => (latest.current.options?.failed ?? complaint(plain, event))(reason),
     }), [plain, event])
   }

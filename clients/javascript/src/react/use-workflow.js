@@ -55,7 +55,9 @@ export function useWorkflow(client, options) {
   const { name, key, enabled = true, history = false } = options
   const { see, follow, commands } = useMemo(
     () => view(client, options), [client, name, valueIdentity(key), enabled, history])
-  const { actor, entries, isKnown, error } = useSyncExternalStore(follow, see, () => unknown)
+  const { actor, entries, isKnown, isCurrent = false, error } =
+    useSyncExternalStore(follow, see, () => unknown)
   const { run, state } = actor ?? {}
-  return { ...commands, status: run?.status, run, state, entries, exists: Boolean(actor), isKnown, error }
+  const exists = Boolean(actor)
+  return { ...commands, status: run?.status, run, state, entries, exists, isKnown, isCurrent, error }
 }

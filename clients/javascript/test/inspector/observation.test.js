@@ -17,8 +17,9 @@ async function observe() {
   assert.deepEqual(frame, { type: "subscribe", kind: "order", key: ["a"], event: "@changes" })
   const say = (at, payload) =>
     world.last.say({ type: "event", id, event: "@changes", at, payload: { ...payload, at } })
-  const told = () => sights.splice(0).map(({ actor, entries }) =>
-    `${actor?.state} ${entries?.map(({ sequence, status }) => `${sequence}${status[0]}`).join(" ")}`)
+  const told = () => sights.splice(0).map(({ actor, entries, isCurrent }) =>
+    `${actor?.state} ${entries?.map(({ sequence, status }) => `${sequence}${status[0]}`).join(" ")}`
+    + (isCurrent ? "" : " stale"))
   return { world, client, stop, id, say, told }
 }
 
@@ -33,6 +34,7 @@ test("a node tells what changes, and goes on from there after a lost connection"
   assert.deepEqual(told(), ["2 2c 3c"])
 
   world.last.lose()
+  assert.deepEqual(told(), ["2 2c 3c stale"])
   ;(await world.attempt()).welcome()
   await settle()
   assert.equal(world.last.hear().find(frame => frame.type === "subscribe").after, "1.3")

@@ -40,3 +40,30 @@ test("a user with a JWT follows an actor until the user is revoked", async () =>
     await nodes.stop()
   }
 })
+
+test("an app outlives an expired token, and adopts new claims on a refresh", async () => {
+  const nodes = await Nodes.start({ token: operatorToken })
+  const issue = (sub, seconds) => sign({ sub, exp: Math.ceil(Date.now() / 1000) + seconds })
+  let next = () => issue("ann", 3)
+  const client = createClient(nodes.urls[0], { WebSocket, token: () => next() })
+  try {
+    const sights = {}
+    for (const user of ["ann", "bob"]) {
+      client.actor("counter", [user, "a"]).observe(sight => { sights[user] = sight })
+    }
+    await until("the view is current", () => sights.ann?.isCurrent)
+    next = () => issue("ann", -600)
+    await until("the client is denied", () => client.status === "denied" && !sights.ann.isCurrent)
+    next = () => issue("ann", 3_600)
+    await until("the view is current again", () => sights.ann.isCurrent)
+    await client.actor("counter", ["ann", "a"]).call("increment", 1)
+    await until("the view shows the change", () => sights.ann.actor?.state.count === 1)
+    next = () => issue("bob", 3_600)
+    client.refresh()
+    await until("the new claims apply", () => sights.bob?.isCurrent && sights.ann.error?.code === "forbidden")
+    assert.equal(sights.ann.isCurrent, false)
+  } finally {
+    client.close()
+    await nodes.stop()
+  }
+})

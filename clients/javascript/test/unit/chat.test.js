@@ -181,3 +181,14 @@ test("a prompt follows its answer's status, and a streamed answer receives its s
   await node.page({ messages: [prompt("p"), stored] })
   assert.deepEqual(node.chat.state.messages[1], stored)
 })
+
+test("a chat is not current while the stream of an answer is interrupted", async () => {
+  const node = await openChat(running)
+  assert.equal(node.chat.state.isCurrent, true)
+  const { id } = node.take("uiStream")
+  node.world.last.say({ type: "error", id, error: { group: "access", code: "limited" } })
+  await node.world.clock.pass(1_000)
+  assert.equal(node.chat.state.isCurrent, false)
+  node.world.last.say({ type: "opened", id: node.take("uiStream").id })
+  assert.equal(node.chat.state.isCurrent, true)
+})

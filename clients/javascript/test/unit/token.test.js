@@ -30,20 +30,32 @@ test("a token function that fails is reported and called again", async () => {
   client.close()
 })
 
-for (const first of ["map", "call", "subscribe"]) {
-  test(`a token that is rejected in the response to ${first} denies the client until connect()`, async () => {
-    const world = new TestWorld()
-    let token = "expired"
-    const client = world.client(undefined, { token: () => token })
-    const counter = client.actor("counter", "a")
-    counter.on("changed", () => {}, { failed: error => assert.fail(error) })
-    const call = counter.call("increment", 1).catch(error => error.code)
-    world.last.open()
-    world.last.say({ type: "welcome", version: 2 })
-    world.last.say({ type: "error", id: world.last.take(first).id, error: unauthenticated })
-    await world.clock.pass(600_000)
-    assert.deepEqual([client.status, await call, world.sockets.length], ["denied", "unauthenticated", 1])
+/** Rejects the token in the response to the frame of the type `first`. */
+async function deny(first, token) {
+  const world = new TestWorld()
+  const client = world.client(undefined, { token })
+  const counter = client.actor("counter", "a")
+  counter.on("changed", () => {}, { failed: error => assert.fail(error) })
+  const call = counter.call("increment", 1).catch(error => error.code)
+  world.last.open()
+  world.last.say({ type: "welcome", version: 2 })
+  world.last.say({ type: "pong", id: 0 })
+  world.last.say({ type: "error", id: world.last.take(first).id, error: unauthenticated })
+  assert.deepEqual([client.status, await call], ["denied", "unauthenticated"])
+  return { world, client }
+}
 
+for (const first of ["map", "call", "subscribe"]) {
+  test(`a fixed token that is rejected in the response to ${first} is not tried again`, async () => {
+    const { world, client } = await deny(first, "expired")
+    await world.clock.pass(600_000)
+    assert.deepEqual([client.status, world.sockets.length], ["denied", 1])
+    client.close()
+  })
+
+  test(`connect() replaces a token that was rejected in the response to ${first}`, async () => {
+    let token = "expired"
+    const { world, client } = await deny(first, () => token)
     token = "renewed"
     client.connect()
     assert.equal(world.last.welcome().token, "renewed")
