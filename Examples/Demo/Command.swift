@@ -22,6 +22,8 @@ enum Command {
     init(_ arguments: [String]) throws {
         let values = Array(arguments.dropFirst())
         switch (arguments.first, values.count) {
+        case _ where arguments.contains("--help") || arguments.contains("-h"):
+            self = .help
         case (nil, _):
             self = .show(.cluster)
         case ("single", 0):
@@ -38,10 +40,9 @@ enum Command {
             self = .serve(.member(port: try Self.port(values[0]), directory: values[1], meshPort: meshPort))
         case ("services", 0...1):
             self = .serve(.services(port: try Self.port(values.first ?? "7500")))
-        case ("help", 0), ("--help", 0), ("-h", 0):
-            self = .help
         default:
-            throw StageFailure(description: Self.usage)
+            let command = arguments.joined(separator: " ")
+            throw StageFailure(description: "\"\(command)\" is not a valid command\n\(Self.usage)")
         }
     }
 

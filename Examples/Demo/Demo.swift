@@ -68,7 +68,11 @@ enum Demo {
                 print("\ninterrupted; stopped the processes and removed their data")
                 exit(outcome == .succeed ? 0 : 128 + number)
             }
+            // A signal is ignored until the source is registered, which happens on another thread.
+            let registered = DispatchSemaphore(value: 0)
+            source.setRegistrationHandler { registered.signal() }
             source.resume()
+            registered.wait()
             return source
         }
     }

@@ -28,7 +28,7 @@ struct Deployment {
         self.stage = stage
         environment = ["APUS_OUTSIDE_URL": services.url, "APUS_EXAMPLE_DAY_SECONDS": Self.daySeconds]
         for index in 0..<layout.nodeCount {
-            let port = try firstPort.map { $0 + index } ?? reservePort()
+            let port = try reservePort(firstPort.map { $0 + index } ?? 0)
             let directory = stage.directory.appendingPathComponent("data-\(index + 1)")
             var nodeArguments = ["\(port)", directory.path]
             if layout == .cluster { nodeArguments.append("\(try reservePort())") }
@@ -82,8 +82,8 @@ struct Deployment {
         }
     }
 
-    private mutating func reservePort() throws -> Int {
-        let reservation = try PortReservation()
+    private mutating func reservePort(_ port: Int = 0) throws -> Int {
+        let reservation = try PortReservation(port)
         reservations.append(reservation)
         return reservation.port
     }

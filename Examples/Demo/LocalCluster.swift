@@ -36,9 +36,18 @@ struct LocalCluster {
                 }
                 guard ContinuousClock.now >= restartTime else { continue }
                 restartTimes[index] = nil
-                let restarted = try await deployment.restartNode(at: index)
-                screen.printLine(screen.style(.green, "restarted \(node.name) (pid \(restarted.pid))"))
+                try await restartNode(at: index)
             }
+        }
+    }
+
+    /// A node that fails to start counts as exited again, so the others keep running.
+    private mutating func restartNode(at index: Int) async throws {
+        do {
+            let node = try await deployment.restartNode(at: index)
+            screen.printLine(screen.style(.green, "restarted \(node.name) (pid \(node.pid))"))
+        } catch let failure as StageFailure {
+            screen.printLine(screen.style(.red, "\(failure); its log is in \(stage.directory.path)"))
         }
     }
 
@@ -50,12 +59,14 @@ struct LocalCluster {
         screen.print([
             "  mock services  \(services.url)",
             "",
-            "Open the inspector at \(first.url). Any node serves any actor. In another terminal, try:",
+            "Open the inspector at \(first.url). Any node serves any actor.",
+            "In another terminal, create an order, kill a node, approve the order, and see it fulfilled:",
             "",
             "  curl -X PUT \(last.url)\(order)",
             "  kill -9 \(last.pid)",
             "  curl \(first.url)\(order)/queues/approval -d '{\"body\": {\"approved\": true}}'",
             "  curl -X POST \(first.url)\(order)/await",
+            "  curl \(first.url)\(order)",
             "",
             "The data and the logs are in \(stage.directory.path).",
             "Press Ctrl-C to stop the cluster and delete them.",

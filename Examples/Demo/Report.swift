@@ -22,15 +22,13 @@ extension Show {
             screen.print(["  " + screen.style(.red, problem)])
         }
         screen.print([
-            """
-              Steps include turns. An effect is repeated if the node was killed before it recorded the \
-            result:
-            """,
-            "  the retry has the same idempotency key, so the service can recognize it as a duplicate.", "",
+            "  An effect is repeated if the node was killed before it recorded the result. The retry has",
+            "  the same idempotency key, so the service can recognize it. Any other repetition of a call",
+            "  or of a change of state would count as done twice. Steps include changes of state.", "",
         ])
         if lost == 0, doubled == 0 {
             screen.print([
-                "  " + screen.style(.green, "Nothing was lost, and no turn ran twice."),
+                "  " + screen.style(.green, "Nothing was lost, and no change was applied twice."),
                 "  Checked: the calls recorded by the mock services, and every response, state and history.",
             ])
         } else {
@@ -64,7 +62,7 @@ extension Show {
             }
             return line(name, cells)
         }
-        let heading = line("PROGRAM", columns.map(\.title))
+        let heading = line("EXAMPLE", columns.map(\.title))
         var lines: [String] = [screen.style(.faint, heading)]
         lines += tallies.map { row($0.program, [$0]) }
         lines += [screen.style(.faint, String(repeating: "-", count: heading.count)), row("all", tallies)]
@@ -82,18 +80,19 @@ extension Show {
             return
         }
         let own = CommandLine.arguments[0]
+        let retry = "--retry 5 --retry-connrefused"
         let node = "http://127.0.0.1:7420"
         screen.print([
             "", "Try it yourself:", "",
-            "  \(own) services &",
-            "  \(own) node &",
-            "  curl -X PUT \(node)/actors/order/o-1",
+            "  \(own) services & services=$!",
+            "  \(own) node & node=$!",
+            "  curl \(retry) -X PUT \(node)/actors/order/o-1",
             "  curl \(node)/actors/order/o-1/history",
-            "  kill -9 %2; \(own) node &",
-            "  curl \(node)/actors/order/o-1/queues/approval -d '{\"body\": {\"approved\": true}}'",
+            "  kill -9 $node; wait $node; \(own) node & node=$!",
+            "  curl \(retry) \(node)/actors/order/o-1/queues/approval -d '{\"body\": {\"approved\": true}}'",
             "  curl \(node)/actors/counter/c-1/actions/increment -d 4",
             "  curl \(node)/actors/order/o-1",
-            "", "Open \(node) to watch the runs in the inspector.",
+            "", "Open \(node) to watch the runs in the inspector. To stop, run: kill $node $services",
             "The node stores its data in ./apus-data. See README.md to write your own actor.",
         ])
     }

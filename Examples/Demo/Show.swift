@@ -30,7 +30,8 @@ struct Show {
             "POST", "/_fail", #"{"path":"/jobs/","times":\#(plan.failingJobs),"status":500}"#)
         try await services.command("POST", "/_fail", Self.delay(ms: Self.serviceDelayMs))
         screen.printLine(
-            "they respond after \(Self.serviceDelayMs) ms, and fail the first \(plan.failingJobs) job calls")
+            "each call to them takes \(Self.serviceDelayMs) ms, and \(plan.failingJobs) calls fail on purpose"
+        )
         deployment = try await Deployment(layout, services: server, stage: stage)
         liveNodes = deployment.nodes
         for node in liveNodes {
@@ -152,7 +153,7 @@ struct Show {
             killedNode: "\(kill.node.pid)", hadOtherMoves: hadOtherMoves)
         var tallies: [Tally] = []
         for check in audit.checks {
-            screen.progress(tallies.count, of: audit.checks.count, "programs checked")
+            screen.progress(tallies.count, of: audit.checks.count, "examples checked")
             tallies.append(try await check())
         }
         screen.printLine(

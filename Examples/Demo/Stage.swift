@@ -31,7 +31,13 @@ final class Stage: Sendable {
         let launcher = ProcessInfo.processInfo.environment["DEMO_LAUNCHER"]
         executable = launcher ?? own.resolvingSymlinksInPath().path
         directory = FileManager.default.temporaryDirectory.appendingPathComponent("apus-demo-\(getpid())")
-        try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
+        do {
+            try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
+        } catch {
+            throw StageFailure(
+                description:
+                    "cannot create \(directory.path); set TMPDIR to a writable folder with free space")
+        }
     }
 
     func startServices() async throws -> Child {
@@ -96,7 +102,8 @@ final class Stage: Sendable {
         let names = (try? FileManager.default.contentsOfDirectory(atPath: directory.path)) ?? []
         return names.filter { $0.hasSuffix(".log") }.sorted().map { name in
             let text = try? String(contentsOf: directory.appendingPathComponent(name), encoding: .utf8)
-            return "--- \(name)\n\((text ?? "").suffix(1_500))"
+            let lines = (text ?? "").split(separator: "\n").suffix(10)
+            return "--- \(name)\n\(lines.joined(separator: "\n"))"
         }.joined(separator: "\n")
     }
 

@@ -60,6 +60,27 @@ extension ProcessTests {
             #expect(!FileManager.default.fileExists(atPath: dataDirectory(of: demo)))
         }
 
+        @Test("A second local cluster names the port that is in use, and the remedy")
+        func usedPortIsReported() async throws {
+            let first = try ChildProcess(try Programs.path("demo"), ["cluster", "0"])
+            defer { first.send(SIGTERM) }
+            let port = try await readyNodes(of: first)[0].port
+            let second = try ChildProcess(try Programs.path("demo"), ["cluster", "\(port)"])
+            defer { second.send(SIGTERM) }
+            #expect(try await second.waitForExit(within: .seconds(60)) == .exited(1))
+            #expect(second.output.text.contains("port \(port) is in use; to use free ports"))
+        }
+
+        @Test("Ctrl-C stops a local cluster while it starts")
+        func earlyInterruptIsHandled() async throws {
+            let demo = try ChildProcess(try Programs.path("demo"), ["cluster", "0"])
+            defer { demo.send(SIGTERM) }
+            _ = try await demo.line(containing: "starting three nodes", within: .seconds(60))
+            demo.send(SIGINT)
+            #expect(try await demo.waitForExit(within: .seconds(60)) == .exited(0))
+            #expect(!FileManager.default.fileExists(atPath: dataDirectory(of: demo)))
+        }
+
         @Test("The nodes of a local cluster exit if the demo is killed")
         func nodesDoNotOutliveTheDemo() async throws {
             let demo = try ChildProcess(try Programs.path("demo"), ["cluster", "0"])
