@@ -69,7 +69,7 @@ extension NodeConfiguration {
         var settings = settings
         settings.exits = ExitLedger(directory: dataDirectory, ownsProcess: ownsProcess, logger: logger)
         // A continuous backup must count only measured time toward its retention (D67).
-        if backup != nil { settings.clockStepDelay = nil }
+        if backup != nil { settings.adoptsClockSteps = false }
         return settings
     }
 

@@ -3,7 +3,8 @@ import ApusStorage
 import Logging
 import Synchronization
 
-/// A clock that treats a lasting forward step of the system clock as a suspend of the machine.
+/// A clock that reports steps of the system clock. In development, it treats a forward step as a suspend of
+/// the machine.
 ///
 /// When its host sleeps, a virtual machine may step only its wall clock. Adding the step to the monotonic
 /// time makes every `SteadyClock` and `PartitionClock` of the node follow at the same moment.
@@ -14,10 +15,9 @@ final class AdoptingClock: HostClock {
     private let adoptedTotal: Atomic<UInt64> = Atomic(0)
     private let detector: Mutex<ClockStepDetector>
 
-    /// Creates a clock that adopts a forward step after `delay`, or never if that is nil.
-    init(_ base: any HostClock, delay: Duration?) {
+    init(_ base: any HostClock, adoptsSteps: Bool) {
         self.base = base
-        detector = Mutex(ClockStepDetector(base.reading(), delay: delay))
+        detector = Mutex(ClockStepDetector(base.reading(), adoptsSteps: adoptsSteps))
     }
 
     var isRealTime: Bool { base.isRealTime }
@@ -48,7 +48,12 @@ final class AdoptingClock: HostClock {
         case nil: return false
         case .stepped(let offset):
             let difference = "\(offset.magnitude / 1_000_000) s \(offset > 0 ? "ahead of" : "behind")"
-            logger.warning("the system clock has jumped, and is \(difference) the time of actors")
+            let alternative: String = offset > 0 ? "restart the node" : "wait until it has caught up"
+            logger.warning(
+                """
+                the system clock has jumped, and is \(difference) the time of actors; correct the clock or, \
+                if it is right, \(alternative)
+                """)
             return false
         case .adopt(let micros):
             adoptedTotal.add(micros, ordering: .relaxed)
@@ -62,7 +67,7 @@ extension HostSettings {
     /// Sets the clocks with which a host notices pauses of its process and steps of the system clock.
     mutating func followRealTime(of clock: any HostClock) {
         runningClock = .shared
-        adoptingClock = AdoptingClock(clock, delay: clockStepDelay)
+        adoptingClock = AdoptingClock(clock, adoptsSteps: adoptsClockSteps)
     }
 
     /// The time by which the actors' clock has advanced while the process did not run, as far as it is known

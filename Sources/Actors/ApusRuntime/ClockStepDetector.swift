@@ -1,8 +1,6 @@
 import ApusBase
 
 /// Decides when a step of the system clock is reported and adopted (D43). A state machine without I/O.
-///
-/// A step is adopted only if the system clock was ahead in every reading for the whole delay.
 struct ClockStepDetector: Sendable {
     /// The largest difference that is left to slewing, without a warning.
     static let toleranceMicros: UInt64 = 10_000_000
@@ -16,19 +14,17 @@ struct ClockStepDetector: Sendable {
 
     private enum Phase {
         case agreeing
-        /// The system clock has been ahead since this time of the monotonic clock.
-        case ahead(since: UInt64)
+        case ahead
         case behind
     }
 
-    private let delayMicros: UInt64?
+    private let adoptsSteps: Bool
     private var steadyClock: SteadyClock
     private var phase: Phase = .agreeing
 
-    /// Creates a detector that adopts a forward step after `delay`, or never if that is nil.
-    init(_ reading: ClockReading, delay: Duration?) {
+    init(_ reading: ClockReading, adoptsSteps: Bool) {
         steadyClock = SteadyClock(reading)
-        delayMicros = delay.map { UInt64(clamping: $0.wholeMicroseconds) }
+        self.adoptsSteps = adoptsSteps
     }
 
     /// Examines a reading, whose monotonic time must include the steps that were adopted.
@@ -38,22 +34,11 @@ struct ClockStepDetector: Sendable {
             phase = .agreeing
             return nil
         }
-        guard offset > 0 else {
-            if case .behind = phase { return nil }
-            phase = .behind
-            return .stepped(offsetMicros: offset)
+        if offset > 0, adoptsSteps {
+            phase = .agreeing
+            return .adopt(micros: offset.magnitude)
         }
-        var since = reading.monotonic
-        var event: Event? = .stepped(offsetMicros: offset)
-        if case .ahead(let start) = phase {
-            since = start
-            event = nil
-        }
-        guard let delayMicros, reading.monotonic - since >= delayMicros else {
-            phase = .ahead(since: since)
-            return event
-        }
-        phase = .agreeing
-        return .adopt(micros: offset.magnitude)
+        let previous: Phase = exchange(&phase, with: offset > 0 ? .ahead : .behind)
+        return phase == previous ? nil : .stepped(offsetMicros: offset)
     }
 }

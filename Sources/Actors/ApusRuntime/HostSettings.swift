@@ -70,9 +70,10 @@ package struct HostSettings: Sendable {
     package var usesBusyPolling: Bool = false
     /// Whether to install process-wide signal handlers, so that a trap in user code affects only its actor.
     package var handlesTraps = true
-    /// How long a forward step of the system clock must last before the host adopts it; nil for never.
-    package var clockStepDelay: Duration? = .seconds(600)
-    /// The clock that adopts such steps. The host sets it, unless its time is simulated.
+    /// Whether the host follows a forward step of the system clock at once. This is only for development,
+    /// because a wrong clock then fires timers and deletes actors early (D43).
+    package var adoptsClockSteps: Bool = false
+    /// The clock that detects such steps. The host sets it, unless its time is simulated.
     var adoptingClock: AdoptingClock?
     /// Whether the host changes the process-wide settings of the memory allocator.
     package var tunesAllocator = true

@@ -78,7 +78,7 @@ struct GeneralOptions: SettingGroup {
         node.port = address.port
         node.gateway.origins = try BrowserOrigins(allowing: origins)
         node.checksStoredActors = isDevelopment
-        if isDevelopment { node.settings.clockStepDelay = .zero }
+        if isDevelopment { node.settings.adoptsClockSteps = true }
     }
 
     func makeLogger() -> Logger {

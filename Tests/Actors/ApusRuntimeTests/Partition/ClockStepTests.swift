@@ -26,9 +26,9 @@ struct ClockStepTests {
     }
 
     /// Steps the clock by one offset in each second, and returns the partition time minus the true time.
-    private func errors(delay: Duration?, offsets: [Int64], lead: Duration = .zero) -> [Int64] {
+    private func errors(adoptsSteps: Bool, offsets: [Int64], lead: Duration = .zero) -> [Int64] {
         let machine = Machine()
-        let clock = AdoptingClock(machine, delay: delay)
+        let clock = AdoptingClock(machine, adoptsSteps: adoptsSteps)
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         var steady = SteadyClock(clock.reading())
         var partition = PartitionClock(last: clock.reading().wall + lead, reading: clock.reading())
@@ -41,27 +41,27 @@ struct ClockStepTests {
         }
     }
 
-    @Test("A forward step is adopted when it has lasted for the delay", arguments: [0, 60])
-    func lastingStepIsAdopted(seconds: Int) {
-        let errors = errors(delay: .seconds(seconds), offsets: Array(repeating: 8 * Self.hour, count: 70))
-        #expect(errors[..<seconds].allSatisfy { $0.magnitude <= Self.second })
-        #expect(errors[seconds...].allSatisfy { $0 == 8 * Self.hour })
+    @Test("In development, a forward step is adopted at once")
+    func stepIsAdoptedInDevelopment() {
+        let errors = errors(adoptsSteps: true, offsets: Array(repeating: 8 * Self.hour, count: 70))
+        #expect(errors.allSatisfy { $0 == 8 * Self.hour })
     }
 
     @Test("Correcting a clock that started behind the records does not move the partition's time ahead")
     func correctionEndsTheLead() {
         let offsets = Array(repeating: 8 * Self.hour, count: 70)
-        let errors = errors(delay: .seconds(60), offsets: offsets, lead: .hours(8))
+        let errors = errors(adoptsSteps: true, offsets: offsets, lead: .hours(8))
         #expect(errors.allSatisfy { ($0 - 8 * Self.hour).magnitude <= Self.second })
     }
 
-    @Test("Without a delay, no step is adopted")
-    func stepIsNotAdoptedWithoutDelay() {
-        let errors = errors(delay: nil, offsets: Array(repeating: Self.hour, count: 1_000))
+    @Test("By default, no step is adopted, however long it lasts")
+    func stepIsNotAdoptedByDefault() {
+        let offsets = Array(repeating: Self.hour, count: 1_000)
+        let errors = errors(adoptsSteps: HostSettings().adoptsClockSteps, offsets: offsets)
         #expect(errors.allSatisfy { $0.magnitude <= 10 * Self.second })
     }
 
-    @Test("Backward steps and short forward steps only slew the time", arguments: 0..<20 as Range<UInt64>)
+    @Test("Backward and forward steps only slew the time", arguments: 0..<20 as Range<UInt64>)
     func otherStepsOnlySlew(seed: UInt64) {
         var random = SplitMix64(seed: seed)
         var offsets: [Int64] = []
@@ -73,14 +73,14 @@ struct ClockStepTests {
                 repeating: Int64.random(in: -Self.hour...0, using: &random),
                 count: Int.random(in: 1...200, using: &random))
         }
-        let errors = errors(delay: .seconds(60), offsets: offsets)
+        let errors = errors(adoptsSteps: false, offsets: offsets)
         #expect(zip(errors, errors.dropFirst()).allSatisfy { ($1 - $0).magnitude <= Self.second / 100 })
     }
 
     @Test("D56: an adopted step does not count toward the timeouts of a running step and action")
     func adoptionExtendsTimeouts() throws {
         let machine = Machine()
-        let clock = AdoptingClock(machine, delay: .zero)
+        let clock = AdoptingClock(machine, adoptsSteps: true)
         let running = RunningClock { 1 }
         let run = try FakeRunHost { workflow, _ in
             try await workflow.step("wait", timeout: .seconds(30)) { try await Task.sleep(for: .hours(1)) }
@@ -114,7 +114,7 @@ struct ClockStepTests {
     @Test("Each step is reported once", arguments: [hour, -hour])
     func stepIsReportedOnce(offset: Int64) {
         let machine = Machine()
-        var detector = ClockStepDetector(machine.reading(), delay: nil)
+        var detector = ClockStepDetector(machine.reading(), adoptsSteps: false)
         machine.offset.store(offset, ordering: .relaxed)
         #expect(detector.observe(machine.reading()) == .stepped(offsetMicros: offset))
         machine.time.advance(by: .seconds(1))
