@@ -59,11 +59,14 @@ struct NodeBackups: BackupSource {
                 "Partitions whose contents on this node differ from those of another replica.",
                 Double(store.damage.differingPartitions.count)),
         ]
-        let tables = ((try? FileManager.default.contentsOfDirectory(atPath: directory + "/parts")) ?? [])
-            .reduce(0) { $0 + Self.databaseSize("\(directory)/parts/\($1)/state.db") }
-        metrics.append(
-            NodeMetric(
-                "apus_tables_bytes", .gauge, "Size of the state store, for all partitions.", Double(tables)))
+        // Omit the metric after a failed listing, because its value is unknown.
+        if let parts = try? StoreFile.fileNames(in: directory + "/parts") {
+            let bytes: Int = parts.reduce(0) { $0 + Self.databaseSize("\(directory)/parts/\($1)/state.db") }
+            metrics.append(
+                NodeMetric(
+                    "apus_tables_bytes", .gauge, "Size of the state store, for all partitions.",
+                    Double(bytes)))
+        }
         if let disk = DiskSpace(of: directory) {
             metrics += [
                 NodeMetric(

@@ -13,7 +13,7 @@ extension ActorDocument {
         attributes = actor.parts.attributes.record?.json
         add(actor.run.record, actor.parking, actor.parts.schedules.table, next: actor.run.nextEventTime)
         run?.id = actor.run.record.identifier(of: actor.id)
-        let contents = QueueContents(actor.parts.queues, of: actor.kind, at: actor.shard.reading.wall)
+        let contents = QueueContents(actor.parts.queues, of: actor.kind, at: actor.now)
         add(contents.bestKnownSummaries)
         let outbox = actor.parts.outbox
         add(outbox.undeliveredMessages(actor)) { try? outbox.undeliveredMessage($0, actor) }

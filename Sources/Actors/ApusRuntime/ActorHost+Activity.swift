@@ -57,14 +57,13 @@ extension Shard {
         activity.busyActor = busy.map { "\($0.address)" }
         activity.nextDeadline = timers.nextDeadline()
         let isDue =
-            min(activity.nextDeadline ?? .max, partitions.sweeps.nextDueTime)
+            min(activity.nextDeadline ?? .max, partitions.walks.nextDueTime)
             <= time.clock.reading().wall.rawValue
         let isStarting = partitions.pendingStartCount.load(ordering: .relaxed) > 0
         let isLoading = partitions.values.contains { $0.loader.isBusy }
         activity.isBusy =
             busy != nil || isLoading || isDue || isStarting || partitions.hasUnprocessedWork
-            || partitions.values.contains { $0.dispatcher.isBusy || $0.sweeper.isStepping }
-        if partitions.backgroundReads.isBusy { activity.isBusy = true }
+            || partitions.values.contains { $0.dispatcher.isBusy || $0.walker.isStepping }
         activity.runningStep = actors.lazy.flatMap(\.run.runningSteps).first?
             .describe(isTurn: false)
         activity.runningAttemptCount = actors.reduce(0) { $0 + $1.run.runningAttemptCount }

@@ -5,9 +5,6 @@ import ApusWorkflowCore
 import Logging
 import Synchronization
 
-/// The number of jobs that lists have in `ReaderPool.shared`.
-private let listReadCount: Atomic<Int> = Atomic(0)
-
 /// Paginated listing of a node's actors.
 extension ActorHost {
     /// The size in bytes above which no more actors are added to a page. The last actor can take the page
@@ -105,19 +102,10 @@ extension ActorHost {
         let shard: Shard = shard(of: partition)
         guard store is any StoreOnDisk, shard.settings.steppedSeed == nil else { return try read() }
         if let cached = CachedReads.attempt({ Result(catching: read) }) { return try cached.get() }
-        // Leave readers for loading actors, however many lists are waiting. `BackgroundReads` would use one
-        // for each shard, make lists wait behind sweeps, and never complete on a stopped shard.
-        let share: Int = max(1, ReaderPool.shared.threadsMax / 4)
-        while true {
+        let pendingReads: PendingReads = shard.partitions.pendingReads
+        return try await listReaders.perform { [self] in
             if isStopRequested.load(ordering: .relaxed) { throw ActorError.stopping }
-            if listReadCount.add(1, ordering: .relaxed).newValue <= share { break }
-            listReadCount.subtract(1, ordering: .relaxed)
-            try await Task.sleep(for: .milliseconds(10))
-        }
-        defer { listReadCount.subtract(1, ordering: .relaxed) }
-        return try await withCheckedThrowingContinuation { continuation in
-            let job: ReaderPool.Job = { continuation.resume(with: Result(catching: read)) }
-            ReaderPool.shared.run(job, for: shard) {}
+            return try pendingReads.track(on: shard.executor, read)
         }
     }
 

@@ -9,7 +9,8 @@ extension ActorHost {
         let inMemory: [NodeMetric] = await countMetrics() + delayMetrics() + flowControlMetrics()
         let readLag: Duration = .microseconds(ReadMonitor.longestWaitMicros(of: shards))
         let stored: [NodeMetric] = await runCounts.metrics(
-            of: servedPartitions(), in: store, kinds: shards[0].kinds, at: now, readLag: readLag)
+            of: servedPartitions(), in: store, kinds: shards[0].kinds, at: now, readLag: readLag,
+            logger: logger)
         return inMemory + ReadMonitor.metrics(of: shards) + stored
     }
 

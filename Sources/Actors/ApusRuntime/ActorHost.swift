@@ -22,12 +22,10 @@ package final class ActorHost: ActorService {
     private let nextToken = Atomic<UInt64>(1)
     let logger: Logger
     let runCounts = RunCountCache()
-    let searchGate = SearchGate()
-    private let backfillRequests: AsyncStream<PartitionID>.Continuation?
-    private let stateUpdates: AsyncStream<PartitionID>.Continuation?
+    let searchReaders: ReaderQuota = ReaderQuota(readersMax: 4)
+    let listReaders: ReaderQuota = ReaderQuota(readersMax: 8, waitingMax: 4_096)
     /// The action and queue renames, by kind. Kinds without renames are omitted.
     private let renames: [String: StoredNames]
-    let scheduleReviews: [ScheduleReview]
     private let timeZonePollTask: Task<Void, any Error>?
     private let memoryMonitorTask: Task<Void, any Error>?
     private let clockMonitorTask: Task<Void, any Error>?
@@ -67,25 +65,19 @@ package final class ActorHost: ActorService {
         }
         self.shards = shards
         ring = store.identity.ring
-        backfillRequests = AttributeBackfill.start(on: shards)
-        stateUpdates = StateUpdater.start(on: shards)
         renames = definitions.mapValues(\.storedNames).filter { !$1.actions.isEmpty || !$1.queues.isEmpty }
-        scheduleReviews = shards.map(ScheduleReview.init)
-        timeZonePollTask = clock.isRealTime ? ScheduleReview.poll(scheduleReviews) : nil
+        timeZonePollTask = clock.isRealTime ? ScheduleReview.poll(shards) : nil
         memoryMonitorTask = MemoryMonitor.start(shards, settings: settings, logger: logger)
         clockMonitorTask = settings.adoptingClock?.monitor(shards, logger: logger)
         readMonitorTask = runsInRealTime ? ReadMonitor.start(shards, logger: logger) : nil
-        for (shard, review) in zip(shards, scheduleReviews) {
+        let backfillLimits = BackfillLimits(for: kinds, settings)
+        for shard in shards {
             shard.courier.sendBatch = { [weak self] batch, done in
                 guard let self else { return done(.unavailable) }
                 route(batch, by: carrier, done)
             }
-            shard.partitions.onServing = { [weak self, weak review] partition in
-                self?.retryMessages(to: partition)
-                review?.add(partition)
-                self?.stateUpdates?.yield(partition)
-            }
-            shard.partitions.requestBackfill = { [weak self] in self?.backfillRequests?.yield($0) }
+            shard.partitions.onServing = { [weak self] in self?.retryMessages(to: $0) }
+            shard.partitions.walks.backfillLimits = backfillLimits
             shard.courier.service = { [weak self] in self?.router() ?? self }
             shard.sendRequest = { [weak self] request, reply in
                 guard let self else { return reply(.failure(.stopping)) }
@@ -112,8 +104,6 @@ package final class ActorHost: ActorService {
 
     deinit {
         timeZonePollTask?.cancel()
-        backfillRequests?.finish()
-        stateUpdates?.finish()
         memoryMonitorTask?.cancel()
         clockMonitorTask?.cancel()
         readMonitorTask?.cancel()
@@ -298,8 +288,6 @@ package final class ActorHost: ActorService {
 
     /// Stops the shard threads without saving anything, to simulate a crash in tests.
     package func abandon() {
-        backfillRequests?.finish()
-        stateUpdates?.finish()
         for shard in shards { shard.executor.stop() }
     }
 
@@ -307,8 +295,6 @@ package final class ActorHost: ActorService {
     /// every run, waits for the last commits, and closes the store. No accepted work is lost (A7).
     package func stop() async throws {
         isStopRequested.store(true, ordering: .relaxed)
-        backfillRequests?.finish()
-        stateUpdates?.finish()
         await endSteps(within: stepStopTimeout)
         for shard in shards { await shard.executor.run { shard.gracefulStop.recordRunStatuses(of: shard) } }
         for shard in shards {

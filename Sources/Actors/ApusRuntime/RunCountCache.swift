@@ -3,6 +3,7 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import Logging
 
 /// Computes and caches metrics about stored runs and queued messages, including those of hibernated actors.
 ///
@@ -38,6 +39,8 @@ actor RunCountCache {
         }
     }
 
+    private typealias Results = [PartitionID: Result<PartitionCounts, any Error>]
+
     /// A result is cached for this multiple of the time it took to compute, which bounds CPU usage.
     private static let cacheDurationFactor = 50
     /// Keeps one refresh on a stalled disk from freezing the values for hours.
@@ -48,7 +51,9 @@ actor RunCountCache {
     /// instead of waiting.
     private static let waitLimit = Duration.seconds(1)
 
+    private let reader: ReaderQuota = ReaderQuota(readersMax: 1)
     private var countsByPartition: [PartitionID: PartitionCounts] = [:]
+    private var unreadablePartitions: Set<PartitionID> = []
     private var lastRefreshDuration = Duration.zero
     private var validUntil = ContinuousClock.now
     /// Exists during a refresh. It finishes with the refresh, or after `refreshWaitMax`.
@@ -56,19 +61,24 @@ actor RunCountCache {
 
     func metrics(
         of partitions: [PartitionID], in store: any HostStore, kinds: [String: any ActorKindDefinition],
-        at now: Timestamp, readLag: Duration
+        at now: Timestamp, readLag: Duration, logger: Logger
     ) async -> [NodeMetric] {
         if refreshWait == nil, validUntil <= .now {
             refreshWait = Task { try await Task.sleep(for: Self.refreshWaitMax) }
             Task { [known = countsByPartition] in
                 let began = ContinuousClock.now
-                let found = try? await Thread.run(name: "apus-census") {
-                    // Skip unreadable partitions. Requests to their actors report the error.
-                    partitions.reduce(into: [PartitionID: PartitionCounts]()) {
-                        $0[$1] = try? Self.partitionCounts($1, store, kinds, known[$1], at: now)
+                let results: Results = await withCheckedContinuation { continuation in
+                    reader.run {
+                        var results: Results = [:]
+                        for id in partitions {
+                            results[id] = Result {
+                                try Self.partitionCounts(id, store, kinds, known[id], at: now)
+                            }
+                        }
+                        continuation.resume(returning: results)
                     }
                 }
-                countsByPartition = found ?? [:]
+                update(with: results, logger: logger)
                 lastRefreshDuration = .now - began
                 validUntil = .now + min(lastRefreshDuration * Self.cacheDurationFactor, Self.cacheDurationMax)
                 refreshWait?.cancel()
@@ -78,6 +88,22 @@ actor RunCountCache {
         let lagLimit: Duration = countsByPartition.isEmpty ? Self.refreshWaitMax : Self.waitLimit
         if lastRefreshDuration < Self.waitLimit, readLag < lagLimit { _ = await refreshWait?.result }
         return gauges(at: now.rawValue)
+    }
+
+    /// An unreadable partition keeps its last counts, because an empty result would end its alerts.
+    private func update(with results: Results, logger: Logger) {
+        countsByPartition = countsByPartition.filter { results[$0.key] != nil }
+        let reported: Set<PartitionID> = exchange(&unreadablePartitions, with: [])
+        for (id, result) in results {
+            switch result {
+            case .success(let counts): countsByPartition[id] = counts
+            case .failure(StoreError.closed): break
+            case .failure(let error):
+                unreadablePartitions.insert(id)
+                guard !reported.contains(id) else { continue }
+                logger.warning("the run and queue metrics of partition \(id.rawValue) are stale: \(error)")
+            }
+        }
     }
 
     private static func partitionCounts(

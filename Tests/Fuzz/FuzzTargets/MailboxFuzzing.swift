@@ -52,7 +52,7 @@ extension FuzzTarget {
         guard let identity = try? RequestIdentityID.decode(id) else {
             return "an entry was restored whose identity is refused"
         }
-        guard case .known(let outcome) = core.check(identity) else {
+        guard case .known(let outcome) = core.check(identity, at: 0) else {
             return core.entry(for: identity)?.fingerprint == nil ? "an entry was not remembered" : nil
         }
         _ = core.record(identity, outcome, acknowledged: .max, at: 1)

@@ -622,8 +622,10 @@ export interface Description<State = any> {
   awake: boolean
   /** Present if the actor is exempt from its kind's retention policy. */
   kept?: true
-  /** When retention deletes the hibernated actor, unless it is used before then. */
+  /** When retention deletes the actor, unless it is used before then. */
   expiresAt?: string
+  /** Why the actor does not expire, although its kind has a retention policy. */
+  expiryPreventedBy?: string
   state: State
   input?: unknown
   /** Present if a creation passed an input to an actor that already existed without one. */

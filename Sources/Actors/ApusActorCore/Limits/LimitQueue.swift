@@ -231,8 +231,9 @@ package struct LimitQueue: Sendable {
 
     /// Returns whether an operator command was already applied, given the hashes of its idempotency key and
     /// body. Throws if the key was used with a different body.
-    package func hasApplied(key: UInt64, body: UInt64) throws(ActorError) -> Bool {
-        guard let receipt = header.receipts.first(where: { $0.keyHash == key }) else { return false }
+    package func hasApplied(key: UInt64, body: UInt64, at now: UInt64) throws(ActorError) -> Bool {
+        let receipt = header.receipts.first { $0.keyHash == key && $0.expiresAt > now }
+        guard let receipt else { return false }
         guard receipt.bodyHash == body else { throw .idempotencyKeyReused }
         return true
     }

@@ -75,9 +75,6 @@ package struct DeduplicationCore: Sendable {
     package var firstUnloadedID: [UInt8]?
     /// Whether storage can have keys that are not in memory.
     package private(set) var hasUnloadedKeys: Bool = false
-    /// When the last sweep began. Keys that had expired by then count as deleted, even if they are still
-    /// stored.
-    private var sweptAt: UInt64 = 0
 
     package init() {}
 
@@ -109,11 +106,14 @@ package struct DeduplicationCore: Sendable {
     package var loadedKeyCount: Int { keys.count }
     package var loadedKeys: [RequestIdentityID] { Array(keys.keys) }
 
-    /// Loads the stored value of a key, unless the key is in memory.
-    package mutating func load(_ key: RequestIdentityID, storedAs value: [UInt8]) throws(WireError) {
+    /// Loads the stored value of a key, unless the key is in memory or is an obsolete message key.
+    package mutating func load(
+        _ key: RequestIdentityID, storedAs value: [UInt8], at time: UInt64
+    ) throws(WireError) {
         guard keys[key] == nil else { return }
         try restore(id: key.encoded, value: value)
-        if let entry = keys[key], Self.isObsolete(key, entry, at: sweptAt) { keys[key] = nil }
+        guard case .message = key, let entry = keys[key] else { return }
+        if Self.isObsolete(key, entry, at: time) { keys[key] = nil }
     }
 
     /// Drops a key from memory if storage has its current value, and returns whether it did.
@@ -134,24 +134,33 @@ package struct DeduplicationCore: Sendable {
     }
 
     /// Returns the deletions of the expired keys among `items` that are not in memory.
-    package mutating func sweep(
+    package func sweep(
         unloaded items: [PagedItems.Item], at time: UInt64
     ) throws(WireError) -> [Change] {
-        sweptAt = max(sweptAt, time)
-        return try deletions(ofUnloaded: items) { Self.isObsolete($0, $1, at: time) }
+        try deletions(ofUnloaded: items) { Self.isObsolete($0, $1, at: time) }
     }
 
     private static func isObsolete(_ key: RequestIdentityID, _ entry: Entry, at time: UInt64) -> Bool {
-        entry.isExpired(at: time) && !outlivesRetention(key, entry, at: time)
+        // A run that awaits the reply finds its message under this key after a failover.
+        if case .message(_, _, isAwaited: true) = key, case .message? = entry.outcome { return false }
+        return entry.isExpired(at: time) && !outlivesRetention(key, entry, at: time)
     }
 
-    package func check(_ identity: RequestIdentityID) -> CheckResult {
+    private func isExpiredMessageKey(_ identity: RequestIdentityID, at time: UInt64) -> Bool {
+        guard case .message = identity, let entry = keys[identity] else { return false }
+        return entry.isExpired(at: time) && !Self.outlivesRetention(identity, entry, at: time)
+    }
+
+    /// Looks a request up. A message's key expires by its age alone (A210). The response to a request
+    /// remains available until a sweep deletes it.
+    package func check(_ identity: RequestIdentityID, at time: UInt64) -> CheckResult {
         switch identity {
         case .session(let id, let sequence):
             guard let session = sessions[id] else { return .new }
             if let outcome = session.outcomes[sequence] { return .known(outcome) }
             return sequence <= session.watermark ? .expired : .new
         case .key, .message:
+            if isExpiredMessageKey(identity, at: time) { return .new }
             return keys[identity]?.outcome.map { .known($0) } ?? .new
         }
     }
@@ -235,7 +244,6 @@ package struct DeduplicationCore: Sendable {
         let cutoff = time > Self.retentionMicros ? time - Self.retentionMicros : 0
         if pendingSweep.isEmpty {
             nextSweep = time + Self.sweepIntervalMicros
-            sweptAt = max(sweptAt, time)
             let old = keys.filter { Self.isObsolete($0.key, $0.value, at: time) }
                 .keys.map { (key: $0, id: $0.encoded) }
             let idleSessions = sessions.filter { $0.value.lastUsed < cutoff }.keys.sorted(by: >)

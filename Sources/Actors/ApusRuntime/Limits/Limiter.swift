@@ -159,7 +159,8 @@ final class Limiter {
         let keyHash = idempotencyKeyHash(of: request)
         var isRepeated = false
         if let keyHash, let queue = queues[request.target] {
-            isRepeated = try queue.hasApplied(key: keyHash, body: bodyHash)
+            let now: Timestamp = partition.now(shard.reading)
+            isRepeated = try queue.hasApplied(key: keyHash, body: bodyHash, at: now.rawValue)
         }
         // Advance the queue for a repeated request too, so that the reply shows its current state.
         update(request.target) { queue, now in

@@ -30,6 +30,7 @@ extension LiveActor: TurnHost {
     }
 
     func turnWillBegin() { run.turnWillBegin() }
+    func markUsedByAction() { if lifecycle.isActive { parts.retention.markUsedByAction(self) } }
 
     func deadlinesChanged() {
         parts.refreshTimes()

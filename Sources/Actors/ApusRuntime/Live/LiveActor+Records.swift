@@ -126,7 +126,7 @@ extension LiveActor {
     }
 
     /// Returns the earlier of the run's wake time (`wake`) and the earliest wake time of any `ActorPart`.
-    private func earliestWakeTime(_ wake: WakeTime) -> WakeTime {
+    func earliestWakeTime(_ wake: WakeTime) -> WakeTime {
         guard let due = parts.wakeTime else { return wake }
         switch wake {
         case .interrupted, .atOnce: return wake

@@ -8,7 +8,7 @@ extension LiveActor {
     func perform(_ request: ShardRequest) {
         // Queue the request if a turn is running, such as a large migration started by activation.
         let mustWait = turnSite != nil || run.deferTurnIfReplaying()
-        if mustWait { return slot.queue.block(request) }
+        if mustWait { return slot.queue.putBack(request) }
         touch()
         parts.retention.markUsed(self)
         if replyIfDuplicate(request) { return }
@@ -65,10 +65,13 @@ extension LiveActor {
     func replyToCreation(_ request: ShardRequest, mustBeNew: Bool) throws {
         parts.retention.markUsed(self)
         let running = parts.actions.runningRequest(withKeyOf: request.request)
-        if try parts.deduplication.checkKey(of: request.request, running: running, self) == .reused {
+        let keyCheck = try parts.deduplication.checkKey(of: request.request, running: running, self)
+        if keyCheck == .reused {
             return replyToRead(request, with: .failure(.idempotencyKeyReused))
         }
-        let earlier = try request.request.identity.map {
+        // The outcome under an expired key belongs to another request.
+        let identity: RequestIdentity? = keyCheck == .expired ? nil : request.request.identity
+        let earlier = try identity.map {
             try parts.deduplication.lookUp($0.identityInActor, self)
         }
         // The request was addressed to a previous actor with this key.
@@ -86,7 +89,14 @@ extension LiveActor {
     func replyIfDuplicate(_ request: ShardRequest) -> Bool {
         let running = parts.actions.runningRequest(withKeyOf: request.request)
         switch parts.deduplication.replyIfDuplicate(request, running: running, self) {
-        case .new: return false
+        case .new:
+            // A run can wait for longer than a key lasts, and its request is repeated after each failover.
+            guard request.isStoredCall,
+                let message = parts.deduplication.unansweredMessage(withKeyOf: request.request),
+                parts.queues.mailbox.containsMessage(message)
+                    || run.history.uncompletedMessages[message] != nil
+            else { return false }
+            wait(for: message, nil, request)
         case .answered: break
         case .awaits(let message, let timeout): wait(for: message, timeout, request)
         }

@@ -60,6 +60,8 @@ extension LiveActor {
         {
             deactivation.hibernate()
         } else {
+            // An actor that cannot hibernate must expire in memory.
+            if isIdle, canHibernate { partition.walker.expiry.schedule(self) }
             if isIdle { touch() }
             run.settle()
             armTimer()

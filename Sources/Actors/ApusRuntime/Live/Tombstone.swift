@@ -14,6 +14,8 @@ struct Tombstone {
     var id: ActorID
     var address: ActorAddress
     let storage: any ActorStorage
+    /// The time of the lookup, which decides which keys have expired.
+    let now: Timestamp
 
     /// The maximum total size of the responses that a new actor inherits.
     static let inheritedBytesMax = 1 << 20
@@ -57,7 +59,8 @@ struct Tombstone {
     /// Deletes the tombstone. If it still holds unexpired webhook event IDs, only its expired entries are
     /// deleted.
     /// - Returns: The operations for each record to write, and the time of the next check.
-    func expire(at now: UInt64) throws -> (records: [[TurnOperation]], next: UInt64?) {
+    func expire() throws -> (records: [[TurnOperation]], next: UInt64?) {
+        let now: UInt64 = now.rawValue
         var memory = try allEntries()
         guard memory.hasWebhookEvents(at: now) else { return ([[.destroy]], nil) }
         var records: [[TurnOperation]] = []
@@ -79,11 +82,12 @@ struct Tombstone {
         var identities = [identity]
         if let key = request.clientKey, key != identity { identities.append(key) }
         let deduplication = try entries(of: identities)
-        // Pass time zero so that no key counts as expired. `expire` deletes old keys separately.
-        if IdempotencyKeyCheck(request, against: deduplication, at: Timestamp(rawValue: 0)) == .reused {
-            return .failure(.idempotencyKeyReused)
+        switch IdempotencyKeyCheck(request, against: deduplication, at: now) {
+        case .accepted: break
+        case .expired: if identity == request.clientKey { return nil }
+        case .reused: return .failure(.idempotencyKeyReused)
         }
-        switch deduplication.check(identity) {
+        switch deduplication.check(identity, at: now.rawValue) {
         case .new: return nil
         case .expired: return .failure(.sessionExpired)
         case .known(let outcome):
@@ -103,7 +107,7 @@ struct Tombstone {
 
     private func isKnown(messageKey key: String, in queue: String) throws -> Bool {
         let identity = RequestIdentityID.message(queue: queue, key: key, isAwaited: false)
-        return try entries(of: [identity]).check(identity) != .new
+        return try entries(of: [identity]).check(identity, at: now.rawValue) != .new
     }
 
     /// Returns the outcome that a retried request receives after the actor is destroyed. Stored replies are
@@ -138,9 +142,10 @@ struct Tombstone {
 }
 
 extension Tombstone {
-    init(_ stored: StoredActor, in partition: PartitionID, store: any HostStore) {
-        let storage = StoredItems(store: store, actor: stored.id, partition: partition)
-        self.init(id: stored.id, address: stored.address, storage: storage)
+    init(_ stored: StoredActor, in partition: OwnedPartition) {
+        let storage = StoredItems(store: partition.shard.store, actor: stored.id, partition: partition.id)
+        let now: Timestamp = partition.now(partition.shard.reading)
+        self.init(id: stored.id, address: stored.address, storage: storage, now: now)
     }
 }
 

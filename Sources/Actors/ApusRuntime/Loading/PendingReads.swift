@@ -20,6 +20,14 @@ final class PendingReads: Sendable {
         }
     }
 
+    /// Performs a read on the calling thread, and counts it as pending meanwhile.
+    func track<Value>(on executor: ShardExecutor, _ read: () throws -> Value) rethrows -> Value {
+        let start: UInt64 = executor.runningClock.micros
+        add(startedAt: start)
+        defer { remove(startedAt: start) }
+        return try read()
+    }
+
     /// Whether a prefetch, or a read by the shard's user code, has exceeded `stalledMicros`.
     func isStalled(on executor: ShardExecutor) -> Bool {
         longestWaitMicros(on: executor) > Self.stalledMicros

@@ -2,11 +2,11 @@ import ApusStorage
 import DequeModule
 import Synchronization
 
-/// The threads that perform blocking reads for the shards and the store.
+/// The threads that perform all blocking reads of the runtime, and those of the store (D244).
 /// They start on demand and exit when idle.
 ///
 /// Jobs start in the order of their arrival. Each caller on a shard has at most one job for each partition,
-/// and the store adds a few for each round that reads from the disk.
+/// and the store adds a few for each round that reads from the disk. All other callers use a `ReaderQuota`.
 final class ReaderPool: Sendable {
     typealias Job = @Sendable () -> Void
 
@@ -64,6 +64,15 @@ final class ReaderPool: Sendable {
         case .idleThread(let parker): parker.unpark()
         case .newThread: startThread()
         case .queued: break
+        }
+    }
+
+    /// Queues `job` only if other jobs are waiting for a reader, and returns whether it did.
+    func queueIfContended(_ job: @escaping Job) -> Bool {
+        state.withLock { state in
+            guard !state.jobs.isEmpty, state.idleThreads.isEmpty else { return false }
+            state.jobs.append(job)
+            return true
         }
     }
 

@@ -53,7 +53,7 @@ final class OwnedPartition: @unchecked Sendable {
     /// The observers, or nil until an actor of the partition is observed.
     private(set) var observersIfUsed: Observers?
     private(set) lazy var handover = Handover(self)
-    private(set) lazy var sweeper = Sweeper(self)
+    private(set) lazy var walker: Walker = Walker(self)
 
     /// The position that the state store must apply before serving starts: the end of the log when the epoch
     /// began, or when a handover was cancelled.
@@ -251,11 +251,13 @@ final class OwnedPartition: @unchecked Sendable {
             let store = shard.store as? any StoreOnDisk, store.identity.role == .member
         else { return }
         isReadingAhead = true
-        let read: @Sendable () -> Void = { [id] in store.base.readAheadForTakeover(of: id) }
-        ReaderPool.shared.run(read, for: shard) { [shard, id, epoch] in
-            guard let partition = shard.partitions[id], partition.epoch == epoch else { return }
-            partition.isReadingAhead = false
-            partition.catchUp()
+        ReaderPool.shared.run { [shard, id, epoch, pendingReads = shard.partitions.pendingReads] in
+            pendingReads.track(on: shard.executor) { store.base.readAheadForTakeover(of: id) }
+            shard.executor.post {
+                guard let partition = shard.partitions[id], partition.epoch == epoch else { return }
+                partition.isReadingAhead = false
+                partition.catchUp()
+            }
         }
     }
 
@@ -279,10 +281,13 @@ final class OwnedPartition: @unchecked Sendable {
         guard !isReadingAhead else { return }
         // Check that the store is readable, and retry after a transient error. Timers and messages are loaded
         // only once per epoch, so a failed load would lose them.
+        var wakes: [(id: ActorID, wakeAt: UInt64)] = []
         do {
+            wakes = try shard.store.wakeTimes(in: id)
             _ = try shard.store.items(of: .partition, in: id, space: .inbox)
         } catch {
             if error.isTransient { return retryRead(of: .partition, after: error) }
+            shard.logger.error("cannot read partition \(id.rawValue): \(error)")
         }
         guard recoverSplitRecord() else { return }
         phase = .serving
@@ -292,15 +297,14 @@ final class OwnedPartition: @unchecked Sendable {
             loadMessaging()
             shard.partitions.pendingStartCount.subtract(1, ordering: .relaxed)
         }
-        scheduleWakes()
+        schedule(wakes)
         connections.start()
-        sweeper.start()
+        walker.start()
         calls.resume()
         claims.resume()
         leases.resume()
         limiter.resume()
         shard.partitions.onServing(id)
-        shard.partitions.requestBackfill(id)
         dispatcher.resume()
     }
 
@@ -340,18 +344,14 @@ final class OwnedPartition: @unchecked Sendable {
         }
     }
 
-    private func scheduleWakes() {
+    private func schedule(_ wakes: [(id: ActorID, wakeAt: UInt64)]) {
         guard shard.settings.rules.contains(.wakesDueActors) else { return }
-        do {
-            for due in try shard.store.wakeTimes(in: id) {
-                let time = due.wakeAt == WakeTime.nextStart.storedValue ? 0 : clock.wallTime(of: due.wakeAt)
-                if time <= shard.reading.wall.rawValue, overdueActors.insert(due.id).inserted {
-                    shard.partitions.pendingStartCount.add(1, ordering: .relaxed)
-                }
-                timers.schedule(due.id, at: time)
+        for due in wakes {
+            let time = due.wakeAt == WakeTime.nextStart.storedValue ? 0 : clock.wallTime(of: due.wakeAt)
+            if time <= shard.reading.wall.rawValue, overdueActors.insert(due.id).inserted {
+                shard.partitions.pendingStartCount.add(1, ordering: .relaxed)
             }
-        } catch {
-            shard.logger.error("cannot read partition \(id.rawValue): \(error)")
+            timers.schedule(due.id, at: time)
         }
         shard.checkTimersSoon()
     }

@@ -23,13 +23,10 @@ final class PartitionTable {
     let pendingStartCount = Atomic<Int>(0)
     let pendingReads: PendingReads = PendingReads()
     var onServing: (PartitionID) -> Void = { _ in }
-    /// Requests a backfill of the missing search attributes of a partition's stored actors.
-    var requestBackfill: (PartitionID) -> Void = { _ in }
     var discardedInputThrottle: LogThrottle = LogThrottle(every: .seconds(1))
     var readFailureThrottle = LogThrottle(every: .seconds(10))
     var lowDiskThrottle = LogThrottle(every: .seconds(60))
-    let sweeps = SweepTimers()
-    let backgroundReads: BackgroundReads = BackgroundReads()
+    let walks: WalkPacer = WalkPacer()
 
     init(on executor: ShardExecutor) { self.executor = executor }
 

@@ -162,6 +162,7 @@ final class ActionPart: ActorPart, ActionOwner {
         }
         action.close(cancelling: cancelling)
         host.touch()
+        host.markUsedByAction()
         host.deadlinesChanged()
     }
 
@@ -279,6 +280,12 @@ final class ActionPart: ActorPart, ActionOwner {
             oldest &+ DeduplicationCore.retentionMicros < host.now.rawValue
         else { return [] }
         return deleteTurnResults(of: identity)
+    }
+
+    // MARK: Retention
+
+    static func expiryHold(on actor: DescribedActor) -> ExpiryHold? {
+        actor.liveActor?.parts.actions.isBusy(at: actor.now) == true ? .request(at: actor.now) : nil
     }
 }
 

@@ -5,7 +5,8 @@ import ApusProtocol
 /// One feature of an actor in memory, such as its queues or its schedules.
 ///
 /// A part keeps its state private and stores no reference to its actor. Each method receives the actor as a
-/// `PartHost`, so there is no retain cycle, and a test can pass a fake host. All requirements have defaults.
+/// `PartHost`, so there is no retain cycle, and a test can pass a fake host. All requirements except
+/// `expiryHold` have defaults.
 protocol ActorPart: AnyObject {
     /// Loads the part's state when the actor is activated. Not called for a new actor.
     func restore(_ host: any PartHost) throws
@@ -28,6 +29,10 @@ protocol ActorPart: AnyObject {
     func timerFired(at time: Timestamp, _ host: any PartHost)
     /// Whether hibernation would interrupt work of the part.
     func isBusy(at time: Timestamp) -> Bool
+
+    /// Returns the unfinished work that the actor's expiry would delete. The result must not depend on
+    /// whether the actor is in memory, and its cost must not grow with the actor's data (A211).
+    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold?
 
     /// Fails the part's open requests. Called when the actor is destroyed or moved, or when its node stops.
     func stop(with error: ActorError, _ host: any PartHost)

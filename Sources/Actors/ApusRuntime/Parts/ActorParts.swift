@@ -2,9 +2,18 @@ import Apus
 import ApusBase
 import ApusProtocol
 
-/// The parts of one actor. To add a part, declare it here and list it in `visit`. If it has a wake time or
-/// a deadline, also list it in `refreshTimes`.
+/// The parts of one actor. To add a part, declare it here and list it in `types` and `visit`. If it has a
+/// wake time or a deadline, also list it in `refreshTimes`.
 final class ActorParts {
+    /// All parts, for questions about an actor that need not be in memory.
+    static var types: [any ActorPart.Type] {
+        [
+            RetentionPart.self, QueuePart.self, DeduplicationPart.self, EventPart.self, SchedulePart.self,
+            OutboxPart.self, StreamPart.self, BlobPart.self, AttributePart.self, ConnectionPart.self,
+            TracePart.self, ActionPart.self, StreamingPart.self, DatabasePart.self,
+        ]
+    }
+
     let deduplication = DeduplicationPart()
     let outbox = OutboxPart()
     let events = EventPart()

@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusStorage
+import ApusWorkflowCore
 import Logging
 
 /// Stores an actor's search attributes and the reasons why it needs an operator's attention. Both are written
@@ -87,6 +88,18 @@ final class AttributePart: ActorPart {
         guard let new = effects.attributes, new != storedRecord, host.admission.version >= .v3 else { return }
         storedRecord = new
         turn.operations.append(Self.operation(new))
+    }
+
+    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
+        if try actor.kind.retention.deletesAwaitingApproval { return nil }
+        return try awaitsApproval(actor) ? ExpiryHold(.approval) : nil
+    }
+
+    static func awaitsApproval(_ actor: DescribedActor) throws -> Bool {
+        guard try actor.runRecord()?.status == .waiting else { return false }
+        let reported: Bool? = actor.liveActor?.parts.attributes.attention?.contains(.approval)
+        let id: [UInt8] = AttentionReason.approval.itemID
+        return try reported ?? (actor.storage.item(id, in: .attention) != nil)
     }
 }
 

@@ -177,4 +177,16 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
         wakeTime = nil
         host.whenCommitted { host.connectionHub.didDestroy(host.address, host.id) }
     }
+
+    // MARK: Retention
+
+    /// Connected clients use an actor without waking it.
+    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
+        if let part = actor.liveActor?.parts.connections {
+            return part.table.hasRecords ? ExpiryHold(.connection) : nil
+        }
+        let id: [UInt8] = TurnOperation.itemID(actor.id.rawValue)
+        let marker = try actor.store.item(id, of: .partition, in: actor.partition.id, space: .connectedActor)
+        return marker == nil ? nil : ExpiryHold(.connection)
+    }
 }

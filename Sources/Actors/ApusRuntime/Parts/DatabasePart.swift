@@ -213,6 +213,12 @@ final class DatabasePart: ActorPart {
         }
         return Response(json: json, isChange: true, staged: staged)
     }
+
+    // MARK: Retention
+
+    static func expiryHold(on actor: DescribedActor) -> ExpiryHold? {
+        actor.liveActor?.parts.database.isBusy(at: actor.now) == true ? .request(at: actor.now) : nil
+    }
 }
 
 extension LiveDatabase {

@@ -58,7 +58,7 @@ final class DeduplicationPart: ActorPart {
                 absentKey = key
                 return
             }
-            try core.load(key, storedAs: value)
+            try core.load(key, storedAs: value, at: host.now.rawValue)
         } catch {
             host.logger.error("cannot read a deduplication entry of \(host.address): \(error)")
             throw .hostFailure(error)
@@ -100,7 +100,7 @@ final class DeduplicationPart: ActorPart {
         guard core.hasUnloadedKeys else { return KeySweep.Page() }
         let page = try readPage(from: first, host)
         let deletions = try core.sweep(unloaded: page.items, at: host.now.rawValue)
-        return KeySweep.Page(deletions: [deletions], itemCount: page.items.count, nextID: page.nextID)
+        return KeySweep.Page(deletions: [deletions], nextID: page.nextID)
     }
 
     /// Inherits the deduplication entries of a destroyed actor with the same address, and returns the
@@ -152,7 +152,16 @@ final class DeduplicationPart: ActorPart {
         _ identity: RequestIdentityID, _ host: any PartHost
     ) throws(ActorError) -> DeduplicationCore.CheckResult {
         try load(identity, host)
-        return core.check(identity)
+        return core.check(identity, at: host.now.rawValue)
+    }
+
+    /// Returns the message that was last queued under a request's deduplication key and has no reply, even if
+    /// the key has expired. Call it after `replyIfDuplicate`, which loads the key.
+    func unansweredMessage(withKeyOf request: ActorRequest) -> UInt64? {
+        guard let identity = request.identityInActor, case .message = identity,
+            case .message(let number)? = core.entry(for: identity)?.outcome
+        else { return nil }
+        return number
     }
 
     /// Compares a request with the request that first used its idempotency key.
@@ -284,6 +293,11 @@ final class DeduplicationPart: ActorPart {
     private func storableFingerprint(of request: ActorRequest, _ host: any PartHost) -> RequestFingerprint? {
         request.clientKey != nil && host.admission.version >= .v3 ? request.fingerprint : nil
     }
+
+    // MARK: Retention
+
+    /// The keys outlive the actor in its tombstone.
+    static func expiryHold(on actor: DescribedActor) -> ExpiryHold? { nil }
 }
 
 extension RequestIdentityID {

@@ -49,4 +49,7 @@ final class EventPart: ActorPart {
             }
         }
     }
+
+    /// Retained events are results, which expire with the actor.
+    static func expiryHold(on actor: DescribedActor) -> ExpiryHold? { nil }
 }

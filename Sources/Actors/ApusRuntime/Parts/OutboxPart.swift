@@ -161,6 +161,15 @@ final class OutboxPart: ActorPart {
             \(reason)
             """)
     }
+
+    // MARK: Retention
+
+    /// Messages in transit belong to the partition, and outlive their sender.
+    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
+        let loaded: UndeliveredMessages? = actor.liveActor?.parts.outbox.cachedUndelivered
+        let undelivered: UndeliveredMessages = try loaded ?? UndeliveredMessages(actor.storage)
+        return undelivered.numbers.isEmpty ? nil : ExpiryHold(.undelivered)
+    }
 }
 
 extension TurnHost {

@@ -75,6 +75,8 @@ protocol PartHost: AnyObject {
 
     /// Resets the actor's idle time, which postpones hibernation.
     func touch()
+    /// Restarts the retention period, because an action starts or ends (A211).
+    func markUsedByAction()
     /// Sets the actor's timer after a change to the `deadline` of a part.
     func deadlinesChanged()
     /// Calls `body` in a later round of the shard, between turns.
@@ -88,6 +90,7 @@ extension PartHost {
     var loader: ActorLoader? { nil }
     var readWaitTime: Duration { .zero }
 
+    func markUsedByAction() {}
     func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { increment(counter, by: 1) }
 
     /// Writes operations that need not be atomic, starting a new record whenever the pending size limit is

@@ -59,6 +59,33 @@ struct QueueContents {
         return message.queue == queue && message.availableAt >= cutoff(of: queue) ? message : nil
     }
 
+    /// Returns the hold of the first queue whose unexpired messages can still be handled.
+    ///
+    /// Without `keepsBacklog`, only dead letters and webhook events count, which no sender repeats. The
+    /// counters of a paged mailbox do not identify events, so all its messages count.
+    func expiryHold(keepsBacklog: Bool) throws -> ExpiryHold? {
+        try reading {
+            for (queue, _) in mailbox.counts {
+                let hasDeadLetters: Bool = kind?.deadLetters.contains(queue) == true
+                let holdsAll: Bool = hasDeadLetters || keepsBacklog || mailbox.isPaged
+                let arrival: UInt64? =
+                    holdsAll ? mailbox.lateArrival(in: queue, since: cutoff(of: queue)) : lastEvent(in: queue)
+                guard let arrival else { continue }
+                // A message expires when it is older than the period.
+                let end = kind?.retention(ofQueue: queue).map { Timestamp(rawValue: arrival) + $0 }
+                let reviewTime: Timestamp? = end.map { $0 + .microseconds(1) }
+                return ExpiryHold(hasDeadLetters ? .deadLetters : .messages, reviewAt: reviewTime)
+            }
+            return nil
+        }
+    }
+
+    /// Returns when the last unexpired webhook event of a queue became available.
+    private func lastEvent(in queue: String) -> UInt64? {
+        let events = mailbox.messages(in: queue, since: cutoff(of: queue)).filter(\.isWebhookEvent)
+        return events.map(\.availableAt).max()
+    }
+
     /// Returns the result of `body`, or throws if it is incomplete because a read has failed.
     func reading<Value>(_ body: () -> Value) throws -> Value {
         let value = body()

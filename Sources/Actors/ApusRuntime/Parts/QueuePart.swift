@@ -174,14 +174,24 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         for messages: [OutgoingMessage], mayUseBacklog: Bool, _ host: any PartHost
     ) throws(ActorError) {
         var arriving: [String: Int] = [:]
+        var counts: [String: Int] = [:]
         for message in messages where isNew(message, host) {
             let queue = message.queue
             if mayUseBacklog, hasRoomForOwnBacklog(in: queue, host) { continue }
             arriving[queue, default: 0] += 1
-            guard mailbox.count(in: queue) + arriving[queue, default: 0] <= message.rules.capacity else {
-                throw .queueFull(queue, capacity: message.rules.capacity)
-            }
+            let countMax: Int = message.rules.capacity - arriving[queue, default: 0]
+            guard mailbox.count(in: queue) > countMax else { continue }
+            let count: Int = counts[queue] ?? unexpiredCount(in: queue, host)
+            counts[queue] = count
+            guard count <= countMax else { throw .queueFull(queue, capacity: message.rules.capacity) }
         }
+    }
+
+    /// Counts a queue's messages, without those that have expired and are not deleted yet (A210).
+    func unexpiredCount(in queue: String, _ host: any PartHost) -> Int {
+        let cutoff: UInt64 = host.kind.expiryCutoff(ofQueue: queue, at: host.now)
+        guard mailbox.earliestArrival(in: queue) < cutoff else { return mailbox.count(in: queue) }
+        return mailbox.summary(of: queue, since: cutoff)?.count ?? 0
     }
 
     /// The actor's own turns get twice the limit, so that messages from other actors cannot make them fail.
@@ -218,8 +228,19 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
                     [.put(queued)] + storeKey(message.options.deduplicationKey, of: queued, host)
             }
         }
+        deleteExpiredLater(besides: effects.messages, host)
         // Ensure that the turn needs a record, which `index` rejects. Otherwise it could be acknowledged.
         if hasFailedKeyRead { turn.operations.append(.set(.state, host.instance.encodedState)) }
+    }
+
+    /// Frees the space of expired messages after the turn, because their queues may have no consumer.
+    private func deleteExpiredLater(besides messages: [OutgoingMessage], _ host: any TurnHost) {
+        guard !messages.isEmpty, nextExpiry(host) <= host.now.rawValue, let host = host as? any QueueHost
+        else { return }
+        let queues: [String] = Set(messages.map(\.queue)).sorted()
+        host.scheduleNextRound { [self] in
+            if host.isActive { expire(in: queues, host) }
+        }
     }
 
     /// A failed read ends the activation instead of the turn, because a run would record the turn's error.
@@ -263,6 +284,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 
     /// Makes a queue's delayed messages available if they are due.
     func promoteDue(in queue: String, at time: UInt64) { mailbox.promoteDue(in: queue, at: time) }
+
+    func countDue(in queue: String, upTo limit: Int) { mailbox.countDue(in: queue, upTo: limit) }
 
     func remove(_ message: QueuedMessage) { mailbox.remove(message) }
     func withdraw(_ message: QueuedMessage) { mailbox.withdraw(message) }
@@ -318,7 +341,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 
     /// Removes and returns the next batch of a queue's expired messages with the error for their senders, or
     /// returns nil if none have expired.
-    private func removeExpired(
+    func removeExpired(
         from queue: String, bytesMax: Int = bytesPerJob, _ host: any TurnHost
     ) -> ([QueuedMessage], ActorError)? {
         guard let retention = host.kind.retention(ofQueue: queue) else { return nil }
@@ -386,82 +409,14 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         return .put(queued)
     }
 
-    /// Fails messages that will not be delivered again, and moves them to their dead-letter queues.
-    /// - Returns: the operations to record, and a closure that notifies the senders after the commit.
-    func fail(
-        _ messages: [TakenMessage], _ error: any Error, limit: DeadLetterLimit = .enforced,
-        _ host: any QueueHost
-    ) -> (operations: [TurnOperation], notify: () -> Void) {
-        guard !messages.isEmpty else { return ([], {}) }
-        let error = host.turns.publicError(error, of: "a message handler")
-        var operations: [TurnOperation] = []
-        var failures = messages.map { ($0.number, error) }
-        let byQueue = Dictionary(grouping: messages) { host.kind.deadLetters.queue(for: $0.queue) }
-        for (queue, letters) in byQueue.sorted(by: { $0.key < $1.key }) {
-            // A dead-letter queue may have no consumer, so expire its old messages when new ones arrive.
-            if let (expired, expiry) = removeExpired(from: queue, host) {
-                operations += expired.flatMap { delete($0, with: expiry, host) }
-                failures += expired.map { ($0.number, expiry) }
-            }
-            operations += deadLetter(letters, in: queue, limit: limit, host)
-        }
-        operations += messages.flatMap { storeReply($0.requester, .failure(error), host) }
-        return (
-            operations,
-            { for (number, error) in failures { host.notifyWaiters(of: number, .failure(error)) } }
-        )
-    }
+    // MARK: Retention
 
-    private func deadLetter(
-        _ messages: [TakenMessage], in queue: String, limit: DeadLetterLimit, _ host: any TurnHost
-    ) -> [TurnOperation] {
-        if let cause = deadLetterRejection(by: queue, limit: limit, host)?.cause(in: queue) {
-            for message in messages {
-                host.logger.warning(
-                    """
-                    message \(message.number) in queue "\(message.queue)" of \(host.address) failed its last \
-                    attempt and was deleted, because \(cause); declare `deadLetter:` to keep such messages
-                    """)
-            }
-            return []
-        }
-        logDeadLetters(count: messages.count, in: queue, host)
-        // Ignore the capacity: the messages were already acknowledged and must not be lost.
-        let rules = Queue<NoInput>(capacity: .max).rules
-        return messages.compactMap { message in
-            host.increment(\.deadLetters)
-            let letter = OutgoingMessage(
-                queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions(),
-                sender: message.sender)
-            return enqueue(letter, origin: message.firstNumber, host).map { .put($0) }
-        }
-    }
-
-    /// Returns why a dead-letter queue rejects messages, or nil if it accepts them. Only a default one is
-    /// bounded, because it uses space that the program has not asked for.
-    func deadLetterRejection(
-        by queue: String, limit: DeadLetterLimit = .enforced, _ host: any PartHost
-    ) -> DeadLetterRejection? {
-        if host.kind.queues[queue] != nil { return nil }
-        guard host.admission.version >= .v7 else { return .oldFormat }
-        let bytes: Int = mailbox.byteCount(in: queue)
-        if limit == .waived || bytes < host.backlogBytesMax { return nil }
-        return bytes < host.settings.queueBacklogBytesMax ? .lowDiskSpace : .full
-    }
-
-    private func logDeadLetters(count: Int, in queue: String, _ host: any PartHost) {
-        guard let capacity = host.kind.queues[queue]?.rules.capacity else {
-            host.logger.warning(
-                """
-                new dead letters in queue "\(queue)" of \(host.address): \(count); retry them with \
-                `apus queues redeliver` before they expire
-                """)
-            return
-        }
-        let before = mailbox.count(in: queue)
-        if (before..<before + count).contains(capacity) {
-            host.logger.warning("dead-letter queue \"\(queue)\" of \(host.address) exceeds its capacity")
-        }
+    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
+        let status: StoredRunStatus? = try actor.runRecord()?.status
+        let isFinal: Bool = status == .completed || status == .cancelled
+        // The policy for approvals also decides on the messages that wait behind an approval.
+        let keepsBacklog: Bool = try !isFinal && !AttributePart.awaitsApproval(actor)
+        return try actor.queues().expiryHold(keepsBacklog: keepsBacklog)
     }
 }
 

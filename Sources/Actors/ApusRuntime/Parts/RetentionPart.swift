@@ -20,24 +20,39 @@ final class RetentionPart: ActorPart {
 
     // MARK: Last use
 
+    /// Notes a request, which may write no record of its own.
     func markUsed(_ host: any PartHost) {
-        guard let period = host.kind.shortestRetention, host.admission.version >= .v3 else { return }
+        if let operation = noteUse(host) { host.record([operation]) {} }
+    }
+
+    /// Notes the start or the end of an action from any caller. The time joins the actor's next record.
+    func markUsedByAction(_ host: any PartHost) {
+        if let operation = noteUse(host) { host.addToCommit([operation]) }
+    }
+
+    /// Stores the exact time at once, because a command can unload the actor without a hibernation.
+    func markUsedByCommand(_ host: any PartHost) {
+        _ = noteUse(host)
+        if let lastUse { host.record([store(use: lastUse)]) {} }
+    }
+
+    /// Returns the operation that advances the stored time, if that time has passed.
+    private func noteUse(_ host: any PartHost) -> TurnOperation? {
+        guard let period = host.kind.shortestRetention, host.admission.version >= .v3 else { return nil }
         let now = host.now
         lastUse = now
-        guard storedUse.map({ $0 < now }) ?? true else { return }
-        host.record([store(use: now + min(period / 16, .hours(1)))]) {}
+        guard storedUse.map({ $0 < now }) ?? true else { return nil }
         // Schedule the expiry now instead of at hibernation, because an actor that is read constantly never
         // hibernates.
         if host.kind.retention.start == .endOfRun, let actor = host as? LiveActor, actor.hasRunEnded {
-            actor.partition.sweeper.scheduleExpiry(actor)
+            actor.partition.walker.expiry.schedule(actor)
         }
+        return store(use: now + min(period / 16, .hours(1)))
     }
 
-    /// Adds the actor's exact last-use time to its next record. That time is the later of the last request
-    /// and `lastActivity`, which also covers activity such as streaming a reply.
-    func storeLastUse(lastActivity: Timestamp, _ host: any PartHost) {
-        guard let exact = lastUse.map({ max($0, lastActivity) }), exact != storedUse else { return }
-        host.addToCommit([store(use: exact)])
+    /// Adds the actor's exact last-use time to its next record.
+    func storeLastUse(_ host: any PartHost) {
+        if let lastUse, lastUse != storedUse { host.addToCommit([store(use: lastUse)]) }
     }
 
     private func store(use time: Timestamp) -> TurnOperation {
@@ -76,5 +91,9 @@ final class RetentionPart: ActorPart {
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
         guard let isKept = effects.isRetentionExempt, isKept != cachedIsExempt else { return }
         turn.operations.append(setExempt(isKept, host))
+    }
+
+    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
+        try actor.isRetentionExempt() ? ExpiryHold(.kept) : nil
     }
 }

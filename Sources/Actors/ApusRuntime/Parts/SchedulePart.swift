@@ -234,6 +234,14 @@ final class SchedulePart: ActorPart {
     private func end(_ firing: Firing, _ outcome: Firing.Outcome, _ host: any PartHost) -> [TurnOperation] {
         table.end(firing, outcome, at: host.now).operations
     }
+
+    // MARK: Retention
+
+    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
+        let table: ScheduleTable =
+            try actor.liveActor?.parts.schedules.table ?? ScheduleTable(actor.storedItems(.schedule))
+        return table.wakeTime == nil ? nil : ExpiryHold(.schedule)
+    }
 }
 
 extension [ScheduleTable.Change] {

@@ -269,4 +269,9 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
         guard uncommittedBytes <= Self.uncommittedBytesMax else { return }
         for resume in exchange(&blockedWriters, with: []) { resume() }
     }
+
+    // MARK: Retention
+
+    /// Streams are results, which expire with the actor.
+    static func expiryHold(on actor: DescribedActor) -> ExpiryHold? { nil }
 }

@@ -146,6 +146,7 @@ final class StreamingPart: ActorPart, ActionOwner {
         guard remove(action, cancelling: cancelling) else { return }
         if let identity = action.identity, action.hasTurns { finishedRequests.append((identity, host.now)) }
         host.touch()
+        host.markUsedByAction()
         host.deadlinesChanged()
         host.whenCommitted { action.reply(reply) }
     }
@@ -188,4 +189,10 @@ final class StreamingPart: ActorPart, ActionOwner {
     }
 
     func epochEnded() { for action in runningActions { _ = remove(action, cancelling: true) } }
+
+    // MARK: Retention
+
+    static func expiryHold(on actor: DescribedActor) -> ExpiryHold? {
+        actor.liveActor?.parts.streaming.isBusy(at: actor.now) == true ? .request(at: actor.now) : nil
+    }
 }

@@ -52,6 +52,11 @@ final class TracePart: ActorPart {
     }
 
     func turnTrapped() { turnSpan.take()?.end(throwing: ActorError.codeTrapped) }
+
+    // MARK: Retention
+
+    /// A trace is no unfinished work.
+    static func expiryHold(on actor: DescribedActor) -> ExpiryHold? { nil }
 }
 
 extension TurnEffects {

@@ -74,6 +74,7 @@ struct TurnRunner {
         _ body: () throws -> (Value, TurnEffects?)
     ) throws -> (value: Value, turn: RecordableTurn) {
         host.turnWillBegin()
+        if place.isAction { host.markUsedByAction() }
         let database = parts.database.connection
         let before = host.instance.encodedState
         var change: [UInt8]?

@@ -49,7 +49,10 @@ struct Deactivation: ActorProcedure {
     /// Interrupts running steps, and stores the run's status and wake time. A restart then neither wakes the
     /// run early nor treats it as crashed.
     func recordWaits() {
-        parts.retention.storeLastUse(lastActivity: Timestamp(rawValue: actor.lastActivity), actor)
+        if parts.actions.isBusy(at: actor.now) || parts.streaming.isBusy(at: actor.now) {
+            actor.markUsedByAction()
+        }
+        parts.retention.storeLastUse(actor)
         guard !actor.isParked else { return actor.record([]) {} }
         if !actor.hasRunEnded {
             actor.updateRunStatus()
@@ -187,22 +190,9 @@ struct Deactivation: ActorProcedure {
 
     // MARK: Destruction
 
-    /// Destroys an actor that was loaded because its retention period has ended, unless it is in use again.
-    func expire() { if parts.retention.lastUse == nil { destroyExpired() } }
-
-    /// Destroys an actor in memory whose retention period, counted from the end of its run, has expired. The
-    /// state store may lack the actor's latest changes, so this method checks for pending work again.
-    func expireWhileInUse() {
-        guard let end = actor.kind.retention.fixedExpiry(of: run.record), end <= actor.now,
-            !parts.isBusy(at: actor.now), parts.schedules.table.wakeTime == nil,
-            parts.connections?.table.hasRecords != true, (try? parts.outbox.needsAttention(actor)) == false
-        else { return }
-        let messages = parts.queues.mailbox.allMessages
-        guard let expiry = actor.kind.expiryOfUnreadMessages(messages, of: run.record) else { return }
-        if expiry <= actor.now.rawValue { destroyExpired() }
-    }
-
-    private func destroyExpired() {
+    /// Destroys an actor that `ExpirySweep` has found expired. Loading it may have parked or kept it, and a
+    /// chat from before format version 4 shows a pending approval only to its own code.
+    func expire() {
         guard actor.lifecycle.isActive, !actor.isParked, !actor.slot.queue.isInUse,
             (try? parts.retention.isExempt(actor)) == false
         else { return }
@@ -217,7 +207,7 @@ struct Deactivation: ActorProcedure {
         if let turn, turn.destroysActor { return actor.record(turn) { shard.counters.expirations += 1 } }
         // `onDestroy` failed or an approval is pending. Postpone the expiry.
         if let end = policy.fixedExpiry(of: run.record) {
-            partition.sweeper.expirySweep.postpone(
+            partition.walker.expiry.postpone(
                 actor.id, by: end.since(Timestamp(rawValue: run.record.statusChangedAt)))
         }
         parts.retention.markUsed(actor)

@@ -41,7 +41,7 @@ struct ManagementCommand {
         }
         do {
             try actor.admission.require(.runs, for: "the \(steering.name) command")
-            actor.parts.retention.markUsed(actor)
+            actor.parts.retention.markUsedByCommand(actor)
             if !hasBegun, let statusViolation {
                 replyUnchanged(statusViolation)
             } else if let detail = try dispatch() {
@@ -269,7 +269,7 @@ struct ManagementCommand {
         // again.
         guard !actor.kind.attributeSchema.isEmpty, actor.parts.attributes.record == nil else { return }
         actor.afterTurnOrUnload { [partition = actor.partition] in
-            if partition.isServing { partition.shard.partitions.requestBackfill(partition.id) }
+            if partition.isServing { partition.walker.backfillAttributes() }
         }
     }
 }

@@ -46,7 +46,7 @@ struct DeploySample: Codable {
         switch content {
         case .message(let encoded):
             let message = try ActorMessage.decode(Array(encoded))
-            let found = await KindReader.contained { DeployCheckRun.findings(of: message, kinds) }
+            let found = try await KindReader.contained { DeployCheckRun.findings(of: message, kinds) }
             return found?.compactMap { $0.digest(in: message.target) } ?? []
         case .actor(let header, let wakeAt, let items):
             var actor: StoredActor = try header.actor

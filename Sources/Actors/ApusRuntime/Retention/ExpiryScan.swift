@@ -5,21 +5,15 @@ import ApusStorage
 /// Finds the actors of a partition that may expire by a given time, one page at a time and on any thread.
 ///
 /// It reads only the beginning of each `SweepList`. If a kind has no complete lists, it reads all its actors.
-struct ExpiryScan: Sendable {
-    struct Page: Sendable {
-        /// Actors with a lower bound of their expiry time. The pages of a scan contain every actor that
-        /// expires by the horizon, and a lower bound for all other actors.
-        var candidates: [SweepEntry] = []
-        /// The first error that made the scan skip actors.
-        var failure: (any Error)?
-    }
-
+/// Each item has a lower bound of its actor's expiry time. The items include every actor that expires by the
+/// horizon, and a lower bound for all other actors.
+struct ExpiryScan: ScanCursor {
     private enum Source: Sendable {
         case list(SweepList, period: Duration, after: SweepEntry?)
         case allActors(after: ActorAddress?)
     }
 
-    private static let actorsPerPage: Int = 64
+    static let actorsPerPage: Int = 64
     /// Bounds the time for which the scan holds the lock of an uncached state store.
     private static let headersPerRead: Int = 16
 
@@ -27,6 +21,8 @@ struct ExpiryScan: Sendable {
     private(set) var horizon: UInt64
     /// A stack of the remaining work.
     private var sources: [(rule: ExpiryRule, source: Source)]
+    /// Actors that are already known to be due. They begin the next page.
+    var dueActors: [ActorID] = []
 
     init(_ rules: [ExpiryRule], until horizon: UInt64) {
         self.horizon = horizon
@@ -35,33 +31,28 @@ struct ExpiryScan: Sendable {
         }
     }
 
-    var isFinished: Bool { sources.isEmpty }
+    var isFinished: Bool { sources.isEmpty && dueActors.isEmpty }
 
     /// Leaves the expiries after a time to a later scan.
     mutating func limitHorizon(to time: UInt64) { horizon = min(horizon, time) }
 
-    mutating func nextPage() -> Page {
-        var page = Page()
-        var readCount: Int = 0
+    mutating func readPage(into page: inout [SweepEntry]) throws {
+        page = exchange(&dueActors, with: []).map { SweepEntry(time: 0, actor: $0) }
+        var readCount: Int = page.count
         while readCount < Self.actorsPerPage, let (rule, source) = sources.popLast() {
-            do throws(StoreError) {
-                switch source {
-                case .list(let list, let period, let last):
-                    readCount += try read(list, period: period, after: last, of: rule, into: &page)
-                case .allActors(let last):
-                    readCount += try readActors(after: last, of: rule, into: &page)
-                }
-            } catch {
-                page.failure = page.failure ?? error
+            switch source {
+            case .list(let list, let period, let last):
+                readCount += try read(list, period: period, after: last, of: rule, into: &page)
+            case .allActors(let last):
+                readCount += try readActors(after: last, of: rule, into: &page)
             }
         }
-        return page
     }
 
     /// Returns the number of examined entries.
     private mutating func read(
         _ list: SweepList, period: Duration, after last: SweepEntry?, of rule: ExpiryRule,
-        into page: inout Page
+        into page: inout [SweepEntry]
     ) throws(StoreError) -> Int {
         let entries: [SweepEntry]? = try rule.store.entries(
             of: list, in: rule.partition, after: last, limit: Self.actorsPerPage)
@@ -72,7 +63,7 @@ struct ExpiryScan: Sendable {
         }
         for (offset, entry) in entries.enumerated() {
             let expiry: Timestamp = Timestamp(rawValue: max(entry.time, rule.trackingStart)) + period
-            page.candidates.append(SweepEntry(time: expiry.rawValue, actor: entry.actor))
+            page.append(SweepEntry(time: expiry.rawValue, actor: entry.actor))
             if expiry.rawValue > horizon { return offset + 1 }
         }
         if entries.count == Self.actorsPerPage {
@@ -83,7 +74,7 @@ struct ExpiryScan: Sendable {
 
     /// Returns the number of examined actors.
     private mutating func readActors(
-        after last: ActorAddress?, of rule: ExpiryRule, into page: inout Page
+        after last: ActorAddress?, of rule: ExpiryRule, into page: inout [SweepEntry]
     ) throws(StoreError) -> Int {
         let actors: [StoredActor] = try rule.store.actorHeaders(
             in: rule.partition, kind: rule.kind.name, limit: Self.headersPerRead, after: last)
@@ -92,10 +83,11 @@ struct ExpiryScan: Sendable {
         }
         for actor in actors {
             do {
-                guard let time = try rule.endOfPeriod(of: actor, exactUntil: horizon) else { continue }
-                page.candidates.append(SweepEntry(time: time, actor: actor.id))
+                guard let time = try rule.earliestExpiry(of: actor, exactUntil: horizon) else { continue }
+                page.append(SweepEntry(time: time, actor: actor.id))
             } catch {
-                page.failure = page.failure ?? error
+                // The visit repeats the read, and reports the error.
+                page.append(SweepEntry(time: 0, actor: actor.id))
             }
         }
         return actors.count

@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusStorage
+import ApusWorkflowCore
 import Logging
 
 /// Finds and destroys a partition's actors whose retention period has ended.
@@ -9,13 +10,13 @@ import Logging
 /// only the next hour's expiries in memory, and schedules another scan for the earliest expiry after that. An
 /// active actor is checked when it hibernates, and also while in use if its period starts at the end of its
 /// run.
-final class ExpirySweep {
+final class ExpirySweep: BackgroundTask {
+    static let purpose: String = "apply retention in"
     private static let horizon = Duration.hours(1)
     /// The maximum delay before the first scan, which lets clients reconnect after a failover. It is also the
     /// minimum delay before a rescan when `upcomingExpiries` is full.
     private static let delayMax = Duration.seconds(60)
     private static let upcomingMax = 4_096
-    private static let actorsPerStep = 64
 
     private unowned let partition: OwnedPartition
     private let shard: Shard
@@ -24,23 +25,20 @@ final class ExpirySweep {
     /// Rule changes that are deferred until the first actor exists, so that an empty partition needs no file.
     private var pendingRuleChanges: [TurnOperation] = []
     private var upcomingExpiries = TimerCore<ActorID>()
-    /// The scan in progress.
-    private var scan: ExpiryScan?
-    private var nextScan: UInt64?
+    /// The horizon of the scan in progress.
+    private var scanHorizon: UInt64 = 0
+    var nextScan: UInt64?
     /// The earliest retry time of each actor whose destruction was postponed, for example because `onDestroy`
     /// failed.
     private var retryTimes: [ActorID: UInt64] = [:]
-    private var eventWarnings: LogThrottle = LogThrottle(every: .seconds(60))
+    private var messageWarnings: LogThrottle = LogThrottle(every: .seconds(60))
 
     init(_ partition: OwnedPartition) {
         self.partition = partition
         shard = partition.shard
     }
 
-    /// When `step` next has work, in microseconds since 1970.
-    var nextDueTime: UInt64? {
-        scan == nil ? [nextScan, upcomingExpiries.nextDeadline()].compactMap { $0 }.min() : 0
-    }
+    var dueTime: UInt64? { [nextScan, upcomingExpiries.nextDeadline()].compactMap { $0 }.min() }
 
     private var now: Timestamp { partition.now(shard.reading) }
 
@@ -48,15 +46,20 @@ final class ExpirySweep {
     /// request.
     func start() {
         guard rules == nil else { return }
-        let periods = shard.kinds.compactMapValues(\.shortestRetention)
-        let delay = min(periods.values.min() ?? Self.delayMax, Self.delayMax)
         do {
-            if shard.store.formatVersion >= .v3 { rules = try loadRules(for: periods.keys.sorted()) }
+            try prepare()
         } catch {
-            report(error)
-            return scheduleScan(by: (now + delay).rawValue)
+            // `begin` repeats the read, and reports the error.
+            scheduleScan(by: 0)
         }
-        if !periods.isEmpty { scheduleScan(by: (now + delay).rawValue) }
+    }
+
+    private func prepare() throws {
+        let periods = shard.kinds.compactMapValues(\.shortestRetention)
+        if shard.store.formatVersion >= .v3 { rules = try loadRules(for: periods.keys.sorted()) }
+        if let shortest = periods.values.min() {
+            scheduleScan(by: (now + min(shortest, Self.delayMax)).rawValue)
+        }
     }
 
     private func loadRules(for kinds: [String]) throws -> [String: ExpiryRule] {
@@ -91,51 +94,42 @@ final class ExpirySweep {
         }
     }
 
-    /// Returns when a hibernated actor expires if it stays unused, or nil if it cannot expire.
-    func expiry(of actor: StoredActor, exactUntil horizon: UInt64 = .max) throws -> UInt64? {
-        // Never expire an actor that this code cannot load, or whose run has a queued step and only appears
-        // idle.
-        guard let rule = rules?[actor.address.kind.name],
-            partition.actors.statusOverride(of: actor.id) == nil,
-            try partition.claims.pager.load(actor.id).isEmpty
-        else { return nil }
-        let time = try rule.expiry(of: actor, exactUntil: horizon) {
-            // Warn only during a sweep. A request that describes the actor leaves `horizon` at `.max`.
-            guard horizon != .max else { return }
-            eventWarnings.logIfDue(shard.reading.monotonic) { [shard] _ in
-                shard.logger.warning(
-                    """
-                    retention keeps \(actor.address), because it has unread messages; restart its run, \
-                    or delete the events or the actor
-                    """)
-            }
-        }
-        return time.map { max($0, retryTimes[actor.id] ?? 0) }
+    // MARK: Deciding
+
+    /// Returns when an actor expires if it stays unused, or what prevents that. It is the only basis for
+    /// deleting an actor (A211). Returns nil if the actor's kind has no policy.
+    func expiry(of actor: DescribedActor) throws -> ActorExpiry? {
+        guard rules?[actor.address.kind.name] != nil else { return nil }
+        if let hold = try actor.expiryHold() { return .prevented(hold) }
+        guard let end = try endOfPeriod(of: actor) else { return .prevented(ExpiryHold(.policy)) }
+        return .at(end)
     }
+
+    private func endOfPeriod(of actor: DescribedActor) throws -> UInt64? {
+        guard let rule = rules?[actor.address.kind.name], let run = try actor.runRecord() else { return nil }
+        let use: Timestamp? = try actor.lastActivity(under: rule, run)
+        let end: UInt64? = rule.endOfPeriod(createdAt: actor.createdAt, run: run, use: use)
+        return end.map { max($0, retryTimes[actor.id] ?? 0) }
+    }
+
+    // MARK: Scheduling
 
     /// Delays the next attempt to destroy an actor whose retention period counts from the end of its run.
     func postpone(_ id: ActorID, by period: Duration) {
         retryTimes[id] = (now + min(period, Self.horizon)).rawValue
     }
 
-    /// Whether a time is too far ahead for an expiry to be kept in memory.
-    func isDistant(_ time: Timestamp) -> Bool { time > now + Self.horizon }
-
-    /// Schedules a scan for the earliest possible expiry of an actor, without reading the actor.
-    func leaveToScan(_ id: ActorID, at time: Timestamp) {
-        upcomingExpiries.cancel(id)
-        scheduleScan(by: time.rawValue)
-    }
-
-    /// Schedules the expiry of an actor from its stored data.
-    func scheduleExpiry(_ id: ActorID) {
-        upcomingExpiries.cancel(id)
-        do {
-            guard let actor = try shard.store.actorHeader(id, in: partition.id),
-                let time = try expiry(of: actor, exactUntil: (now + Self.horizon).rawValue)
-            else { return }
-            schedule(id, at: time)
-        } catch { retryLater(after: error) }
+    /// Schedules the examination of an actor for the end of its period. Call it when the actor is unloaded,
+    /// or when it can expire while still in memory.
+    func schedule(_ actor: LiveActor) {
+        guard let rule = rules?[actor.address.kind.name] else { return }
+        upcomingExpiries.cancel(actor.id)
+        let lastUse: Timestamp? = actor.parts.retention.lastUse
+        // The result is a lower bound, which needs no read.
+        let end: UInt64? = rule.endOfPeriod(createdAt: actor.createdAt, run: actor.run.record, use: lastUse)
+        guard let end else { return }
+        schedule(actor.id, at: max(end, retryTimes[actor.id] ?? 0))
+        partition.walker.armTimer()
     }
 
     private func schedule(_ id: ActorID, at time: UInt64) {
@@ -152,111 +146,99 @@ final class ExpirySweep {
         scheduleScan(by: max(expiry, (now + Self.delayMax).rawValue))
     }
 
-    private func scheduleScan(by time: UInt64) { nextScan = min(nextScan ?? time, time) }
+    // MARK: Scanning
 
-    /// Collects one batch of due expiries or, if none are due, scans the next page of actors.
-    /// - Parameter completion: Receives the due actors, which it must pass to `expire`.
-    func step(completion: @escaping ([ActorID]) -> Void) {
-        var due: [ActorID] = []
-        while due.count < Self.actorsPerStep, let id = upcomingExpiries.popDue(now.rawValue) {
-            due.append(id)
-        }
-        if due.isEmpty {
-            if scan == nil { beginScanIfDue() }
-            continueScan { completion([]) }
-        } else {
-            readAhead(due) { completion(due) }
-        }
-    }
-
-    private func beginScanIfDue() {
-        guard let time = nextScan, time <= now.rawValue else { return }
-        nextScan = nil
-        retryTimes = retryTimes.filter { $0.value > time }
-        guard let rules else {
-            start()
-            return
-        }
-        scan = ExpiryScan(rules.sorted { $0.key < $1.key }.map(\.value), until: (now + Self.horizon).rawValue)
-    }
-
-    private func continueScan(completion: @escaping () -> Void) {
-        guard let scan else {
-            completion()
-            return
-        }
-        shard.partitions.backgroundReads.perform(on: shard) {
-            var rest: ExpiryScan = scan
-            let page: ExpiryScan.Page = rest.nextPage()
-            return (page, rest)
-        } completion: { [partition] page, rest in
-            if !partition.hasEnded { partition.sweeper.expirySweep.receive(page, rest: rest) }
-            completion()
-        }
-    }
-
-    private func receive(_ page: ExpiryScan.Page, rest: ExpiryScan) {
-        scan = rest.isFinished ? nil : rest
-        if let failure = page.failure { retryLater(after: failure) }
-        for candidate in page.candidates {
-            guard candidate.time <= rest.horizon else {
-                // This time also stands for the later actors in the candidate's list.
-                scheduleRescan(for: candidate.time)
-                continue
+    func begin() throws -> ExpiryScan? {
+        var scannedRules: [ExpiryRule] = []
+        if let time = nextScan, time <= shard.reading.wall.rawValue {
+            nextScan = nil
+            retryTimes = retryTimes.filter { $0.value > time }
+            guard let rules else {
+                try prepare()
+                return nil
             }
-            // An actor in memory is scheduled when it hibernates, with newer data than the page has.
-            guard partition.actors[candidate.actor] == nil, !upcomingExpiries.contains(candidate.actor) else {
-                continue
-            }
+            scannedRules = rules.sorted { $0.key < $1.key }.map(\.value)
+        }
+        var scan = ExpiryScan(scannedRules, until: (now + Self.horizon).rawValue)
+        prepareNextPage(of: &scan)
+        return scan.isFinished ? nil : scan
+    }
+
+    func finish(_ page: [SweepEntry], rest: inout ExpiryScan) {
+        if upcomingExpiries.count >= Self.upcomingMax { rest.limitHorizon(to: now.rawValue) }
+        if !rest.isFinished { prepareNextPage(of: &rest) }
+    }
+
+    private func prepareNextPage(of scan: inout ExpiryScan) {
+        scanHorizon = scan.horizon
+        while scan.dueActors.count < ExpiryScan.actorsPerPage, let id = upcomingExpiries.popDue(now.rawValue)
+        {
+            scan.dueActors.append(id)
+        }
+    }
+
+    func access(for candidate: SweepEntry) -> ActorAccess? {
+        candidate.time <= now.rawValue ? .loads(candidate.actor) : nil
+    }
+
+    func visit(_ candidate: SweepEntry) throws {
+        if candidate.time > scanHorizon {
+            // This time also stands for the later actors in the candidate's list.
+            scheduleRescan(for: candidate.time)
+        } else if candidate.time <= now.rawValue {
+            try expireIfDue(candidate.actor)
+        } else if !upcomingExpiries.contains(candidate.actor) {
             schedule(candidate.actor, at: candidate.time)
         }
-        if upcomingExpiries.count >= Self.upcomingMax { scan?.limitHorizon(to: now.rawValue) }
     }
 
-    /// Fills the page cache with the data that `expire` reads on the shard, where errors are reported.
-    private func readAhead(_ actors: [ActorID], completion: @escaping () -> Void) {
-        shard.partitions.backgroundReads.perform(on: shard) {
-            [rules, store = shard.store, id = partition.id] in
-            for actor in actors {
-                guard let header = try? store.actorHeader(actor, in: id) else { continue }
-                let expiry: UInt64? = try? rules?[header.address.kind.name]?.expiry(of: header) {}
-                if expiry != nil { _ = try? store.actor(actor, in: id) }
-            }
-        } completion: {
-            completion()
+    // MARK: Destroying
+
+    /// Destroys an actor if it has expired, and otherwise schedules its next examination.
+    private func expireIfDue(_ id: ActorID) throws {
+        guard let actor = try lookUp(id), let expiry = try expiry(of: actor) else { return }
+        switch expiry {
+        case .at(let time) where time > now.rawValue: schedule(id, at: time)
+        case .at: try destroy(actor)
+        case .prevented(let hold):
+            // Any other hold ends in an activation, whose end schedules the actor again.
+            if let time = hold.reviewTime { schedule(id, at: time.rawValue) }
+            if hold.reason == .messages, hold.reviewTime == nil { try warnIfOverdue(actor) }
         }
     }
 
-    /// Destroys an actor if it is still expired. This runs the actor's code.
-    func expire(_ id: ActorID) {
-        guard !shard.isStopping else { return }
-        guard partition.isServing else { return schedule(id, at: now.rawValue) }
-        do {
-            guard let header = try shard.store.actorHeader(id, in: partition.id),
-                let time = try expiry(of: header, exactUntil: (now + Self.horizon).rawValue)
-            else { return }
-            guard time <= now.rawValue else { return schedule(id, at: time) }
-            retryTimes[id] = nil
-            if let actor = partition.actors[header.address] {
-                if actor.id == id { actor.whenOutsideTurn { actor.deactivation.expireWhileInUse() } }
-                return
-            }
-            // Postpone the expiry while any request waits for the actor or its run.
-            guard partition.actors.slot(at: header.address) == nil else {
-                return schedule(id, at: (now + Self.delayMax).rawValue)
-            }
-            guard let stored = try shard.store.actor(id, in: partition.id) else { return }
-            let actor = try partition.actors.activate(stored)
-            actor.whenOutsideTurn { actor.deactivation.expire() }
-        } catch { retryLater(after: error) }
+    /// Returns nil for an actor that is destroyed or being unloaded.
+    private func lookUp(_ id: ActorID) throws -> DescribedActor? {
+        if let actor = partition.actors[id] { return actor.lifecycle.isActive ? .live(actor) : nil }
+        guard let header = try shard.store.actorHeader(id, in: partition.id), !header.isTombstone else {
+            return nil
+        }
+        return .stored(header, partition)
     }
 
-    private func retryLater(after error: any Error) {
-        report(error)
-        scheduleScan(by: (now + Self.horizon).rawValue)
+    private func destroy(_ described: DescribedActor) throws {
+        // Let the requests that are about to start go first, because they may use the actor.
+        guard partition.actors.slot(at: described.address)?.queue.isInUse != true else {
+            schedule(described.id, at: (now + ExpiryHold.requestReviewDelay).rawValue)
+            return
+        }
+        retryTimes[described.id] = nil
+        if let actor = described.liveActor {
+            actor.deactivation.expire()
+        } else if let stored = try shard.store.actor(described.id, in: partition.id) {
+            let actor: LiveActor = try partition.actors.activate(stored)
+            actor.whenOutsideTurn { if actor.parts.retention.lastUse == nil { actor.deactivation.expire() } }
+        }
     }
 
-    private func report(_ error: any Error) {
-        partition.logReadFailure(error, tryingTo: "apply retention in")
+    private func warnIfOverdue(_ actor: DescribedActor) throws {
+        guard let end = try endOfPeriod(of: actor), end <= now.rawValue else { return }
+        messageWarnings.logIfDue(shard.reading.monotonic) { [shard] _ in
+            shard.logger.warning(
+                """
+                retention keeps \(actor.address), because it has unread messages; recover or restart its \
+                run, or delete the messages or the actor
+                """)
+        }
     }
 }

@@ -27,15 +27,15 @@ extension ActorHost: ActorSearching {
         }
         let owned: [PartitionID] = try await readablePartitions()
         let usesRuns = search.usesRuns
-        let live = try await PartitionVisit.run(in: owned, of: shards) {
-            usesRuns ? $0.liveEntries(compiled) : []
+        let live = try await PartitionVisit.run(in: owned, of: shards) { partition in
+            Result { usesRuns ? try partition.liveEntries(compiled) : [] }
         }
         let found: IndexSearch
         do {
-            found = try await searchGate.run { [store] in
+            found = try await searchReaders.perform { [store] in
                 var found = IndexSearch(compiled, attention: attention)
                 for (partition, entries) in live {
-                    try found.search(store.index(of: partition), live: entries) { actor in
+                    try found.search(store.index(of: partition), live: entries.get()) { actor in
                         StoredItems(store: store, actor: actor, partition: partition)
                     }
                 }
@@ -71,7 +71,7 @@ extension OwnedPartition {
     /// Returns index entries for the actors whose in-memory run status differs from the stored status.
     ///
     /// To keep steps cheap, a run stores its status only when its wake time changes or it hibernates.
-    fileprivate func liveEntries(_ compiled: CompiledSearch) -> [IndexEntry] {
+    fileprivate func liveEntries(_ compiled: CompiledSearch) throws -> [IndexEntry] {
         let kinds = compiled.search.filter.kinds
         let onlyStatus = compiled.search.needsOnlyCounts
         var entries: [IndexEntry] = []
@@ -90,14 +90,14 @@ extension OwnedPartition {
                     attributes: compiled.usesAttributes ? actor.parts.attributes.record : nil))
         }
         let problems = actors.incompatibleActors.merging(actors.unreadableActors) { $1 }
-        return entries + problems.compactMap { entry(ofUnreadable: $0, $1) }
+        return try entries + problems.compactMap { try entry(ofUnreadable: $0, $1) }
     }
 
     /// Returns the index entry of an actor whose data cannot be read. Its parked status exists only in
     /// memory.
-    private func entry(ofUnreadable actor: ActorID, _ parking: Parking) -> IndexEntry? {
-        guard let stored = try? shard.store.actor(actor, in: id), let run = try? stored.runRecord(),
-            var entry = IndexEntry(stored, attributes: try? shard.store.attributeItem(of: actor, in: id))
+    private func entry(ofUnreadable actor: ActorID, _ parking: Parking) throws -> IndexEntry? {
+        guard let stored = try shard.store.actor(actor, in: id), let run = try stored.runRecord(),
+            var entry = IndexEntry(stored, attributes: try shard.store.attributeItem(of: actor, in: id))
         else { return nil }
         entry.run = RunFacts(run, parking: run.parking ?? parking)
         return entry

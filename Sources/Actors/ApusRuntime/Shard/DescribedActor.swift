@@ -21,6 +21,15 @@ enum DescribedActor {
         return actor
     }
 
+    var now: Timestamp { partition.now(partition.shard.reading) }
+    var storage: StoredItems { StoredItems(store: store, actor: id, partition: partition.id) }
+    var createdAt: UInt64 {
+        switch self {
+        case .live(let actor): actor.createdAt
+        case .stored(let actor, _): actor.createdAt
+        }
+    }
+
     private var location: (id: ActorID, address: ActorAddress, partition: OwnedPartition) {
         switch self {
         case .live(let actor): (actor.id, actor.address, actor.partition)
@@ -45,7 +54,6 @@ enum DescribedActor {
     }
 
     func queues() throws -> QueueContents {
-        let now = partition.shard.reading.wall
         if let actor = liveActor { return QueueContents(actor.parts.queues, of: actor.kind, at: now) }
         return try QueueContents(loading: storedMailbox, of: try? kind, at: now)
     }
@@ -53,12 +61,10 @@ enum DescribedActor {
     /// The totals of each non-empty queue, sorted by name.
     func queueSummaries() throws -> [QueueSummary] {
         guard liveActor == nil else { return try queues().summaries() }
-        return try storedMailbox.summaries(of: try? kind, at: partition.shard.reading.wall)
+        return try storedMailbox.summaries(of: try? kind, at: now)
     }
 
-    private var storedMailbox: StoredMailbox {
-        StoredMailbox(StoredItems(store: store, actor: id, partition: partition.id))
-    }
+    private var storedMailbox: StoredMailbox { StoredMailbox(storage) }
 
     func description() throws -> ActorDocument {
         var document: ActorDocument
@@ -66,14 +72,18 @@ enum DescribedActor {
         case .live(let actor):
             // Record pending progress first, so that a crash cannot revert a status that a client has seen.
             actor.recordProgress()
+            try actor.parts.outbox.loadUndelivered(actor)
             document = ActorDocument(actor)
         case .stored(let actor, let partition):
             document = try ActorDocument(
                 actor, in: partition.id, store, parking: partition.actors.statusOverride(of: id))
-            let storage = StoredItems(store: store, actor: id, partition: partition.id)
             document.add(try queueSummaries())
             try document.add(UndeliveredMessages(storage), read: storage.undeliveredMessage)
-            document.expiresAt = try partition.sweeper.expirySweep.expiry(of: actor)?.instant
+        }
+        switch try partition.walker.expiry.expiry(of: self) {
+        case .at(let time): document.expiresAt = time.instant
+        case .prevented(let hold): document.expiryPreventedBy = hold.reason.rawValue
+        case nil: break
         }
         document.kept = try isRetentionExempt().nilIfFalse
         return document

@@ -78,6 +78,7 @@ enum Thread {
     }
 
     /// Runs `body` on a new thread. If `stackBytes` is nil, the default stack size is used.
+    /// Call it only while the node starts; a running node must use `startIfPossible` (D244).
     static func start(name: String, stackBytes: Int? = nil, _ body: @escaping @Sendable () -> Void) {
         let result = create(name: name, stackBytes: stackBytes, body)
         // Crash, because the host cannot work without threads. No acknowledged data is lost.

@@ -57,15 +57,12 @@ extension Shard {
         partition.actors.dropSlotIfUnused(at: request.request.target)
     }
 
+    /// A request that can need a turn waits for the current turn, and behind all earlier requests (A212).
     private func mustWait(_ request: ShardRequest, for actor: LiveActor) -> Bool {
-        // Keep the order of requests while earlier ones wait for a replay.
-        if actor.slot.queue.hasBlockedRequests, request.definition.activation != .never {
-            let isDeferred = actor.run.deferTurnIfReplaying()
-            if isDeferred { return true }
-        }
-        // Reads do not wait for a turn, except during the creation, which may fail (A12).
-        return actor.lifecycle.isLeaving
-            || actor.turnSite != nil && (request.definition.activation != .never || !actor.isCreated)
+        if actor.lifecycle.isLeaving { return true }
+        guard actor.turnSite != nil || actor.slot.queue.hasBlockedRequests else { return false }
+        // Reads wait only for the creation, which may fail (A12).
+        return request.definition.activation != .never || !actor.isCreated
     }
 
     /// Dispatches a request by its operation. `loaded` is the target actor if it is in memory.
@@ -149,7 +146,7 @@ extension Shard {
                 address, input: nil, for: request.request.operation, replacing: tombstone)
         }
         // Requeue the request if `onWake` has destroyed the actor.
-        if actor.lifecycle.isLeaving { actor.slot.queue.block(request) } else { actor.perform(request) }
+        if actor.lifecycle.isLeaving { actor.slot.queue.putBack(request) } else { actor.perform(request) }
     }
 
     private func delete(
@@ -183,7 +180,7 @@ extension Shard {
         try checkBacklog(for: request)
         switch try partition.actors.find(address, isAbsent: request.isTargetAbsent) {
         case .actor(let found):
-            if found.lifecycle.isLeaving { return found.slot.queue.block(request) }
+            if found.lifecycle.isLeaving { return found.slot.queue.putBack(request) }
             try found.replyToCreation(request, mustBeNew: mustBeNew)
         case .none(let tombstone):
             if let known = try tombstone?.storedResponse(to: request.request) { return request.reply(known) }

@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore
@@ -43,15 +44,16 @@ extension Shard {
         _ actor: LiveActor, _ steering: Steering, _ request: ShardRequest, _ violation: SteeringOutcome?
     ) {
         // Requeue the command if `onWake` has destroyed the actor.
-        guard !actor.lifecycle.isLeaving else { return actor.slot.queue.block(request) }
+        guard !actor.lifecycle.isLeaving else { return actor.slot.queue.putBack(request) }
         if steering.command.abandonsSteps, actor.run.deferCommandIfReplaying() {
-            return actor.slot.queue.block(request)
+            return actor.slot.queue.putBack(request)
         }
         ManagementCommand(steering: steering, request: request, actor: actor).perform(unless: violation)
     }
 
     /// Returns whether a command needs the actor's user code. The code is needed to find the steps that a
-    /// crash interrupted, to run `onCancel`, or to pass redelivered messages to the run.
+    /// crash interrupted, to run `onCancel` or `onUnreadMessages`, or to pass redelivered messages to
+    /// the run.
     private func needsCode(
         _ command: Steering.Command, _ stored: StoredActor, _ kind: any ActorKindDefinition
     ) throws -> Bool {
@@ -61,7 +63,12 @@ extension Shard {
         guard command.abandonsSteps, let run = try stored.runRecord(), run.parking == nil,
             !run.status.hasEnded
         else { return false }
-        if case .cancel = command, kind.handlesCancellation { return true }
+        if case .cancel = command {
+            if kind.handlesCancellation { return true }
+            let messages: [StoredItem] = try store.items(
+                from: [], limit: 1, of: stored.id, in: ring.partition(of: stored.address), space: .message)
+            if !messages.isEmpty { return true }
+        }
         return WakeTime(stored: stored.wakeAt) == .interrupted
     }
 }

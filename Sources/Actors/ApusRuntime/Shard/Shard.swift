@@ -116,7 +116,7 @@ final class Shard: @unchecked Sendable {
         if partitions.hasUnprocessedWork { partitions.handle([], on: self) }
         if upgradeWaitlist.awaitedVersion != nil { checkUpgradeWaitlist() }
         fireTimers()
-        if partitions.sweeps.nextDueTime <= reading.wall.rawValue { partitions.sweeps.fire(on: self) }
+        if partitions.walks.nextDueTime <= reading.wall.rawValue { partitions.walks.fire(on: self) }
     }
 
     private func flush() {
@@ -138,7 +138,7 @@ final class Shard: @unchecked Sendable {
     /// How long the thread may wait for work, in microseconds.
     private func idleTimeoutMicros() -> UInt64? {
         let next = min(
-            upgradeWaitlist.wakeTime(timers.nextDeadline(), reading) ?? .max, partitions.sweeps.nextDueTime)
+            upgradeWaitlist.wakeTime(timers.nextDeadline(), reading) ?? .max, partitions.walks.nextDueTime)
         guard time.clock.isRealTime, next < .max else { return nil }
         return next > reading.wall.rawValue ? next - reading.wall.rawValue : 0
     }

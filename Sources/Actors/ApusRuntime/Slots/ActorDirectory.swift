@@ -98,7 +98,7 @@ final class ActorDirectory {
     func tombstone(_ stored: StoredActor) throws -> Tombstone {
         let progress = try partition.undeliveredTransfer.advance(stored)
         guard progress == .finished else { throw ActorError.transferringUndelivered }
-        return Tombstone(stored, in: partition.id, store: shard.store)
+        return Tombstone(stored, in: partition)
     }
 
     /// Loads an actor whose timer has fired, or deletes its expired tombstone.
@@ -130,7 +130,7 @@ final class ActorDirectory {
             partition.timers.schedule(stored.id, atPartitionTime: expiry)
             return
         }
-        let (records, next) = try Tombstone(stored, in: partition.id, store: shard.store).expire(at: now)
+        let (records, next) = try Tombstone(stored, in: partition).expire()
         for operations in records {
             _ = shard.append(ActorCommit.record(of: stored.id, nil, operations), to: partition)
         }
@@ -200,7 +200,7 @@ final class ActorDirectory {
         if actor.slot.actor == nil { occupySlot(with: actor) }
         register(actor)
         recentlyCreated.append(actor.id)
-        partition.sweeper.expirySweep.storeRules()
+        partition.walker.expiry.storeRules()
         shard.counters.creations += 1
     }
 
@@ -285,7 +285,7 @@ final class ActorDirectory {
         actor.lifecycle.finishUnloading()
         vacateSlot(of: actor)
         partition.observersIfUsed?.markChanged(of: actor.address)
-        partition.sweeper.scheduleExpiry(actor)
+        partition.walker.expiry.schedule(actor)
         shard.counters.hibernations += 1
         if shard.settings.steppedSeed == nil {
             shard.liveActors.trimAllocator(after: shard.counters.hibernations)

@@ -42,8 +42,10 @@ final class WaitQueue {
     var readyCount: Int { readyRequests.count }
     /// Whether any request is waiting, in which case the slot must be kept even if the actor is not in
     /// memory.
-    var isInUse: Bool {
-        isDraining || hasBlockedRequests || senderCount > 0 || !runWaiters.isEmpty || !waitingRuns.isEmpty
+    var isInUse: Bool { isDraining || hasWaiters }
+    /// Whether a request waits for a turn, a reply or the end of the run.
+    var hasWaiters: Bool {
+        hasBlockedRequests || senderCount > 0 || !runWaiters.isEmpty || !waitingRuns.isEmpty
     }
 
     // MARK: Requests that have not started
@@ -51,6 +53,13 @@ final class WaitQueue {
     func block(_ request: ShardRequest) {
         trackDeadline(of: request)
         blockedRequests.append(request)
+    }
+
+    /// Blocks a request that was about to start. It precedes the requests that arrived while it loaded the
+    /// actor.
+    func putBack(_ request: ShardRequest) {
+        trackDeadline(of: request)
+        blockedRequests.insert(request, at: 0)
     }
 
     /// Adds a request at the back. Returns whether the caller must start draining the queue.
@@ -83,6 +92,10 @@ final class WaitQueue {
 
     func hasReadyOneWayCall(from sender: ActorAddress) -> Bool {
         readyRequests.contains { $0.isOneWay && $0.sender == sender }
+    }
+
+    func hasBlockedOneWayCall(from sender: ActorAddress) -> Bool {
+        blockedRequests.contains { $0.isOneWay && $0.sender == sender }
     }
 
     func failUnstarted(_ error: ActorError) {

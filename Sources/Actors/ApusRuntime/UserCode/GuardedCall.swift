@@ -1,4 +1,5 @@
 import ApusBase
+import ApusProtocol
 import ApusStorage
 import CApusTraps
 import Synchronization
@@ -11,9 +12,13 @@ final class GuardedCall<Value: Sendable>: Sendable {
     private let completionSignal = Parker()
 
     /// Runs `body` and waits for its result. Returns nil if it traps or exceeds `limit`.
-    static func run(within limit: Duration, _ body: @escaping @Sendable () -> Value) -> Value? {
+    /// - Throws: `.overloaded` if the system cannot start a thread.
+    static func run(
+        within limit: Duration, _ body: @escaping @Sendable () -> Value
+    ) throws(ActorError) -> Value? {
         let call = GuardedCall()
-        Thread.start(name: "apus-guarded") { call.perform(body) }
+        let isStarted: Bool = Thread.startIfPossible(name: "apus-guarded") { call.perform(body) }
+        guard isStarted else { throw .overloaded }
         return call.wait(limit.wholeMicroseconds)
     }
 

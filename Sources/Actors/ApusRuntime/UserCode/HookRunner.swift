@@ -144,19 +144,28 @@ final class HookRunner: Sendable {
     private func enqueue(_ hookCall: HookCall) {
         state.withLock { state in
             state.queuedCalls.append(hookCall)
-            if let worker = state.worker {
-                worker.parker.unpark()
-            } else {
-                state.worker = startWorker()
-            }
+            state.worker?.parker.unpark()
         }
+        startWorkerIfNeeded()
     }
 
-    private func startWorker() -> Worker {
+    /// Starts a worker for the queued calls, or fails them if the system cannot start its threads.
+    private func startWorkerIfNeeded() {
+        let rejectedCalls: Deque<HookCall> = state.withLock { state in
+            guard state.worker == nil, !state.queuedCalls.isEmpty else { return [] }
+            state.worker = startWorker()
+            return state.worker == nil ? exchange(&state.queuedCalls, with: []) : []
+        }
+        for call in rejectedCalls { call.reply(.overloaded) }
+    }
+
+    /// Without a watchdog, the first thread exits, because it does not become the current worker.
+    private func startWorker() -> Worker? {
         let worker = Worker()
-        Thread.start(name: "apus-hook") { self.runWorker(worker) }
-        Thread.start(name: "apus-hook") { self.watch(worker) }
-        return worker
+        let isStarted: Bool = Thread.startIfPossible(name: "apus-hook") { self.runWorker(worker) }
+        guard isStarted else { return nil }
+        let isWatched: Bool = Thread.startIfPossible(name: "apus-hook") { self.watch(worker) }
+        return isWatched ? worker : nil
     }
 
     private func runWorker(_ worker: Worker) {
@@ -241,10 +250,11 @@ final class HookRunner: Sendable {
                 guard trap != nil || ticks >= ticksMax else { return (false, nil) }
                 let hookCall = state.queuedCalls.popFirst()
                 if let hookCall { state.abandonedCounts[hookCall.source, default: 0] += 1 }
-                state.worker = state.queuedCalls.isEmpty ? nil : startWorker()
+                state.worker = nil
                 return (true, hookCall)
             }
             guard isOver else { continue }
+            startWorkerIfNeeded()
             guard let hookCall else { return worker.parker.unpark() }
             let located = trap?.symbolized()
             let loss =

@@ -62,7 +62,8 @@ final class Symbolizer: Sendable {
             guard process.socket >= 0 else { continue }
             state.process = process
             guard Self.query(addresses, &state, deadline) else { continue }
-            Thread.start(name: "apus-symbols") { self.stopWhenIdle() }
+            let isWatched: Bool = Thread.startIfPossible(name: "apus-symbols") { self.stopWhenIdle() }
+            if !isWatched { state.stop() }
             return true
         }
         return false

@@ -65,13 +65,17 @@ struct Trap: Sendable {
         return trap
     }
 
-    /// Symbolizes the stack on a new thread, and calls `body` on that thread with the result.
+    /// Symbolizes the stack on a new thread, and calls `body` on that thread with the result. If no thread
+    /// can start, it calls `body` at once, without symbols.
     func symbolize(then body: @escaping @Sendable (Trap) -> Void) {
         Self.symbolizingCount.add(1, ordering: .relaxed)
-        Thread.start(name: "apus-symbols") {
+        let isStarted: Bool = Thread.startIfPossible(name: "apus-symbols") {
             body(symbolized())
             Self.symbolizingCount.subtract(1, ordering: .releasing)
         }
+        guard !isStarted else { return }
+        body(self)
+        Self.symbolizingCount.subtract(1, ordering: .releasing)
     }
 
     private static let symbolizingCount = Atomic<Int>(0)

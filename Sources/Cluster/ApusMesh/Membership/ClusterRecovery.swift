@@ -83,7 +83,13 @@ package struct ClusterRecovery: Sendable {
 
     /// Names the copies that a running cluster has set aside, or might set aside (R212).
     private mutating func warnOfOmittedData(in directory: String, _ source: StoreExamination) {
-        for path in source.setAsidePaths {
+        var setAsidePaths: [String] = []
+        do {
+            setAsidePaths = try source.setAsidePaths()
+        } catch {
+            warnings.append("cannot list the set-aside copies in \(directory); keep it: \(error)")
+        }
+        for path in setAsidePaths {
             warnings.append("\(path) may have data that the cluster lacked; keep it, and use `apus salvage`")
         }
         guard let identity = source.identity else { return }

@@ -9,6 +9,8 @@ package struct ActorDocument: WireDocument {
     package var awake: Bool = false
     package var kept: Bool?
     package var expiresAt: Instant?
+    /// The reason why an actor has no `expiresAt`, although its kind has a retention policy.
+    package var expiryPreventedBy: String?
     package var state: JSONValue?
     package var input: JSONValue?
     /// Set in the response to a creation with an input, if the actor had been created without one.

@@ -10,6 +10,7 @@ extension JSONOutput {
             member("awake", actor.awake)
             member("kept", actor.kept)
             member("expiresAt", actor.expiresAt)
+            member("expiryPreventedBy", actor.expiryPreventedBy)
             member("state", actor.state)
             member("input", actor.input)
             member("inputDiscarded", actor.inputDiscarded)

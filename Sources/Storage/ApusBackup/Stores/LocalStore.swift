@@ -30,7 +30,7 @@ package struct LocalStore: BackupStore {
 
     package func read(_ name: String, range: Range<Int>?) throws(OperatorFailure) -> [UInt8]? {
         guard let range else { return try mappingErrors { try StoreFile.read(path(name)) } }
-        guard StoreFile.exists(path(name)) else { return nil }
+        guard try isPresent(path(name)) else { return nil }
         do {
             let file = try FileHandle(forReadingFrom: URL(filePath: path(name)))
             // The file is only read, so a failure to close it loses nothing.
@@ -60,7 +60,7 @@ package struct LocalStore: BackupStore {
     package func list(_ directory: String) throws(OperatorFailure) -> [String: StoredFile] {
         // As in object storage, a missing subdirectory is empty. Only a missing root is an error.
         let isRoot = directory.isEmpty
-        guard isRoot || StoreFile.exists(path(directory)) else { return [:] }
+        if !isRoot, try !isPresent(path(directory)) { return [:] }
         let names: [String]
         do {
             names = try FileManager.default.contentsOfDirectory(atPath: path(directory))
@@ -72,12 +72,18 @@ package struct LocalStore: BackupStore {
         }
         var files: [String: StoredFile] = [:]
         for name in names {
-            if let file = Self.listing(at: path(directory) + "/" + name) { files[name] = file }
+            if let file = try listing(at: path(directory) + "/" + name) { files[name] = file }
         }
         return files
     }
 
-    package func attributes(of name: String) -> StoredFile? { Self.listing(at: path(name)) }
+    package func attributes(of name: String) throws(OperatorFailure) -> StoredFile? {
+        try listing(at: path(name))
+    }
+
+    private func isPresent(_ path: String) throws(OperatorFailure) -> Bool {
+        try mappingErrors { try StoreFile.isPresent(path) }
+    }
 
     private var folderExists: Bool {
         var isFolder: ObjCBool = false
@@ -85,10 +91,18 @@ package struct LocalStore: BackupStore {
         return exists && isFolder.boolValue
     }
 
-    /// Describes a file. Returns nil if its attributes are unreadable, as for a broken link or deleted file.
-    private static func listing(at path: String) -> StoredFile? {
+    /// Describes a file. Returns nil for a broken link or a deleted file.
+    private func listing(at path: String) throws(OperatorFailure) -> StoredFile? {
         let url = URL(filePath: path).resolvingSymlinksInPath()
-        guard let attributes = try? FileManager.default.attributesOfItem(atPath: url.path) else { return nil }
+        let attributes: [FileAttributeKey: Any]
+        do {
+            attributes = try FileManager.default.attributesOfItem(atPath: url.path)
+        } catch CocoaError.fileReadNoSuchFile {
+            return nil
+        } catch {
+            guard try isPresent(path) else { return nil }
+            throw .ended("cannot read \(path): \(error.localizedDescription)")
+        }
         // Both defaults are safe: an empty pack is not reused, and a new file gets its grace period.
         return StoredFile(
             bytes: (attributes[.size] as? NSNumber)?.intValue ?? 0,

@@ -29,7 +29,9 @@ package struct StoreExamination: Sendable {
     private(set) var stateStores: [PartitionID: OfflineReplica] = [:]
 
     /// The folders of the copies that the node has set aside (R212).
-    package var setAsidePaths: [String] { OldCopies(directory: directory).findSetAsideCopies() }
+    package func setAsidePaths() throws(StoreError) -> [String] {
+        try OldCopies(directory: directory).findSetAsideCopies()
+    }
 
     let directory: String
     private let scratchDirectory: String

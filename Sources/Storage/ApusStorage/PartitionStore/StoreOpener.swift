@@ -29,7 +29,8 @@ struct StoreOpener {
         let incoming = IncomingSnapshots(directory: directory + "/incoming", parts: partitionsPath)
         try incoming.removeIncompleteFiles()
         let spareBytes = DiskGauge(configuration).bytesAboveReserve(backlogBytes: 0)
-        incoming.oldCopies.removeExpiredCopies(spareBytes: spareBytes)
+        // The store can open without this space, and `reviewOldCopies` reports the error.
+        try? incoming.oldCopies.removeExpiredCopies(spareBytes: spareBytes)
         Ballast(configuration: configuration).adjust()
         try StagedBackup(directory: directory).remove()
         let tables = StateStoreSet(

@@ -71,8 +71,12 @@ struct DirectoryDiagnosis {
         if store.hasInterruptedInstall {
             lines.append("snapshots   transfers were interrupted and will resume at the next start")
         }
-        for path in store.setAsidePaths {
-            lines.append("set aside   \(path) may have data that the cluster lacks; use `apus salvage`")
+        do {
+            for path in try store.setAsidePaths() {
+                lines.append("set aside   \(path) may have data that the cluster lacks; use `apus salvage`")
+            }
+        } catch {
+            lines.append("set aside   unknown: \(error)")
         }
         return lines
     }

@@ -14,7 +14,11 @@ package enum ActorText {
     static func details(_ actor: ActorDocument) -> [(String, String)] {
         var facts = [("created", Phrases.time(actor.createdAt))]
         facts.append(("in memory", actor.awake ? "yes" : "no (hibernating)"))
-        if actor.kept == true { facts.append(("expires", "never (kept)")) }
+        if actor.kept == true {
+            facts.append(("expires", "never (kept)"))
+        } else if let reason = actor.expiryPreventedBy {
+            facts.append(("expires", "prevented by: \(reason)"))
+        }
         if let time = actor.expiresAt { facts.append(("expires", Phrases.time(time))) }
         let queues = actor.queues.sorted { $0.key < $1.key }.map { "\($0.key) (\($0.value))" }
         if !queues.isEmpty { facts.append(("queues", queues.joined(separator: ", "))) }

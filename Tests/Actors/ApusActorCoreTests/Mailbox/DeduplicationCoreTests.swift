@@ -37,7 +37,7 @@ struct DeduplicationCoreTests {
         var core = DeduplicationCore()
         var table = Table()
         #expect(core.isEmpty)
-        #expect(core.check(Self.request(1)) == .new)
+        #expect(core.check(Self.request(1), at: 0) == .new)
         for sequence in UInt64(1)...64 {
             table.perform(
                 core.record(
@@ -45,20 +45,20 @@ struct DeduplicationCoreTests {
         }
         // All replies are still stored: only 63 are acknowledged, and trimming starts at 64.
         for sequence in UInt64(1)...64 {
-            #expect(core.check(Self.request(sequence)) == .known(.reply([UInt8(sequence)])))
+            #expect(core.check(Self.request(sequence), at: 0) == .known(.reply([UInt8(sequence)])))
         }
         #expect(table.items.count == 64)
         table.perform(core.record(Self.request(65), .message(7), acknowledged: 64, at: 6))
         for core in [core, try table.restored()] {
-            for sequence in UInt64(1)...64 { #expect(core.check(Self.request(sequence)) == .expired) }
-            #expect(core.check(Self.request(65)) == .known(.message(7)))
-            #expect(core.check(Self.request(66)) == .new)
-            #expect(core.check(.session(SessionID(high: 1, low: 3), sequence: 1)) == .new)
+            for sequence in UInt64(1)...64 { #expect(core.check(Self.request(sequence), at: 0) == .expired) }
+            #expect(core.check(Self.request(65), at: 0) == .known(.message(7)))
+            #expect(core.check(Self.request(66), at: 0) == .new)
+            #expect(core.check(.session(SessionID(high: 1, low: 3), sequence: 1), at: 0) == .new)
         }
         #expect(table.items.count == 2)
         // The reply to request 66 must be stored even if that request claims to acknowledge all replies.
         table.perform(core.record(Self.request(66), .reply([]), acknowledged: .max, at: 6))
-        #expect(core.check(Self.request(66)) == .known(.reply([])))
+        #expect(core.check(Self.request(66), at: 0) == .known(.reply([])))
     }
 
     @Test("A13: a message's outcome is replaced by the reply")
@@ -68,8 +68,8 @@ struct DeduplicationCoreTests {
         for identity in [Self.request(3), .key("k"), .key("ü🛒")] {
             table.perform(core.record(identity, .message(9), at: 1))
             table.perform(core.record(identity, .reply([1]), at: 2))
-            #expect(core.check(identity) == .known(.reply([1])))
-            #expect(try table.restored().check(identity) == .known(.reply([1])))
+            #expect(core.check(identity, at: 0) == .known(.reply([1])))
+            #expect(try table.restored().check(identity, at: 0) == .known(.reply([1])))
         }
         #expect(table.items.count == 3)
     }
@@ -85,12 +85,12 @@ struct DeduplicationCoreTests {
                 core.record(Self.request(sequence), .reply([]), acknowledged: sequence - 1, at: day))
         }
         table.perform(core.record(.key("young"), .reply([]), at: day + day / 2))
-        #expect(core.check(.key("old")) != .new)
+        #expect(core.check(.key("old"), at: 0) != .new)
         table.perform(core.record(.key("now"), .reply([]), at: 2 * day + day / 4))
         for core in [core, try table.restored()] {
-            #expect(core.check(.key("old")) == .new)
-            #expect(core.check(.key("young")) != .new)
-            #expect(core.check(Self.request(70)) == .new)
+            #expect(core.check(.key("old"), at: 0) == .new)
+            #expect(core.check(.key("young"), at: 0) != .new)
+            #expect(core.check(Self.request(70), at: 0) == .new)
         }
         #expect(table.items.count == 2)
     }
@@ -140,11 +140,13 @@ struct DeduplicationCoreTests {
                 for sequence in 1...(next[place] + 2) {
                     let identity = RequestIdentityID.session(session, sequence: sequence)
                     #expect(
-                        core.check(identity) == restored.check(identity),
+                        core.check(identity, at: 0) == restored.check(identity, at: 0),
                         "round \(round), \(session) \(sequence)")
                 }
             }
-            for key in 0..<5 { #expect(core.check(.key("k\(key)")) == restored.check(.key("k\(key)"))) }
+            for key in 0..<5 {
+                #expect(core.check(.key("k\(key)"), at: 0) == restored.check(.key("k\(key)"), at: 0))
+            }
         }
     }
 
@@ -220,7 +222,7 @@ struct DeduplicationCoreTests {
         table.perform(all.changes)
         for heir in [all.core, try table.restored()] {
             for identity in (UInt64(1)...10).map(Self.request) + [.key("old"), .key("new")] {
-                #expect(heir.check(identity) == core.check(identity))
+                #expect(heir.check(identity, at: 0) == core.check(identity, at: 0))
             }
         }
         // The 100-byte limit leaves room for the key "new" and three session requests of 30 bytes each.
@@ -228,13 +230,13 @@ struct DeduplicationCoreTests {
         table = Table()
         table.perform(some.changes)
         for heir in [some.core, try table.restored()] {
-            #expect(heir.check(.key("new")) == .known(.message(9)))
-            #expect(heir.check(.key("old")) == .known(.destroyed))
+            #expect(heir.check(.key("new"), at: 0) == .known(.message(9)))
+            #expect(heir.check(.key("old"), at: 0) == .known(.destroyed))
             for sequence in UInt64(1)...10 {
                 let kept = DeduplicationCore.CheckResult.known(.reply([UInt8(sequence)]))
-                #expect(heir.check(Self.request(sequence)) == (sequence > 7 ? kept : .expired))
+                #expect(heir.check(Self.request(sequence), at: 0) == (sequence > 7 ? kept : .expired))
             }
-            #expect(heir.check(Self.request(11)) == .new)
+            #expect(heir.check(Self.request(11), at: 0) == .new)
         }
     }
 
@@ -244,8 +246,8 @@ struct DeduplicationCoreTests {
         _ = core.record(.key("small"), .reply([1]), at: 1)
         _ = core.record(.key("large"), .reply([UInt8](repeating: 0, count: 200)), at: 2)
         let heir = core.inheritedEntries(bytesMax: 100) { $0 }.core
-        #expect(heir.check(.key("small")) == .known(.reply([1])))
-        #expect(heir.check(.key("large")) == .known(.destroyed))
+        #expect(heir.check(.key("small"), at: 0) == .known(.reply([1])))
+        #expect(heir.check(.key("large"), at: 0) == .known(.destroyed))
     }
 
     @Test("A11: action turns have a stable encoding, and identifiers within their request's range")
@@ -269,6 +271,6 @@ struct DeduplicationCoreTests {
         var core = DeduplicationCore()
         #expect(core.record(key, .destroyed, at: 1) == [.put(id: [2, 0x6B], [1, 1, 2])])
         try core.restore(id: [2, 0x6C], value: [1, 1, 2])
-        #expect(core.check(.key("l")) == .known(.destroyed))
+        #expect(core.check(.key("l"), at: 0) == .known(.destroyed))
     }
 }

@@ -307,6 +307,7 @@ private struct Scenario {
     }
 
     mutating func check() {
+        driver.mailbox.countDue(in: "a", upTo: 3)
         let mailbox = driver.mailbox
         #expect(driver.store.failures == [])
         #expect(mailbox.byteCount == model.messages.reduce(0) { $0 + $1.byteCount })
@@ -335,6 +336,8 @@ private struct Scenario {
         let summary = mailbox.summary(of: queue, since: cutoff)
         #expect((summary?.count ?? 0) == unexpired.count)
         #expect(summary?.earliestArrival == unexpired.min())
+        let late: UInt64? = mailbox.lateArrival(in: queue, since: cutoff)
+        #expect(late.map(unexpired.contains) ?? unexpired.isEmpty)
     }
 }
 
@@ -385,6 +388,25 @@ struct PagedMailboxTests {
         #expect(try readCounts(among: 2_000) == short)
         // One item shows that messages exist, one is the header, and each of four lanes has two.
         #expect(short[0] == 10)
+    }
+
+    /// Returns the items that one more look at an incomplete batch and at the queue's expiry reads.
+    private func reviewCost(among count: Int) throws -> Int {
+        var driver = Driver(windowBytes: 0)
+        try driver.fill("q", count: count) { [0, 50_000, 900_000][$0 % 3] }
+        try driver.fill("expired", count: count)
+        driver.mailbox.promoteDue(in: "q", at: 60_000)
+        driver.mailbox.countDue(in: "q", upTo: count)
+        let before: Int = driver.store.readCount
+        #expect(driver.mailbox.arrivals(ofFirst: count, in: "q")?.earliest == 1_000)
+        #expect(driver.mailbox.summary(of: "expired", since: 60_000) == nil)
+        #expect(driver.mailbox.lateArrival(in: "q", since: 500) == 900_000)
+        return driver.store.readCount - before
+    }
+
+    @Test("W170: collecting a batch and checking expiry do not read a long queue with delayed messages")
+    func reviewCostIsIndependentOfLength() throws {
+        #expect(try reviewCost(among: 600) == reviewCost(among: 60))
     }
 
     @Test("Renamed and merged queues keep their index", arguments: [false, true])

@@ -36,7 +36,7 @@ import Testing
         let hashes: [UInt8] = [99, 245, 245, 240, 23, 124, 118, 123, 1, 112, 96, 10, 1, 142, 160, 194, 163]
         var core = DeduplicationCore()
         #expect(core.bind(.key("k"), to: first, at: 9) == [.put(id: [2, 107], [2, 9, 3] + hashes)])
-        #expect(core.check(.key("k")) == .new)
+        #expect(core.check(.key("k"), at: 0) == .new)
         #expect(core.record(.key("k"), .message(5), at: 9) == [.put(id: [2, 107], [2, 9, 1, 5] + hashes)])
         var restored = DeduplicationCore()
         try restored.restore(id: [2, 107], value: [2, 9, 1, 5] + hashes)
@@ -52,6 +52,6 @@ import Testing
         var batches = [core.sweep(later), core.record(keys[2_999], .message(1), at: later)]
         while core.isSweeping { batches.append(core.sweep(later)) }
         #expect(batches.allSatisfy { $0.count * 200 < DeduplicationCore.sweepBytesMax })
-        #expect(keys.filter { core.check($0) != .new } == [keys[2_999]])
+        #expect(keys.filter { core.check($0, at: 0) != .new } == [keys[2_999]])
     }
 }

@@ -90,7 +90,7 @@ struct DroppedDataLogTests {
 
     @Test(
         "The log explains why a dead letter was deleted",
-        arguments: [(FormatVersion.v7, "is full (--max-queue-size)"), (.v6, "needs format version 7")])
+        arguments: [(FormatVersion.v6, "needs format version 7")])
     func deletedDeadLetterNamesItsCause(version: FormatVersion, cause: String) throws {
         let node = try SteppedNode(Desks()) { $0.queueBacklogBytesMax = 0 }
         node.store.formatVersion = version

@@ -85,7 +85,7 @@ struct ScheduleZoneTests {
             store = store.reopened()
             host = try start(store)
         } else {
-            ScheduleReview.reloadZones(host.scheduleReviews)
+            ScheduleReview.reloadZones(host.shards)
         }
         let corrected = [UInt64](repeating: 16, count: count)
         await eventually { wakeHours(store) == corrected }

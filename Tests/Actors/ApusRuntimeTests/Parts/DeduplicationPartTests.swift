@@ -112,7 +112,7 @@ struct DeduplicationPartTests {
     func tombstoneReadsOneKey() throws {
         let request = host.call("add", "1", key: "k").shardRequest.request
         damage(key: "other")
-        let tombstone = Tombstone(id: host.id, address: host.address, storage: host.storage)
+        let tombstone = Tombstone(id: host.id, address: host.address, storage: host.storage, now: host.now)
         #expect(try tombstone.storedResponse(to: request)?.get() == .output(Payload("1")))
         #expect(throws: WireError.self) { try tombstone.allEntries() }
     }

@@ -1,10 +1,11 @@
 import Apus
 import ApusBase
 import ApusProtocol
-import ApusRuntime
 import Logging
 import Synchronization
 import Testing
+
+@testable import ApusRuntime
 
 /// A node without threads, so that a test can act between any two rounds. It restarts after a crash.
 final class SteppedNode {
@@ -28,7 +29,7 @@ final class SteppedNode {
     private(set) var roundCount = 0
     /// Called before each round.
     var beforeRound: (SteppedNode) throws -> Void = { _ in }
-    private var host: ActorHost
+    private(set) var host: ActorHost
     private let makeHost: (MemoryStore) -> ActorHost
     private let lines = Collected<String>()
     /// The unanswered requests, which a restart repeats.
@@ -127,6 +128,7 @@ final class SteppedNode {
             host.assertInvariants()
             if isBusy || (0..<host.shardCount).contains(where: host.hasWork) { continue }
             let now = clock.reading().wall.rawValue
+            if host.shards.contains(where: { $0.partitions.walks.nextDueTime <= now }) { continue }
             let next = host.nextDeadline() ?? .max
             if now >= end, next > now { return }
             clock.advance(to: max(now, min(next, end)))

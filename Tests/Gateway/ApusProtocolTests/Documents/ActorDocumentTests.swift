@@ -39,6 +39,7 @@ import Testing
             $0.kept = false
             $0.run = run
             $0.expiresAt = Instant(micros: 2_000)
+            $0.expiryPreventedBy = "u"
             $0.inputDiscarded = true
             $0.parent = "m"
             $0.callers = ["n"]

@@ -115,7 +115,7 @@ import Testing
             try node.write("k", in: 1)
             node.checkpoint()
         }
-        let copies: [String] = node.store.oldCopies.findSetAsideCopies()
+        let copies: [String] = try node.store.oldCopies.findSetAsideCopies()
         try #require(copies.count == 1)
         #expect(try StoreExamination(of: copies[0]).faults.isEmpty)
         let copy = try StateStoreCopy(path: copies[0] + "/parts/0001/state.db")

@@ -43,7 +43,7 @@ import Testing
             }
             store.abandon()
             let restarted = try PartitionStore.open(configuration)
-            let copies = restarted.oldCopies.findSetAsideCopies()
+            let copies = try restarted.oldCopies.findSetAsideCopies()
             outcomes.insert(copies.count)
             #expect(restarted.logEnd(of: log.partition) == (copies.isEmpty ? log.end : .empty))
             #expect(try StoreFile.fileNames(in: configuration.directory + "/set-aside").count == copies.count)
@@ -58,9 +58,9 @@ import Testing
         let log = try makeReplica()
         try StoreFile.replace(scratch.subpath("data") + "/parts/0001/" + OldCopies.disputeMarker, with: [])
         let copies = try remove(.delete)
-        copies.removeExpiredCopies(spareBytes: 0, now: .distantFuture)
-        #expect(try actorCount(in: #require(copies.findSetAsideCopies().first), log) == 4)
-        #expect(copies.findSetAsideCopies().isEmpty, "each copy is reported once")
+        try copies.removeExpiredCopies(spareBytes: 0, now: .distantFuture)
+        #expect(try actorCount(in: #require(try copies.findSetAsideCopies().first), log) == 4)
+        #expect(try copies.findSetAsideCopies().isEmpty, "each copy is reported once")
     }
 
     @Test("A state store of a replaced store is set aside with its journal")
@@ -74,7 +74,7 @@ import Testing
         let copies = OldCopies(directory: scratch.subpath("data"))
         try copies.setAside(former)
         try FileManager.default.removeItem(atPath: folder)
-        #expect(try actorCount(in: #require(copies.findSetAsideCopies().first), log) == 4)
+        #expect(try actorCount(in: #require(try copies.findSetAsideCopies().first), log) == 4)
     }
 
     @Test("A replaced copy stays until it is a day old or its space is needed", arguments: [false, true])
@@ -82,14 +82,14 @@ import Testing
         _ = try makeReplica()
         let copies = try remove(.keepBriefly)
         let folder = scratch.subpath("data") + "/replaced/"
-        copies.removeExpiredCopies(spareBytes: 1 << 30, now: Date() + 80_000)
+        try copies.removeExpiredCopies(spareBytes: 1 << 30, now: Date() + 80_000)
         let name = try #require(StoreFile.fileNames(in: folder).first)
         #expect(StoreFile.exists(folder + name + "/parts/0001/state.db"))
-        #expect(copies.findSetAsideCopies().isEmpty)
+        #expect(try copies.findSetAsideCopies().isEmpty)
         if isDiskLow {
-            copies.removeExpiredCopies(spareBytes: 4_096)
+            try copies.removeExpiredCopies(spareBytes: 4_096)
         } else {
-            copies.removeExpiredCopies(spareBytes: 1 << 30, now: Date() + 90_000)
+            try copies.removeExpiredCopies(spareBytes: 1 << 30, now: Date() + 90_000)
         }
         #expect(try StoreFile.fileNames(in: folder).isEmpty)
     }

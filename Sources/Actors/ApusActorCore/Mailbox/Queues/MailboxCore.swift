@@ -280,9 +280,6 @@ package struct MailboxCore: Sendable {
         }
     }
 
-    /// The messages of all queues, which are read as the sequence advances.
-    package var allMessages: some Sequence<QueuedMessage> { counts.lazy.flatMap { messages(in: $0.queue) } }
-
     /// The current and original numbers of the messages that were moved to or from a dead-letter queue.
     package var movedMessages: [(number: UInt64, origin: UInt64)] {
         let moved = queues.values.flatMap { queue in
@@ -299,6 +296,16 @@ package struct MailboxCore: Sendable {
     /// Returns when a queue's next `count` messages became available, or nil if none is available.
     package func arrivals(ofFirst count: Int, in name: String) -> BatchArrivals? {
         queues[name]?.arrivals(ofFirst: count, in: index)
+    }
+
+    /// Counts a queue's first due messages, so that `arrivals` does not read them for each new message.
+    package mutating func countDue(in name: String, upTo limit: Int) {
+        queues[name]?.countDue(upTo: limit, in: index)
+    }
+
+    /// Returns when a late message of a queue became available, or nil if none did at `time` or later.
+    package func lateArrival(in name: String, since time: UInt64) -> UInt64? {
+        queues[name]?.lanes.compactMap { $0.lateArrival(since: time, in: index) }.max()
     }
 
     /// Returns whether `promoteDue` would make a message available.

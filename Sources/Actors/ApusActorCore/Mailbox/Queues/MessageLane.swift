@@ -39,6 +39,8 @@ struct MessageLane: Sendable {
     var earliestArrival: UInt64
     /// The earliest due time that the queue has not reached. `MessageQueue` maintains it.
     var nextDueTime: UInt64?
+    /// The first messages that are known to be due, which `countDue` need not read again.
+    private var knownDue: (count: Int, through: LanePosition) = (0, .start)
 
     /// Creates a lane whose messages, if any, are all in the index.
     init(_ id: LaneID, counters: LaneCounters = LaneCounters()) {
@@ -72,6 +74,7 @@ struct MessageLane: Sendable {
 
     mutating func insert(_ message: QueuedMessage, as entry: QueueEntry) {
         counters.add(entry)
+        if entry.position <= knownDue.through { knownDue.count += 1 }
         earliestArrival = min(earliestArrival, entry.availableAt)
         if let boundary, entry.position > boundary { return }
         windowByteCount += entry.byteCount
@@ -89,6 +92,7 @@ struct MessageLane: Sendable {
 
     mutating func remove(_ entry: QueueEntry) {
         counters.remove(entry)
+        if entry.position <= knownDue.through { knownDue.count -= 1 }
         if let offset = offset(of: entry.position) {
             window.remove(at: offset)
             windowByteCount -= entry.byteCount
@@ -132,6 +136,35 @@ struct MessageLane: Sendable {
             boundary = entry.position
         }
         if window.count == counters.count { boundary = nil }
+    }
+
+    /// Returns the number of messages that are due at `time`, which must never decrease. A result of `limit`
+    /// or more is a lower bound.
+    @discardableResult
+    mutating func countDue(at time: UInt64, upTo limit: Int, in index: MailboxIndex) -> Int {
+        guard nextDueTime != nil else { return counters.count }
+        var rest: Entries = entries(after: knownDue.through, in: index)
+        while knownDue.count < limit, let entry = rest.next(), entry.visibleAt <= time {
+            knownDue.count += 1
+            knownDue.through = entry.position
+        }
+        return knownDue.count
+    }
+
+    /// Whether the counters show that all messages became available before `time`.
+    func endsBefore(_ time: UInt64) -> Bool { counters.unorderedThrough == 0 && counters.lastArrival < time }
+
+    /// Returns when one of the messages became available, if any did at `time` or later. It prefers a late
+    /// message, and scans the index only if neither end of the lane qualifies.
+    func lateArrival(since time: UInt64, in index: MailboxIndex) -> UInt64? {
+        guard !endsBefore(time) else { return nil }
+        if !isInMemory {
+            let newest: QueueEntry? = index.entry(counters.lastNumber, inAnyOf: [id.queue])
+            if let newest, newest.availableAt >= time { return newest.availableAt }
+            let oldest: QueueEntry? = entries(in: index).first { _ in true }
+            if let oldest, oldest.availableAt >= time { return oldest.availableAt }
+        }
+        return entries(in: index).lazy.map(\.availableAt).filter { $0 >= time }.max()
     }
 
     /// Visits the messages that became available before `time`, until `visit` returns false.

@@ -110,6 +110,10 @@ struct MessageQueue: Sendable {
         }
     }
 
+    mutating func countDue(upTo limit: Int, in index: MailboxIndex) {
+        for offset in lanes.indices { lanes[offset].countDue(at: dueThrough, upTo: limit, in: index) }
+    }
+
     private mutating func findNextDueTime(ofLane offset: Int, in index: MailboxIndex) {
         guard lanes[offset].id.timing != .immediate else { return }
         let lastDue = LanePosition(dueTime: dueThrough, number: .max)
@@ -209,17 +213,20 @@ struct MessageQueue: Sendable {
     }
 
     func arrivals(ofFirst size: Int, in index: MailboxIndex) -> BatchArrivals? {
-        guard let first = firstReady else { return nil }
-        let count = count
-        if let lane = lanes.first(where: { $0.counters.count == count }), lane.id.timing == .immediate,
-            lane.isChronological(from: first)
-        {
-            if count < size { return BatchArrivals(earliest: first.availableAt, completedAt: nil) }
-            if size <= lane.window.count {
-                let last = lane.window[size - 1]
-                return BatchArrivals(earliest: first.availableAt, completedAt: last.availableAt)
-            }
+        var dueCount: Int = 0
+        var earliest: UInt64 = .max
+        for var lane in lanes {
+            guard let head = lane.first, head.visibleAt <= dueThrough else { continue }
+            dueCount += lane.countDue(at: dueThrough, upTo: size, in: index)
+            guard dueCount < size else { return arrivals(ofFullBatch: size, in: index) }
+            let first: UInt64? = lane.scan(before: 0, in: index) { _ in true }
+            earliest = min(earliest, first ?? .max)
         }
+        return dueCount == 0 ? nil : BatchArrivals(earliest: earliest, completedAt: nil)
+    }
+
+    /// Reads the entries of a batch that is about to be taken.
+    private func arrivals(ofFullBatch size: Int, in index: MailboxIndex) -> BatchArrivals? {
         let times = ReadyEntries(self, after: QueueCursor(), in: index).prefix(size).map(\.availableAt)
         return times.min().map {
             BatchArrivals(earliest: $0, completedAt: times.count < size ? nil : times.max())
@@ -227,8 +234,10 @@ struct MessageQueue: Sendable {
     }
 
     func summary(since time: UInt64, in index: MailboxIndex) -> QueueSummary {
-        var summary = QueueSummary(name: name, count: count, byteCount: byteCount, earliestArrival: .max)
-        for lane in lanes {
+        var summary = QueueSummary(name: name, count: 0, byteCount: 0, earliestArrival: .max)
+        for lane in lanes where !lane.endsBefore(time) {
+            summary.count += lane.counters.count
+            summary.byteCount += lane.counters.byteCount
             let earliest = lane.scan(before: time, in: index) { expired in
                 summary.count -= 1
                 summary.byteCount -= expired.byteCount

@@ -260,6 +260,12 @@ struct ForkRunner {
                 """)
             return
         }
+        do {
+            if case .failure = result { try taken.requireRoomForFailure(of: scope) }
+        } catch {
+            // The run has stalled, and its replay ends this branch again.
+            return
+        }
         let outcome = collect(result, ofBranch: index, at: scope, in: fork)
         let effects = shared.core.finishBranch(index, at: scope, of: node, as: outcome)
         perform(effects, of: fork)

@@ -20,6 +20,10 @@ struct LeftoverMessages {
         }
     }
 
+    private var unexpiredCounts: [(queue: String, count: Int)] {
+        counts.map { ($0.queue, host.queues.unexpiredCount(in: $0.queue, host)) }.filter { $0.count > 0 }
+    }
+
     /// Completes the run unless a message is queued. No message can arrive between the check and the end.
     /// - Throws: `RunClosed` to stop the workflow if the run ends, or stalls because a fork is open.
     func endRunIfEmpty(
@@ -72,17 +76,19 @@ struct LeftoverMessages {
     /// - Returns: The hook's turn, which must be written in the record that ends the run.
     func handle(runsHook: Bool) -> RecordableTurn? {
         let queues = host.queues
-        guard queues.mailbox.count > 0, !counts.isEmpty else { return nil }
+        guard queues.mailbox.count > 0, !unexpiredCounts.isEmpty else { return nil }
         defer { logRemaining() }
         guard runsHook else { return nil }
-        let names = Set(counts.map(\.queue))
+        var cutoffs: [String: UInt64] = [:]
+        for (queue, _) in counts { cutoffs[queue] = host.kind.expiryCutoff(ofQueue: queue, at: host.now) }
         let mailbox = queues.mailbox
-        return offer { queue in
-            guard names.contains(queue) else { return [] }
-            guard mailbox.byteCount(in: queue) <= Self.takenBytesMax else {
+        return offer { [cutoffs] queue in
+            guard let cutoff = cutoffs[queue], let unexpired = mailbox.summary(of: queue, since: cutoff)
+            else { return [] }
+            guard unexpired.byteCount <= Self.takenBytesMax else {
                 throw ActorError.tooLarge("the content of queue \"\(queue)\"", limit: Self.takenBytesMax)
             }
-            return Array(mailbox.messages(in: queue))
+            return Array(mailbox.messages(in: queue, since: cutoff))
         }
     }
 
@@ -106,7 +112,7 @@ struct LeftoverMessages {
     }
 
     private func logRemaining() {
-        let list = counts.map { "\($0.count) in \"\($0.queue)\"" }.joined(separator: ", ")
+        let list = unexpiredCounts.map { "\($0.count) in \"\($0.queue)\"" }.joined(separator: ", ")
         guard !list.isEmpty else { return }
         host.logger.warning(
             """

@@ -50,6 +50,7 @@ struct RunHandlers {
             return nil
         }
         try recorder.requireFormat(.v7, for: "keeping the failed message of a consumer")
+        try taken.requireRoomForFailure(of: scope)
         var record = host.turns.failureRecord(of: failure)
         record.value = nil
         try recorder.requireOpen(scope)

@@ -155,6 +155,7 @@ struct ScopeRunner {
     /// Ends an iteration or an `attempt` whose code has thrown, and releases the messages that it took (W34).
     func fail(_ scope: Node, with error: any Error, resuming call: OpenOperation<Void>) throws {
         try recorder.leave(scope)
+        try taken.requireRoomForFailure(of: scope)
         if let loop = shared.core.history.loop(of: scope) {
             switch shared.core.history.recordedOperation(at: loop) {
             // Record a loop that fails in its first iteration, so that a replay does not treat it as new.

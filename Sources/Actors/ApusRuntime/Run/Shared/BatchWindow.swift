@@ -7,7 +7,7 @@ import ApusBase
 /// The messages stay in their queue until the batch is due, so cancelling the wait loses no messages.
 struct BatchWindow {
     let queue: String
-    private let size: Int
+    let size: Int
     private let windowMicros: UInt64
     private let isolatesRetries: Bool
 

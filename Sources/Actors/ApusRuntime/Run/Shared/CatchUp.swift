@@ -140,7 +140,8 @@ struct CatchUp {
     private func advance(_ catchUp: State, toEventAt due: UInt64, at time: Timestamp) -> Timestamp {
         let hasOverdueEvent = due <= min(time.rawValue, catchUp.startedAt)
         guard hasOverdueEvent else {
-            shared.catchUp = nil
+            let ended: State? = shared.catchUp.take()
+            if ended?.hasWaitingCommands == true { host.report(.requestsReady) }
             return time
         }
         shared.catchUp?.deadline = time.rawValue + Self.timeoutMicros

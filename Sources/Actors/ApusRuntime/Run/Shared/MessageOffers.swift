@@ -152,7 +152,9 @@ struct MessageOffers {
 
     /// Adds the delayed messages that are due at `time` to a wait's batch, if it has one.
     func promoteDueMessages(of batch: BatchWindow?, at time: Timestamp) {
-        if let batch { queues.promoteDue(in: batch.queue, at: time.rawValue) }
+        guard let batch else { return }
+        queues.promoteDue(in: batch.queue, at: time.rawValue)
+        queues.countDue(in: batch.queue, upTo: batch.size)
     }
 
     /// Whether a wait has a batch that is neither full nor due.

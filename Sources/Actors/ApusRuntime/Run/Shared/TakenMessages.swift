@@ -116,6 +116,12 @@ struct TakenMessages {
         throw recorder.stall("\(obstacle), and recover the run")
     }
 
+    /// Like `requireRoomForDeadLetters`, for the messages of `next` and `batch`. They have no default
+    /// dead-letter queue before format version 7.
+    func requireRoomForFailure(of scope: Node) throws(RunClosed) {
+        if host.formatVersion >= .v7 { try requireRoomForDeadLetters(of: scope, mayRedeliver: true) }
+    }
+
     /// Returns why `releaseInterrupted` would lose a message, with a remedy, or nil if it would lose none.
     func obstacleToRelease(of scopes: [Node]) -> String? {
         for scope in scopes where handlers.hasUnreversedWork(scope) {
@@ -243,15 +249,14 @@ struct TakenMessages {
                 guard case .iteration = component else { return false }
                 return true
             }
-            held.append(
-                release([scope], because: error, mayRedeliver: false, keepsAll: isInLoop, limit: .waived))
+            held.append(release([scope], because: error, mayRedeliver: false, keepsAll: isInLoop))
         }
         let requeued = queues.removeRedelivered().map(TakenMessage.init)
         let operations = held.flatMap(\.operations) + requeued.map { .deleteMessage($0.number) }
         let released = RunChange(operations: operations) { [held] in
             for change in held { change.onCommit() }
         }
-        let discarded = discard(requeued, because: error, limit: .waived)
+        let discarded = discard(requeued, because: error)
         return released + discarded
     }
 
@@ -259,8 +264,7 @@ struct TakenMessages {
     /// - Parameter keepsAll: Whether to include the messages of queues without replies, retries or
     /// `deadLetter`.
     private func release(
-        _ scopes: [Node], because error: any Error, mayRedeliver: Bool, keepsAll: Bool,
-        limit: DeadLetterLimit = .enforced
+        _ scopes: [Node], because error: any Error, mayRedeliver: Bool, keepsAll: Bool
     ) -> RunChange {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
@@ -279,15 +283,13 @@ struct TakenMessages {
                 lost.append(message)
             }
         }
-        let discarded = discard(lost, because: error, limit: limit)
+        let discarded = discard(lost, because: error)
         return RunChange(operations: operations) + discarded
     }
 
     /// Moves messages to their dead-letter queues, and returns an error to any senders that await a reply.
-    private func discard(
-        _ messages: [TakenMessage], because error: any Error, limit: DeadLetterLimit
-    ) -> RunChange {
-        let (operations, notify) = queues.fail(messages, error, limit: limit, host)
+    private func discard(_ messages: [TakenMessage], because error: any Error) -> RunChange {
+        let (operations, notify) = queues.fail(messages, error, host)
         return RunChange(operations: operations, onCommit: notify)
     }
 }

@@ -38,7 +38,11 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
                 .unavailable, "the node is already running \(Self.threadsMax) slow queries; try again later")
         }
         let worker = Thread { [self] in
-            lock.withLock { threadID = apus_thread_identifier() }
+            let isAwaited: Bool = lock.withLock {
+                if pages != nil { threadID = apus_thread_identifier() }
+                return pages != nil
+            }
+            guard isAwaited else { return }
             let result = read(sql, limits, moment)
             lock.withLock {
                 outcome = result
@@ -51,10 +55,15 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
         worker.stackSize = 8 << 20
         worker.start()
         waitForWorker(until: RunningClock.shared.deadline(after: time + Self.gracePeriod))
-        let result = lock.withLock {
+        let (result, isRunning) = lock.withLock {
             pages = nil
             if let threadID { apus_thread_lower_priority(threadID) }
-            return outcome
+            return (outcome, threadID != nil)
+        }
+        // Foundation does not report that it could not start a thread.
+        guard result != nil || isRunning else {
+            Self.threadSlots.signal()
+            throw DatabaseError(.unavailable, "the node cannot start a thread for the query; try again later")
         }
         guard let result else {
             throw DatabaseError(.limit, "the statement timed out after \(time)", statement: sql.text)

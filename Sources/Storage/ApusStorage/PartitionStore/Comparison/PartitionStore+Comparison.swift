@@ -39,7 +39,7 @@ extension PartitionStore {
         applier.disk.measure()
         let byteCount: Int = snapshot.header.byteCount
         let remainingBytes: Int = applier.disk.bytesAboveReserve(backlogBytes: backlogBytes) - byteCount
-        guard oldCopies.setAsideBytes + byteCount <= remainingBytes else {
+        guard try oldCopies.setAsideBytes() + byteCount <= remainingBytes else {
             throw SnapshotError.noSpace(byteCount: byteCount)
         }
         try oldCopies.setAside(snapshot)

@@ -32,7 +32,9 @@ package final class OldCopies: Sendable {
     /// The set-aside copies as of the last review.
     package var setAsidePaths: [String] { knownPaths.withLock { $0 } }
 
-    var setAsideBytes: Int { paths(in: setAsideFolder).flatMap(stateFiles).reduce(0) { $0 + size(of: $1) } }
+    func setAsideBytes() throws(StoreError) -> Int {
+        try paths(in: setAsideFolder).map(byteCount).reduce(0, +)
+    }
 
     func hasDisputedCopy(of partition: PartitionID) -> Bool {
         StoreFile.exists(path(in: setAsideFolder, partition, image: Self.disputedImage))
@@ -172,9 +174,9 @@ package final class OldCopies: Sendable {
 
     /// Deletes the folders of uncommitted snapshots. Call it at the end of recovery.
     func removeLeftovers() throws(StoreError) {
-        let all = paths(in: setAsideFolder) + paths(in: replacedFolder)
+        let all = try paths(in: setAsideFolder) + paths(in: replacedFolder)
         for path in all where path.hasSuffix(Self.pendingSuffix) {
-            if stateFiles(in: path).isEmpty {
+            if try stateFiles(in: path).isEmpty {
                 try? FileManager.default.removeItem(atPath: path)
             } else {
                 // The move had begun, but the journal that would complete it was lost.
@@ -184,20 +186,20 @@ package final class OldCopies: Sendable {
     }
 
     /// Updates `setAsidePaths`, and returns the paths that are new.
-    func findSetAsideCopies() -> [String] {
-        let current = paths(in: setAsideFolder).filter { !$0.hasSuffix(Self.pendingSuffix) }
+    func findSetAsideCopies() throws(StoreError) -> [String] {
+        let current = try paths(in: setAsideFolder).filter { !$0.hasSuffix(Self.pendingSuffix) }
         let previous = Set(knownPaths.withLock { exchange(&$0, with: current) })
         return current.filter { !previous.contains($0) }
     }
 
     /// Deletes the copies in `replaced` that are too old or do not fit. Older copies have priority, because
     /// a later copy of a partition descends from the snapshot that replaced the earlier one.
-    func removeExpiredCopies(spareBytes: Int, now: Date = Date()) {
-        let complete = paths(in: replacedFolder).filter { !$0.hasSuffix(Self.pendingSuffix) }
+    func removeExpiredCopies(spareBytes: Int, now: Date = Date()) throws(StoreError) {
+        let complete = try paths(in: replacedFolder).filter { !$0.hasSuffix(Self.pendingSuffix) }
         let copies = complete.map { (path: $0, date: modificationDate(of: $0) ?? now) }
         var budget = spareBytes / Self.freeSpaceDivisor
         for copy in copies.sorted(by: { $0.date < $1.date }) {
-            let byteCount = stateFiles(in: copy.path).reduce(0) { $0 + size(of: $1) }
+            let byteCount = try byteCount(ofCopy: copy.path)
             if byteCount <= budget, now < copy.date + Self.lifetime {
                 budget -= byteCount
             } else {
@@ -206,7 +208,13 @@ package final class OldCopies: Sendable {
         }
     }
 
-    private func stateFiles(in root: String) -> [String] { paths(in: root + "/parts").flatMap(paths) }
+    private func stateFiles(in root: String) throws(StoreError) -> [String] {
+        Array(try paths(in: root + "/parts").map(paths).joined())
+    }
+
+    private func byteCount(ofCopy root: String) throws(StoreError) -> Int {
+        try stateFiles(in: root).reduce(0) { $0 + size(of: $1) }
+    }
 
     private func size(of path: String) -> Int {
         var status = stat()
@@ -217,9 +225,8 @@ package final class OldCopies: Sendable {
         try? FileManager.default.attributesOfItem(atPath: path)[.modificationDate] as? Date
     }
 
-    private func paths(in folder: String) -> [String] {
-        let names = (try? StoreFile.fileNames(in: folder)) ?? []
-        return names.sorted().map { folder + "/" + $0 }
+    private func paths(in folder: String) throws(StoreError) -> [String] {
+        try StoreFile.fileNames(in: folder).sorted().map { folder + "/" + $0 }
     }
 
     private func path(in parent: String, _ partition: PartitionID, image: UInt64) -> String {

@@ -94,11 +94,18 @@ extension PartitionStore {
     package var oldCopies: OldCopies { snapshots.incoming.oldCopies }
 
     /// Deletes the expired old copies in the background, and reports each set-aside copy once.
-    package func reviewOldCopies(onSetAside: @escaping @Sendable (_ path: String) -> Void) {
+    package func reviewOldCopies(
+        onSetAside: @escaping @Sendable (_ path: String) -> Void,
+        onFailure: @escaping @Sendable (any Error) -> Void
+    ) {
         let spareBytes = applier.disk.bytesAboveReserve(backlogBytes: backlogBytes)
         snapshots.queue.async { [oldCopies] in
-            oldCopies.removeExpiredCopies(spareBytes: spareBytes)
-            for path in oldCopies.findSetAsideCopies() { onSetAside(path) }
+            do {
+                for path in try oldCopies.findSetAsideCopies() { onSetAside(path) }
+                try oldCopies.removeExpiredCopies(spareBytes: spareBytes)
+            } catch {
+                onFailure(error)
+            }
         }
     }
 

@@ -45,7 +45,8 @@ extension RunRecord {
     /// The statuses for which `canExpire` may return true.
     package static let expiringStatuses: [StoredRunStatus] = [.completed, .failed, .cancelled, .waiting]
 
-    /// Whether any retention policy applies to an actor with this run. `SweepTable` depends on this rule.
+    /// Whether an actor with this run is listed as a candidate for expiry. The stored lists depend on this
+    /// rule, and the runtime decides whether a candidate expires.
     package func canExpire(wakingAt wake: WakeTime) -> Bool {
         guard parking == nil, pendingCommand == nil, !wake.isNow, wake != .nextStart else { return false }
         guard status == .waiting else { return Self.expiringStatuses.contains(status) }

@@ -1,11 +1,3 @@
-/// Whether the size limit of a default dead-letter queue applies to a group of messages.
-enum DeadLetterLimit {
-    case enforced
-    /// The end of a run cannot wait for room. It adds only the messages that the run has received, so only
-    /// a restart can add more, and they expire as usual.
-    case waived
-}
-
 /// The reason why a default dead-letter queue rejects messages.
 enum DeadLetterRejection {
     case oldFormat

@@ -1,0 +1,81 @@
+import Apus
+import ApusBase
+import ApusStorage
+import ApusWorkflowCore
+import Logging
+
+/// Briefly wakes the hibernated actors whose state is outdated, for kinds that set `updatesInBackground`.
+///
+/// The activation does the update, so it is atomic and isolated like any other. The scan needs no stored
+/// cursor, because each state shows whether it is current.
+final class StateUpdater: BackgroundTask {
+    struct Cursor: ScanCursor {
+        let store: any HostStore
+        let partition: PartitionID
+        /// A stack of the remaining kinds, each with the last actor that was read.
+        var kinds: [(kind: any ActorKindDefinition, last: ActorAddress?)]
+
+        var isFinished: Bool { kinds.isEmpty }
+
+        mutating func readPage(into page: inout [ActorID]) throws {
+            guard let (kind, last) = kinds.popLast() else { return }
+            let actors: [StoredActor] = try store.actors(
+                in: partition, kind: kind.name, limit: actorsPerPage, after: last)
+            if let end = actors.last { kinds.append((kind, end.address)) }
+            page = actors.filter { mayWake($0) && kind.stateCoding.isOutdated($0.state ?? []) }.map(\.id)
+        }
+    }
+
+    static let purpose: String = "update the states in"
+    static let firstVersion: FormatVersion = .v4
+    private static let actorsPerPage: Int = 64
+
+    private unowned let partition: OwnedPartition
+    private let shard: Shard
+    private var wokenCount: Int = 0
+    var nextScan: UInt64?
+
+    init(_ partition: OwnedPartition) {
+        self.partition = partition
+        shard = partition.shard
+    }
+
+    private var kinds: [any ActorKindDefinition] {
+        shard.kinds.values.filter { $0.stateCoding.type.updatesInBackground }
+    }
+
+    func requestScan() {
+        guard shard.settings.replayCheck == nil, shard.settings.steppedSeed == nil else { return }
+        if !kinds.isEmpty { nextScan = 0 }
+    }
+
+    func begin() -> Cursor? {
+        nextScan = nil
+        wokenCount = 0
+        return Cursor(store: shard.store, partition: partition.id, kinds: kinds.map { ($0, nil) })
+    }
+
+    func access(for id: ActorID) -> ActorAccess? { .loads(id) }
+
+    func visit(_ id: ActorID) { partition.actors.wake(id) }
+
+    func finish(_ page: [ActorID], rest: inout Cursor) {
+        for id in page {
+            // Use a separate job for each actor, because `onSleep` may trap.
+            shard.executor.postToNextRound { [partition] in
+                if let actor = partition.actors[id], actor.canHibernate { actor.deactivation.hibernate() }
+            }
+        }
+        wokenCount += page.count
+        guard rest.isFinished, wokenCount > 0 else { return }
+        shard.logger.info(
+            "woke \(wokenCount) actors in partition \(partition.id.rawValue) to update their state")
+    }
+
+    /// Returns false for destroyed and parked actors, and for runs that crashed the process (stalled, with no
+    /// wake time).
+    private static func mayWake(_ actor: StoredActor) -> Bool {
+        let run = try? actor.runRecord()
+        return !actor.isTombstone && run?.parking == nil && (run?.status != .stalled || actor.wakeAt != nil)
+    }
+}

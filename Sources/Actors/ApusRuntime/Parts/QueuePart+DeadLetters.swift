@@ -1,0 +1,86 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+import Logging
+
+/// Keeps the messages that have no attempts left.
+extension QueuePart {
+    /// Fails messages that will not be delivered again, and moves them to their dead-letter queues.
+    /// - Returns: the operations to record, and a closure that notifies the senders after the commit.
+    func fail(
+        _ messages: [TakenMessage], _ error: any Error, _ host: any QueueHost
+    ) -> (operations: [TurnOperation], notify: () -> Void) {
+        guard !messages.isEmpty else { return ([], {}) }
+        let error = host.turns.publicError(error, of: "a message handler")
+        var operations: [TurnOperation] = []
+        var failures = messages.map { ($0.number, error) }
+        let byQueue = Dictionary(grouping: messages) { host.kind.deadLetters.queue(for: $0.queue) }
+        for (queue, letters) in byQueue.sorted(by: { $0.key < $1.key }) {
+            // A dead-letter queue may have no consumer, so expire its old messages when new ones arrive.
+            if let (expired, expiry) = removeExpired(from: queue, host) {
+                operations += expired.flatMap { delete($0, with: expiry, host) }
+                failures += expired.map { ($0.number, expiry) }
+            }
+            operations += deadLetter(letters, in: queue, host)
+        }
+        operations += messages.flatMap { storeReply($0.requester, .failure(error), host) }
+        return (
+            operations,
+            { for (number, error) in failures { host.notifyWaiters(of: number, .failure(error)) } }
+        )
+    }
+
+    private func deadLetter(
+        _ messages: [TakenMessage], in queue: String, _ host: any TurnHost
+    ) -> [TurnOperation] {
+        if deadLetterRejection(by: queue, host) == .oldFormat {
+            let cause: String = DeadLetterRejection.oldFormat.cause(in: queue)
+            for message in messages {
+                host.logger.warning(
+                    """
+                    message \(message.number) in queue "\(message.queue)" of \(host.address) failed its last \
+                    attempt and was deleted, because \(cause); declare `deadLetter:` to keep such messages
+                    """)
+            }
+            return []
+        }
+        logDeadLetters(count: messages.count, in: queue, host)
+        // Ignore all limits, because the messages were already acknowledged. A run that can wait for room
+        // has stalled before this point (A30).
+        let rules = Queue<NoInput>(capacity: .max).rules
+        return messages.compactMap { message in
+            host.increment(\.deadLetters)
+            let letter = OutgoingMessage(
+                queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions(),
+                sender: message.sender)
+            return enqueue(letter, origin: message.firstNumber, host).map { .put($0) }
+        }
+    }
+
+    /// Returns why a dead-letter queue rejects messages, or nil if it accepts them. Only a default one is
+    /// bounded, because it uses space that the program has not asked for.
+    func deadLetterRejection(by queue: String, _ host: any PartHost) -> DeadLetterRejection? {
+        if host.kind.queues[queue] != nil { return nil }
+        guard host.admission.version >= .v7 else { return .oldFormat }
+        let bytes: Int = mailbox.byteCount(in: queue)
+        if bytes < host.backlogBytesMax { return nil }
+        return bytes < host.settings.queueBacklogBytesMax ? .lowDiskSpace : .full
+    }
+
+    private func logDeadLetters(count: Int, in queue: String, _ host: any PartHost) {
+        guard let capacity = host.kind.queues[queue]?.rules.capacity else {
+            host.logger.warning(
+                """
+                new dead letters in queue "\(queue)" of \(host.address): \(count); retry them with \
+                `apus queues redeliver` before they expire
+                """)
+            return
+        }
+        let before = mailbox.count(in: queue)
+        if (before..<before + count).contains(capacity) {
+            host.logger.warning("dead-letter queue \"\(queue)\" of \(host.address) exceeds its capacity")
+        }
+    }
+}
