@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusAgents
 import ApusClient
 import ApusTesting
@@ -24,7 +25,7 @@ extension Exchange {
     }
 }
 
-@Suite("Omissions from a model's request", .timeLimit(.minutes(2)))
+@Suite("Omissions from a model's request", .systemTier, .timeLimit(.minutes(2)))
 struct ChatOmissionTests {
     @Test("Spurious rejections affect only one answer, which lists its omissions")
     func repairIsNotPermanent() async throws {
@@ -63,7 +64,7 @@ struct ChatOmissionTests {
     }
 
     @Test(
-        "An answer that collects too many images continues with the newest", .systemTier,
+        "An answer that collects too many images continues with the newest",
         .crashingAfterEachRecord)
     func laterStepsAreRepaired() async throws {
         let model = ScriptedModel {
@@ -155,3 +156,4 @@ struct ChatOmissionTests {
         #expect(model.requests.last?.messages.count == (isRejected ? 5 : 7))
     }
 }
+#endif

@@ -1,6 +1,8 @@
+#if SYSTEM_TIER
 import ApusAgents
 import ApusClient
 import ApusTesting
+import TestTiers
 import Testing
 
 /// Wraps a scripted model, and applies `change` to each response before returning it.
@@ -17,7 +19,7 @@ private struct AlteringModel: ChatModel {
 
 private struct Assignment: Codable { var task: String }
 
-@Suite("Chats recover without an operator", .timeLimit(.minutes(2)))
+@Suite("Chats recover without an operator", .systemTier, .timeLimit(.minutes(2)))
 struct ChatRecoveryTests {
     @Test(
         "Only a response that ended normally runs tools or completes",
@@ -272,3 +274,4 @@ struct ChatRecoveryTests {
         }
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusAgents
 import ApusClient
 import ApusHTTP
@@ -43,7 +44,7 @@ private struct Team: Registry {
     var expert = Expert()
 }
 
-@Suite("Budgets across actors", .timeLimit(.minutes(3)))
+@Suite("Budgets across actors", .systemTier, .timeLimit(.minutes(3)))
 struct DelegationTests {
     private static let askToolCall = ScriptedModel.Reply.call("ask", ["task": "Why?"])
 
@@ -144,7 +145,7 @@ struct DelegationTests {
     }
 
     @Test(
-        "A grant is settled when the caller restarts or the sub-agent is cancelled", .systemTier,
+        "A grant is settled when the caller restarts or the sub-agent is cancelled",
         arguments: [true, false])
     func lostSubAgentsGrantIsSettled(restarts: Bool) async throws {
         let (node, _) = try await runUntilApproval(of: 1)
@@ -175,3 +176,4 @@ struct DelegationTests {
         }
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusAgents
 import ApusBase
 import ApusClient
@@ -150,3 +151,4 @@ struct GeneratedConversationTests {
         await chat.server.stop()
     }
 }
+#endif

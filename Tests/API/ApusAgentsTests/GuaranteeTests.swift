@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusAgents
 import ApusBase
 import ApusClient
@@ -160,3 +161,4 @@ struct GuaranteeTests {
 extension [Exchange.Part] {
     fileprivate var plainText: String { map { if case .text(let text) = $0 { text } else { "" } }.joined() }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusAgents
 import ApusTesting
 import TestSupport
@@ -33,3 +34,4 @@ struct MCPToolTests {
         try await server.finish()
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusClient
 import ApusHTTP
@@ -43,7 +44,7 @@ private final class RandomProvider: Sendable {
     }
 }
 
-@Suite("Chats and the replies of providers", .timeLimit(.minutes(5)))
+@Suite("Chats and the replies of providers", .systemTier, .timeLimit(.minutes(5)))
 struct ProviderReplyTests {
     @Test(
         "No request follows a safety stop, other errors remove nothing, and clients get no provider's text",
@@ -251,3 +252,4 @@ struct ProviderReplyTests {
         await server.stop()
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusAgents
 import ApusBase
 import ApusClient
@@ -9,7 +10,7 @@ import Testing
 
 @testable import ApusTesting
 
-@Suite("The cost of a long conversation", .timeLimit(.minutes(5)))
+@Suite("The cost of a long conversation", .systemTier, .timeLimit(.minutes(5)))
 struct WriteCostTests {
     /// Returns the total size of the records in bytes, and the size for each kind of operation.
     private func sizes(of records: [[UInt8]]) throws -> [String: Int] {
@@ -66,3 +67,4 @@ struct WriteCostTests {
         #expect(after - deletions.reduce(0, +) < before + before / 20)
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusClient
 import ApusGateway
 import ApusProtocol
@@ -48,3 +49,4 @@ import Testing
         }
     }
 }
+#endif

@@ -52,6 +52,7 @@ private struct Callers: Registry {
 
 @Suite("HTTP cancellation", .timeLimit(.minutes(2)))
 struct CancellationTests {
+    #if SYSTEM_TIER
     /// Cancels calls in two ways. If `isGroup` is true, a failing call cancels the others in its task group.
     /// Otherwise, the step times out just as the response arrives.
     @Test(
@@ -94,6 +95,7 @@ struct CancellationTests {
         #expect(status == 200)
         try await world.stop()
     }
+    #endif
 
     @Test("A cancelled call ends immediately at any stage")
     func cancelsAtAnyStage() async throws {

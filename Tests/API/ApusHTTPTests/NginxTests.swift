@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 #if os(Linux)
 import Foundation
 import StubServer
@@ -105,4 +106,5 @@ struct NginxTests {
         }
     }
 }
+#endif
 #endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
@@ -70,3 +71,4 @@ struct OutageTests {
             ])
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusCLI
@@ -26,7 +27,7 @@ private struct Parcel: DurableActor {
 
 private struct Depot: Registry { var parcel = Parcel() }
 
-@Suite("Bulk management commands", .timeLimit(.minutes(2)))
+@Suite("Bulk management commands", .systemTier, .timeLimit(.minutes(2)))
 struct BulkManagementTests {
     /// Runs the body with `count` parcels that are waiting for their labels.
     private func withDepot(
@@ -50,7 +51,7 @@ struct BulkManagementTests {
         try await node.stop()
     }
 
-    @Test("The Swift client applies a command across pages and reports each actor's outcome", .systemTier)
+    @Test("The Swift client applies a command across pages and reports each actor's outcome")
     func clientAppliesCommandAcrossPages() async throws {
         try await withDepot(120) { client, _ in
             let parked = client.parcel("p/7 100%")
@@ -184,3 +185,4 @@ struct BulkManagementTests {
         }
     }
 }
+#endif

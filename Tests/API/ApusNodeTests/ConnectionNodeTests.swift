@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusCLI
@@ -8,6 +9,7 @@ import ApusServer
 import Foundation
 import Logging
 import NIOHTTP1
+import TestTiers
 import Testing
 
 /// A chat room that identifies each user by the name of their access token.
@@ -38,7 +40,7 @@ private struct Room: DurableActor {
 
 private struct Rooms: Registry { let room = Room() }
 
-@Suite("Connections on a node with storage and tokens", .timeLimit(.minutes(3)))
+@Suite("Connections on a node with storage and tokens", .systemTier, .timeLimit(.minutes(3)))
 struct ConnectionNodeTests {
     private let operatorToken = String(repeating: "k", count: 40)
     private let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
@@ -130,3 +132,4 @@ struct ConnectionNodeTests {
         }
     }
 }
+#endif

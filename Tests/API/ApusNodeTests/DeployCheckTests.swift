@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusCLI
@@ -9,6 +10,7 @@ import ArgumentParser
 import Foundation
 import Logging
 import TestSupport
+import TestTiers
 import Testing
 
 private struct Cursor: Defaulted { var page: Int = 1 }
@@ -56,7 +58,7 @@ private struct Renamed: Registry {
 }
 private struct ChangedRegistry: Registry { var shelf = Shelf<Int, NoState>() }
 
-@Suite("The deploy check against stored data", .timeLimit(.minutes(2)))
+@Suite("The deploy check against stored data", .systemTier, .timeLimit(.minutes(2)))
 struct DeployCheckTests {
     private func copyData(of node: Node, through backups: String, to copy: String) async throws {
         // Save the umask to restore it later. Backup commands change it for every test in this process.
@@ -139,3 +141,4 @@ struct DeployCheckTests {
         }
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusClient
 import ApusHTTP
@@ -8,6 +9,7 @@ import Foundation
 import Logging
 import ServiceLifecycle
 import Synchronization
+import TestTiers
 import Testing
 
 private struct Kitchen: Registry {
@@ -63,7 +65,7 @@ private final class RecordingMetrics: MetricsFactory {
     func destroyTimer(_ handler: any TimerHandler) {}
 }
 
-@Suite("Monitoring an embedded node", .timeLimit(.minutes(2)))
+@Suite("Monitoring an embedded node", .systemTier, .timeLimit(.minutes(2)))
 struct EmbeddedMonitoringTests {
     private let folder = FileManager.default.temporaryDirectory.appendingPathComponent("apus-\(UUID())").path
 
@@ -123,3 +125,4 @@ struct EmbeddedMonitoringTests {
         try await ApusNode.start(Kitchen(), configuration).stop()
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Foundation
 import TestSupport
 import TestTiers
@@ -51,3 +52,4 @@ struct JWTKeyTests {
         }
     }
 }
+#endif

@@ -22,6 +22,7 @@ struct JWTProviderTests {
         var documents: [String: String]
     }
 
+    #if SYSTEM_TIER
     @Test("The manual's options accept each provider's tokens, alone and combined", .systemTier)
     func acceptsEachProvidersTokens() async throws {
         let output = try await PythonProgram("jwt_providers.py").finish()
@@ -49,6 +50,7 @@ struct JWTProviderTests {
             }
         }
     }
+    #endif
 
     @Test(
         "A discovery document with another issuer causes an error in the log",

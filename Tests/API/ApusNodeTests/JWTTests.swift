@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 #if JWT
 import Apus
 import ApusBase
@@ -260,4 +261,5 @@ struct JWTTests {
             claims.string("ok") == nil && claims.strings("tags", "x").isEmpty && claims.bool("none") == nil)
     }
 }
+#endif
 #endif

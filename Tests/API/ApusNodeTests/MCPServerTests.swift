@@ -107,6 +107,7 @@ struct MCPServerTests {
         request("tools/call", #""name":"\#(tool)","arguments":{\#(arguments)}"#)
     }
 
+    #if SYSTEM_TIER
     @Test("The official Python client uses the tools in both protocol revisions", .systemTier)
     func officialClientUsesTools() async throws {
         try await withNode { port in
@@ -116,8 +117,10 @@ struct MCPServerTests {
             #expect(output == "2026-07-28\n2025-11-25\n")
         }
     }
+    #endif
 
     #if JWT
+    #if SYSTEM_TIER
     @Test("The official Python client discovers the identity provider and signs in", .systemTier)
     func officialClientSignsIn() async throws {
         let port = try FreePorts.take()
@@ -131,6 +134,7 @@ struct MCPServerTests {
             #expect(output == "signed in\n")
         }
     }
+    #endif
     #endif
 
     private struct ListedTool: Decodable {

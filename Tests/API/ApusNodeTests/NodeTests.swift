@@ -166,6 +166,7 @@ struct NodeTests {
         try await node.stop()
     }
 
+    #if SYSTEM_TIER
     @Test("W6: a client receives a run's result after a node restart", .systemTier)
     func runOutputSurvivesRestart() async throws {
         let node = try await TestNode(idle: .zero)
@@ -191,6 +192,7 @@ struct NodeTests {
         await client.close()
         try await node.stop()
     }
+    #endif
 
     @Test("W2 W30 A5: state, queues and sleeping runs survive a restart and hibernation")
     func durableDataSurvivesRestart() async throws {

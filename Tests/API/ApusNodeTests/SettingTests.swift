@@ -76,6 +76,7 @@ extension NodeOptions {
         }
     }
 
+    #if SYSTEM_TIER
     @Test("A variable acts like its flag, or is rejected, or is named in a warning", .systemTier)
     func noVariableIsSilentlyIgnored() throws {
         var random = SplitMix64(seed: 1)
@@ -109,6 +110,7 @@ extension NodeOptions {
         }
         #expect(warnedCount > 0)
     }
+    #endif
 
     @Test("Any mix of flags and variables gives the same configuration", arguments: 0..<4)
     func sourcesAreEquivalent(seed: Int) throws {

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusClient
 import ApusHTTP
@@ -5,6 +6,7 @@ import ApusTesting
 import StubServer
 import Synchronization
 import TestSupport
+import TestTiers
 import Testing
 
 private let secret = "card-4242"
@@ -91,7 +93,7 @@ private struct Store: Registry {
     }
 }
 
-@Suite("Distributed tracing", .timeLimit(.minutes(3)))
+@Suite("Distributed tracing", .systemTier, .timeLimit(.minutes(3)))
 struct TracingTests {
     private let bank = Bank()
     private let tracer = RecordingTracer()
@@ -199,3 +201,4 @@ struct TracingTests {
         #expect(tracer.spans(named: "step desk.work").map { $0["error.type"] } == ["timeout"])
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusCLI
@@ -42,7 +43,7 @@ private struct Desk<Value: Codable & Sendable>: DurableActor {
 
 private struct Office<Value: Codable & Sendable>: Registry { let desk = Desk<Value>() }
 
-@Suite("The deploy check of an unchanged program", .timeLimit(.minutes(5)))
+@Suite("The deploy check of an unchanged program", .systemTier, .timeLimit(.minutes(5)))
 struct UnchangedProgramTests {
     private let directory: String = NSTemporaryDirectory() + "apus-\(UUID())"
 
@@ -128,3 +129,4 @@ struct UnchangedProgramTests {
         try await running.stop()
     }
 }
+#endif

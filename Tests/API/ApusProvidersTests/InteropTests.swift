@@ -8,6 +8,7 @@ import TestSupport
 import TestTiers
 import Testing
 
+#if SYSTEM_TIER
 @Suite("Third-party interoperability", .systemTier, .timeLimit(.minutes(10)))
 struct InteropTests {
     @Test("The official OpenAI and Anthropic clients accept the scripted server and the forms of files")
@@ -62,6 +63,7 @@ struct InteropTests {
         try await server.finish()
     }
 }
+#endif
 
 @Suite("MCP sessions", .timeLimit(.minutes(2)))
 struct MCPSessionTests {

@@ -19,6 +19,7 @@ struct ReplyTableTests {
         #expect(ReplyTable.row(status: 400, labels: ["400"], message: proxied).cause == .refusal)
     }
 
+    #if SYSTEM_TIER
     @Test("The table has every error code and finish reason of the official SDKs", .systemTier)
     func tableCoversTheSDKs() async throws {
         let lists = RawJSON(parsing: try await PythonProgram("model_codes.py").finish())
@@ -31,6 +32,7 @@ struct ReplyTableTests {
             #expect(error(#"{"code":"\#(code)"}"#, status: nil).cause == .refusal)
         }
     }
+    #endif
 
     @Test("A specific code has the same meaning under every status", arguments: [nil, 400, 403, 429, 500])
     func codeOverridesStatus(status: Int?) {

@@ -2,6 +2,7 @@ import Apus
 import ApusClient
 import ApusTesting
 import Foundation
+import TestTiers
 import Testing
 
 /// A kind whose workflow each test supplies.
@@ -51,7 +52,8 @@ extension TestNode where R == ClosureRegistry<Int> {
     }
 }
 
-@Suite("Changed workflows")
+#if SYSTEM_TIER
+@Suite("Changed workflows", .systemTier)
 struct ChangedWorkflowTests {
     private typealias Node = TestNode<ClosureRegistry<Int>>
 
@@ -315,3 +317,4 @@ struct ChangedWorkflowTests {
         }
     }
 }
+#endif

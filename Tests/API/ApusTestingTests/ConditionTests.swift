@@ -160,8 +160,10 @@ struct ConditionTests {
     @Test("A wait commits only while its condition is true", .replayingAfterEachOperation)
     func commitIsAtomic() async throws { try await checkSlots() }
 
+    #if SYSTEM_TIER
     @Test("No crash separates a commit from its condition", .systemTier, .crashingAfterEachRecord)
     func commitSurvivesCrashes() async throws { try await checkSlots() }
+    #endif
 
     @Test("Branches that use a wait and a separate turn as a lock fail the test")
     func separateTurnIsReported() async throws {

@@ -1,9 +1,11 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusClient
 import ApusProtocol
 import ApusTesting
 import ApusWorkflowCore
+import TestTiers
 import Testing
 
 private struct NewGuest: Codable { var name = "ada", card: String? = "visa" }
@@ -44,7 +46,7 @@ private struct Notifier<Channel: Codable & Sendable>: DurableActor {
 
 private struct Notifiers<Channel: Codable & Sendable>: Registry { let notifier = Notifier<Channel>() }
 
-@Suite("Repairs after a deploy", .timeLimit(.minutes(2)))
+@Suite("Repairs after a deploy", .systemTier, .timeLimit(.minutes(2)))
 struct DeployRepairTests {
     @Test("W82: values that were set aside need attention until a turn discards them")
     func setAsideValuesNeedAttention() async throws {
@@ -116,3 +118,4 @@ struct DeployRepairTests {
             record.message.utf8.count < 5_000 && record.message.hasPrefix("large: é") && record.value != nil)
     }
 }
+#endif

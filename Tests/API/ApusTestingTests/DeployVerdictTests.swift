@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusActorCore
 import ApusBase
 import ApusClient
@@ -6,6 +7,7 @@ import ApusRuntime
 import ApusWorkflowCore
 import Foundation
 import Synchronization
+import TestTiers
 import Testing
 
 @testable import Apus
@@ -194,7 +196,7 @@ private struct Blocked: Error, Codable { var country: String }
 /// A namespace that the runtime can find by name, because it is not private.
 enum Cards { struct Expired: Error, Codable {} }
 
-@Suite("The deploy check's verdicts", .timeLimit(.minutes(3)))
+@Suite("The deploy check's verdicts", .systemTier, .timeLimit(.minutes(3)))
 struct DeployVerdictTests {
     private static let versions: [any Quote.Type] = [
         Original.self, AddedOptional.self, AddedDefault.self, AddedRequired.self, Dropped.self, Removed.self,
@@ -527,3 +529,4 @@ struct DeployVerdictTests {
         #expect(NearMisses.warnings(in: Twice(), kinds: []).first?.contains("one and two") == true)
     }
 }
+#endif

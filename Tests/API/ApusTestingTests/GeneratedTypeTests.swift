@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusGateway
 import ApusModels
@@ -138,3 +139,4 @@ struct GeneratedTypeTests {
         }
     }
 }
+#endif

@@ -1,9 +1,11 @@
+#if SYSTEM_TIER
 import Apus
 import ApusClient
 import ApusTesting
+import TestTiers
 import Testing
 
-@Suite("Large and fair workloads")
+@Suite("Large and fair workloads", .systemTier)
 struct LargeWorkloadTests {
     private struct Job: DurableActor {
         struct Queues: Declarations { let numbers: Queue<Int> = Queue(capacity: 4, retention: .hours(4)) }
@@ -179,3 +181,4 @@ struct LargeWorkloadTests {
         }
     }
 }
+#endif

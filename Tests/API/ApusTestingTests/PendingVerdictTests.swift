@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusClient
@@ -235,11 +236,10 @@ private struct Picker<Body: Codable & Sendable>: DurableActor {
 
 private struct Pickers<Body: Codable & Sendable>: Registry { let picker = Picker<Body>() }
 
-@Suite("The deploy check's verdicts for pending operations", .timeLimit(.minutes(3)))
+@Suite("The deploy check's verdicts for pending operations", .systemTier, .timeLimit(.minutes(3)))
 struct PendingVerdictTests {
     @Test(
-        "W106 to W108: a change passes exactly if the run has the same effects, whenever its actor wakes",
-        .systemTier)
+        "W106 to W108: a change passes exactly if the run has the same effects, whenever its actor wakes")
     func verdictsAreTrue() async throws {
         let node = try await TestNode(Subjects(), timeout: .seconds(120))
         let variants = ["control", "quiet", "woken", "paused"]
@@ -450,3 +450,4 @@ struct PendingVerdictTests {
         #expect(try await node.settledSnapshot().state.notes.map { $0.hasSuffix("Outage") } == [true])
     }
 }
+#endif

@@ -1,6 +1,8 @@
+#if SYSTEM_TIER
 import Apus
 import ApusClient
 import ApusTesting
+import TestTiers
 import Testing
 
 private struct Notes: DurableState { var notes: [String] = [] }
@@ -74,7 +76,7 @@ private struct Original: Registry { let ticket = Ticket(), sender = Sender() }
 private struct CompatibleRegistry: Registry { let issue = RenamedTicket() }
 private struct BreakingRegistry: Registry { let ticket = StrippedTicket(), sender = Sender() }
 
-@Suite("Renamed and undeliverable work")
+@Suite("Renamed and undeliverable work", .systemTier)
 struct RenamedWorkTests {
     @Test("Schedules and messages follow the renames of their kind, action, queue and schedule")
     func storedWorkFollowsRenames() async throws {
@@ -133,3 +135,4 @@ struct RenamedWorkTests {
         #expect(try await node.client.sender("s").snapshot().run?.status == "completed")
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusProtocol
 import ApusRuntime
@@ -31,3 +32,4 @@ extension TestNode {
         return found
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusClusterCore
 import ApusMesh
@@ -9,7 +10,7 @@ import Testing
 
 @testable import ApusCluster
 
-@Suite("Actors in a cluster", .serialized)
+@Suite("Actors in a cluster", .systemTier, .serialized)
 struct ActorClusterTests {
     private typealias Cluster = ActorCluster
 
@@ -58,7 +59,7 @@ struct ActorClusterTests {
     }
 
     @Test(
-        "A13 W2 W60: requests, messages and steps take effect once when a node crashes", .systemTier,
+        "A13 W2 W60: requests, messages and steps take effect once when a node crashes",
         arguments: ["an operator says so", "the cluster finds out"])
     func workAppliesOnceAcrossFailover(who: String) async throws {
         let running = try Cluster(detects: who == "the cluster finds out")
@@ -206,7 +207,7 @@ struct ActorClusterTests {
     }
 
     @Test(
-        "A41: an observer of a remote actor receives each change exactly once across a failover", .systemTier
+        "A41: an observer of a remote actor receives each change exactly once across a failover"
     )
     func observerSurvivesFailover() async throws {
         let running = try Cluster()
@@ -243,7 +244,7 @@ struct ActorClusterTests {
         await running.stop()
     }
 
-    @Test("D14 R5: after all nodes crash, no data is lost and every partition gets a new epoch", .systemTier)
+    @Test("D14 R5: after all nodes crash, no data is lost and every partition gets a new epoch")
     func fullCrashLosesNoData() async throws {
         let running = try Cluster()
         let before = try await running.startAll()
@@ -271,3 +272,4 @@ struct ActorClusterTests {
         await running.stop()
     }
 }
+#endif

@@ -80,6 +80,7 @@ struct Worker: DurableActor {
 struct ActorTroubleTests {
     private typealias Cluster = ActorCluster
 
+    #if SYSTEM_TIER
     @Test("D42: timers take effect once and never early across repeated ownership changes", .systemTier)
     func timersFireOnceAcrossMoves() async throws {
         let running = try Cluster()
@@ -186,6 +187,7 @@ struct ActorTroubleTests {
         #expect(CrashingActor.tries.load(ordering: .relaxed) == tries)
         await running.stop()
     }
+    #endif
 }
 
 extension ActorCluster {

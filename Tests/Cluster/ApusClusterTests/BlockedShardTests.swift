@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusClusterCore
 import Foundation
@@ -27,3 +28,4 @@ struct BlockedShardTests {
         await running.stop()
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusClusterCore
 import TestTiers
@@ -33,3 +34,4 @@ struct ComparisonTests {
         await running.stop()
     }
 }
+#endif

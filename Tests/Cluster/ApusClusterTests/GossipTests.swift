@@ -1,11 +1,13 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusClusterCore
 import ApusMesh
+import TestTiers
 import Testing
 
 @testable import ApusCluster
 
-@Suite("Gossip between cluster members", .serialized)
+@Suite("Gossip between cluster members", .systemTier, .serialized)
 struct GossipTests {
     /// Gossip settings whose intervals are one tenth of the defaults, to speed up failure detection.
     private static let fastSettings = {
@@ -90,3 +92,4 @@ struct GossipTests {
         for member in members { await member.stop() }
     }
 }
+#endif

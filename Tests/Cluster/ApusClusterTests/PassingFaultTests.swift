@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusClusterCore
@@ -69,3 +70,4 @@ struct PassingFaultTests {
         await running.stop()
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusActorCore
 import ApusBase
 import ApusProtocol
@@ -172,3 +173,4 @@ private struct NoActors: ActorService {
         Payload("{}")
     }
 }
+#endif

@@ -24,6 +24,7 @@ struct RelayTests {
         return count
     }
 
+    #if SYSTEM_TIER
     @Test("D110: a node passes on the requests of a marked node, and of no other", .systemTier)
     func onlyMarkedNodeIsRelayed() async throws {
         let running = try ActorCluster()
@@ -45,6 +46,7 @@ struct RelayTests {
         #expect(relayed.actors.map(\.address) == direct.actors.map(\.address) && !direct.actors.isEmpty)
         await running.stop()
     }
+    #endif
 
     @Test("A relayed list has a fixed encoding")
     func destinationEncodingIsStable() throws {

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusClusterCore
 import ApusMesh
@@ -11,7 +12,7 @@ import Testing
 
 @testable import ApusCluster
 
-@Suite("Cluster replication with a mock actor host", .serialized)
+@Suite("Cluster replication with a mock actor host", .systemTier, .serialized)
 struct ReplicationTests {
     /// The running members of a test cluster and their hosts.
     private final class RunningCluster {
@@ -266,7 +267,7 @@ struct ReplicationTests {
         await running.stop()
     }
 
-    @Test("I19: a running node that is declared down stops and acknowledges no more writes", .systemTier)
+    @Test("I19: a running node that is declared down stops and acknowledges no more writes")
     func nodeDeclaredDownStops() async throws {
         let running = try await startCluster()
         let map = try await running.waitUntilSettled(3)
@@ -308,7 +309,7 @@ struct ReplicationTests {
         await running.stop()
     }
 
-    @Test("A restarted follower resumes replication without any other map change", .systemTier)
+    @Test("A restarted follower resumes replication without any other map change")
     func restartedFollowerResumesReplication() async throws {
         var settings = ClusterLab.replication
         // Make the owner wait for the follower instead of shrinking the in-sync set.
@@ -343,7 +344,7 @@ struct ReplicationTests {
         await running.stop()
     }
 
-    @Test("The only voter can restart when all of its known peers are non-voters", .systemTier)
+    @Test("The only voter can restart when all of its known peers are non-voters")
     func soleVoterCanRestart() async throws {
         let running = RunningCluster(try ClusterLab(members: 2))
         // Without a controller, node 2 never becomes a voter.
@@ -359,7 +360,7 @@ struct ReplicationTests {
         await running.stop()
     }
 
-    @Test("D22: a node that falls behind the retained journal receives a snapshot", .systemTier)
+    @Test("D22: a node that falls behind the retained journal receives a snapshot")
     func laggingNodeReceivesSnapshot() async throws {
         let running = try await startCluster(journalBytesMax: 64 << 10)
         let map = try await running.waitUntilSettled(3)
@@ -453,3 +454,4 @@ extension ReplicaLoop {
         replication?.replicas[partition]?.commitPosition ?? .zero
     }
 }
+#endif

@@ -1,14 +1,16 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusClusterCore
 import ApusMesh
 import ApusProtocol
 import ApusRuntime
 import ApusStorage
+import TestTiers
 import Testing
 
 @testable import ApusCluster
 
-@Suite("Members of a cluster with different releases", .serialized)
+@Suite("Members of a cluster with different releases", .systemTier, .serialized)
 struct UpgradeTests {
     private final class RunningCluster {
         let lab: ClusterLab
@@ -112,3 +114,4 @@ struct UpgradeTests {
         await cluster.stop()
     }
 }
+#endif

@@ -61,6 +61,7 @@ import Testing
         Mutant(name: "R19", promotionDropsFollowers: true),
     ]
 
+    #if SYSTEM_TIER
     @Test("Every mutant is detected", .systemTier, arguments: mutants)
     func everyMutantIsDetected(_ mutant: Mutant) {
         var settings = WorldSettings()
@@ -73,4 +74,5 @@ import Testing
         }
         #expect(caught != nil, "nothing shows that \(mutant.name) is missing")
     }
+    #endif
 }

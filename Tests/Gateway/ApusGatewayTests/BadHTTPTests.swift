@@ -1,10 +1,11 @@
+#if SYSTEM_TIER
 import ApusGateway
 import ApusProtocol
 import TestSupport
 import TestTiers
 import Testing
 
-@Suite("Invalid HTTP requests") struct BadHTTPTests {
+@Suite("Invalid HTTP requests", .systemTier) struct BadHTTPTests {
     static let path = "/actors/counter/a/actions/echo"
 
     @Test("A15: an oversized body is rejected by its Content-Length before it is sent")
@@ -149,7 +150,7 @@ import Testing
         }
     }
 
-    @Test("A pipelining client that never reads is paused and then disconnected", .systemTier)
+    @Test("A pipelining client that never reads is paused and then disconnected")
     func nonReadingClientIsDisconnected() async throws {
         var configuration = GatewayConfiguration()
         configuration.deadlines.stalledWrite = .seconds(3)
@@ -199,3 +200,4 @@ import Testing
         }
     }
 }
+#endif

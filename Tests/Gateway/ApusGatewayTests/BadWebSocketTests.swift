@@ -1,9 +1,11 @@
+#if SYSTEM_TIER
 import ApusGateway
 import ApusProtocol
 import TestSupport
+import TestTiers
 import Testing
 
-@Suite("Invalid WebSocket frames") struct BadWebSocketTests {
+@Suite("Invalid WebSocket frames", .systemTier) struct BadWebSocketTests {
     struct BadFrame: CustomTestStringConvertible {
         var testDescription: String
         var bytes: [UInt8]
@@ -153,3 +155,4 @@ import Testing
         }
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusGateway
 import ApusProtocol
 import NIOCore
@@ -36,3 +37,4 @@ import Testing
         }
     }
 }
+#endif

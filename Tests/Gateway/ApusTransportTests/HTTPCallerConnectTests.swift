@@ -36,6 +36,7 @@ struct HTTPCallerConnectTests {
         try await body(listener, HTTPCaller(host: "127.0.0.1", port: port))
     }
 
+    #if SYSTEM_TIER
     @Test("Connecting may take the whole timeout of the request", .systemTier)
     func connectingMayTakeTheWholeTimeout() async throws {
         try await withFullListener { listener, caller in
@@ -46,6 +47,7 @@ struct HTTPCallerConnectTests {
             #expect(status == 204)
         }
     }
+    #endif
 
     @Test("A request that times out while connecting is reported as not sent")
     func timeoutWhileConnectingIsNotSent() async throws {

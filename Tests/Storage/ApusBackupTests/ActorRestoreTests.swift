@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
@@ -77,7 +78,7 @@ private struct RestoreKinds: Registry {
     let meter = Meter()
 }
 
-@Suite("Restoring one actor", .timeLimit(.minutes(5)))
+@Suite("Restoring one actor", .systemTier, .timeLimit(.minutes(5)))
 final class ActorRestoreTests {
     private let scratchDirectory = NSTemporaryDirectory() + "apus-restore-\(UUID())"
     private var address: ActorAddress
@@ -131,7 +132,7 @@ final class ActorRestoreTests {
         return Int(output.text)
     }
 
-    @Test("A restore can be undone", .systemTier)
+    @Test("A restore can be undone")
     func aRestoreCanBeUndone() async throws {
         for _ in 0..<3 { try await addLedgerEntry(bytes: 800_000) }
         try await performRequest(.send(queue: "unread", body: Payload("1")))
@@ -417,3 +418,4 @@ final class ActorRestoreTests {
         #expect(image.items == [.init(.message, id: [5], body: [6])] && image.encoded() == golden)
     }
 }
+#endif

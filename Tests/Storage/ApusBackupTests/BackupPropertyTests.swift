@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -9,7 +10,7 @@ import Testing
 
 @testable import ApusBackup
 
-@Suite("Properties of a continuous backup", .timeLimit(.minutes(10)))
+@Suite("Properties of a continuous backup", .systemTier, .timeLimit(.minutes(10)))
 struct BackupPropertyTests {
     private enum Fault: CaseIterable {
         case delete, truncate, delay, duplicate
@@ -108,7 +109,7 @@ struct BackupPropertyTests {
     }
 
     @Test(
-        "D65 to D69: every restore equals the model, or fails and names the cause", .systemTier,
+        "D65 to D69: every restore equals the model, or fails and names the cause",
         arguments: seeds)
     func restoreIsExactOrNamesTheCause(seed: UInt64) async throws {
         var random = SplitMix64(seed: seed)
@@ -392,3 +393,4 @@ struct BackupPropertyTests {
         }
     }
 }
+#endif

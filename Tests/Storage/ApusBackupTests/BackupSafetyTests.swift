@@ -84,6 +84,7 @@ final class BackupSafetyTests {
         #expect(try ClusterState.decode(stored.snapshot.state).map?.access == table)
     }
 
+    #if SYSTEM_TIER
     @Test(
         "A backup takes over an expired lease, and the former holder can no longer end the lease", .systemTier
     )
@@ -99,6 +100,7 @@ final class BackupSafetyTests {
         }
         try await node.stop()
     }
+    #endif
 
     @Test("No node starts after a failed restore, and a partial backup is restored only on request")
     func failedRestoreBlocksStartup() async throws {

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusClient
 import ApusServer
@@ -26,7 +27,7 @@ private struct Archivist: DurableActor {
 
 private struct Library: Registry { let archivist = Archivist() }
 
-@Suite("Backups in folders and buckets", .timeLimit(.minutes(5)))
+@Suite("Backups in folders and buckets", .systemTier, .timeLimit(.minutes(5)))
 final class BackupStorageTests {
     enum Storage { case folder, bucket }
 
@@ -109,7 +110,7 @@ final class BackupStorageTests {
         #expect(try await store.attributes(of: "parts/absent") == nil)
     }
 
-    @Test("A backup stores only changed pages, and every backup restores", .systemTier, arguments: storages)
+    @Test("A backup stores only changed pages, and every backup restores", arguments: storages)
     func backupStoresOnlyChangedPages(storage: Storage) async throws {
         let (url, options, folder) = try await open(storage, prefix: "backups/flaky")
         let cluster = try await withNode { node, client in
@@ -199,7 +200,7 @@ final class BackupStorageTests {
         #expect(try await restoredCount([url] + options) == 2)
     }
 
-    @Test("A listing spans several pages, and a range read returns the requested bytes", .systemTier)
+    @Test("A listing spans several pages, and a range read returns the requested bytes")
     func listingContinuesAcrossPages() async throws {
         let store = try await open(.bucket).folder.store
         let names = (0..<60).map { "file-\($0)" }
@@ -213,7 +214,7 @@ final class BackupStorageTests {
     }
 
     @Test(
-        "A rejected backup reports its cause, and leaves the node ready for the next one", .systemTier,
+        "A rejected backup reports its cause, and leaves the node ready for the next one",
         arguments: [
             ("backups", "wrong", "check the S3 credentials"),
             ("absent", "test-secret", "create the bucket absent"),
@@ -233,3 +234,4 @@ final class BackupStorageTests {
         }
     }
 }
+#endif

@@ -81,6 +81,7 @@ struct BackupTests {
         try await folder.restorePoint(at: name, of: nil).restore(into: data)
     }
 
+    #if SYSTEM_TIER
     @Test(
         "W60: a backup under load has each message once, in the sender's state or in the receiver's",
         .systemTier)
@@ -132,6 +133,7 @@ struct BackupTests {
             try await node.stop()
         }
     }
+    #endif
 
     @Test(
         "Times are parsed or rejected",

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import Foundation
 import Synchronization
@@ -6,7 +7,7 @@ import Testing
 
 @testable import ApusBackup
 
-@Suite("A continuous backup's use of a bucket", .timeLimit(.minutes(10)))
+@Suite("A continuous backup's use of a bucket", .systemTier, .timeLimit(.minutes(10)))
 struct BucketUsageTests {
     private static let seeds: [UInt64] = Array(1...TestTier.choose(quick: 1, system: 8))
 
@@ -164,3 +165,4 @@ struct BucketUsageTests {
         }
     }
 }
+#endif

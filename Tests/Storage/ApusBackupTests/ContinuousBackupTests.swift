@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -5,6 +6,7 @@ import ApusTransport
 import Foundation
 import Logging
 import Synchronization
+import TestTiers
 import Testing
 
 @testable import ApusBackup
@@ -156,7 +158,7 @@ private final class ShippingNode {
     }
 }
 
-@Suite("Continuous backups", .timeLimit(.minutes(5)))
+@Suite("Continuous backups", .systemTier, .timeLimit(.minutes(5)))
 struct ContinuousBackupTests {
     /// The operation that sends the first message from partition 0 to partition 1. `receive` applies the
     /// message, and `delete` removes it from the outbox.
@@ -348,3 +350,4 @@ struct ContinuousBackupTests {
             RestorePoint.parseTime(text).map(Timeline.formattedTime) == expected.map { "2027-01-31T" + $0 })
     }
 }
+#endif

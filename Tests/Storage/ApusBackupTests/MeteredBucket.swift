@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBackup
 import ApusTransport
 import Synchronization
@@ -62,3 +63,4 @@ final class MeteredBucket: BackupStore {
         folder.write(bytes, to: name)
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusClient
@@ -53,7 +54,7 @@ private struct Family: Registry {
     let child = Child()
 }
 
-@Suite("Recovery from sources of different ages", .timeLimit(.minutes(5)))
+@Suite("Recovery from sources of different ages", .systemTier, .timeLimit(.minutes(5)))
 struct RecoveryRepairTests {
     private func start(_ directory: String, shippingTo folder: BackupFolder? = nil) async throws -> Node {
         var configuration = NodeConfiguration(dataDirectory: directory, port: 0)
@@ -193,7 +194,7 @@ struct RecoveryRepairTests {
         #expect(((try? await node.stop()) != nil) == isWritable)
     }
 
-    @Test("D66: a member that cannot commit still completes its continuous backup when it stops", .systemTier)
+    @Test("D66: a member that cannot commit still completes its continuous backup when it stops")
     func stopWithoutMajorityFinishesBackup() async throws {
         let directory = NSTemporaryDirectory() + "apus-stop-\(UUID())"
         try StoreFile.createDirectory(directory)
@@ -263,3 +264,4 @@ struct RecoveryRepairTests {
         }
     }
 }
+#endif

@@ -20,9 +20,13 @@ package enum TestTier: Sendable {
     }
 }
 
+#if SYSTEM_TIER
 extension Trait where Self == ConditionTrait {
     /// Skips a test in the quick tier, because the test is long or needs other software.
+    ///
+    /// Put the test in `#if SYSTEM_TIER`, so that a build of only the quick tier does not compile it.
     package static var systemTier: Self {
         .enabled(if: TestTier.current == .system, "runs in make test-system")
     }
 }
+#endif

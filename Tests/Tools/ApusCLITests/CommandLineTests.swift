@@ -39,6 +39,7 @@ struct CommandLineTests {
         #expect(age.isReached(since: since.map(Instant.init(seconds:)), now: Instant(seconds: 100)) == fits)
     }
 
+    #if SYSTEM_TIER
     @Test(
         "Documented arguments are parsed", .systemTier,
         arguments: [
@@ -130,6 +131,7 @@ struct CommandLineTests {
             #expect(code == .validationFailure && code.rawValue == 64)
         }
     }
+    #endif
 
     @Test("Help lists the exit codes")
     func helpListsTheExitCodes() {

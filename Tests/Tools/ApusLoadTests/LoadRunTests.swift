@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusCLI
 import ApusGateway
@@ -61,7 +62,7 @@ private final class FaultyService: ActorService {
     }
 }
 
-@Suite("A load on a real socket")
+@Suite("A load on a real socket", .systemTier)
 struct LoadRunTests {
     private var quietLogger: Logger {
         var logger = Logger(label: "test")
@@ -77,7 +78,7 @@ struct LoadRunTests {
         return settings
     }
 
-    @Test("A13 W33 W60 W30 R17: a real node passes with all operation types", .systemTier)
+    @Test("A13 W33 W60 W30 R17: a real node passes with all operation types")
     func aNodePasses() async throws {
         let directory = NSTemporaryDirectory() + "apus-load-\(UUID().uuidString)"
         defer { try? FileManager.default.removeItem(atPath: directory) }
@@ -204,3 +205,4 @@ struct LoadRunTests {
         #expect(members["verdict"]?.string(in: report.json.span) == "failed")
     }
 }
+#endif

@@ -1,9 +1,11 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusClient
 import ApusGateway
 import ApusProtocol
 import Foundation
+import TestTiers
 import Testing
 
 @testable import ApusTesting
@@ -45,7 +47,7 @@ private struct Job: DurableActor {
 
 private struct Jobs: Registry { let job = Job() }
 
-@Suite("Explanations and ages of runs", .timeLimit(.minutes(3))) struct RunDiagnosisTests {
+@Suite("Explanations and ages of runs", .systemTier, .timeLimit(.minutes(3))) struct RunDiagnosisTests {
     private func startJob(_ key: String) async throws -> TestNode<Jobs> {
         let node = try await TestNode(Jobs())
         try await node.client.job(key).create()
@@ -132,3 +134,4 @@ private struct Jobs: Registry { let job = Job() }
         #expect(try await node.client.job.list(children).actors.map(\.key.description) == ["child"])
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -179,7 +180,7 @@ private final class Population {
     }
 }
 
-@Suite("The search index", .timeLimit(.minutes(3))) struct SearchIndexTests {
+@Suite("The search index", .systemTier, .timeLimit(.minutes(3))) struct SearchIndexTests {
     private typealias Condition = (query: String, holds: @Sendable (Sample) -> Bool)
 
     private static let conditions: [Condition] = [
@@ -238,7 +239,7 @@ private final class Population {
         }
     }
 
-    @Test("Pages and counts equal a scan of all actors, while actors change and are destroyed", .systemTier)
+    @Test("Pages and counts equal a scan of all actors, while actors change and are destroyed")
     func agreesWithAScan() async throws {
         let population = try Population(seed: 1, version: .v3)
         defer { population.remove() }
@@ -279,3 +280,4 @@ private final class Population {
         }
     }
 }
+#endif

@@ -1,7 +1,9 @@
+#if SYSTEM_TIER
 import ApusActorCore
 import ApusBase
 import ApusProtocol
 import Synchronization
+import TestTiers
 import Testing
 
 /// A partition's log, and a state store that applies it only when the test asks.
@@ -97,7 +99,7 @@ private struct Limit {
     }
 }
 
-@Suite struct LimitBacklogTests {
+@Suite(.systemTier) struct LimitBacklogTests {
     private static func id(_ number: UInt64) -> LimitEntry.ID {
         LimitEntry.ID(source: PartitionID(Int(number % 3)), number: number)
     }
@@ -246,3 +248,4 @@ private struct Limit {
         }
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import Synchronization
 import TestTiers
@@ -341,7 +342,7 @@ private struct Scenario {
     }
 }
 
-@Suite("A mailbox on disk")
+@Suite("A mailbox on disk", .systemTier)
 struct PagedMailboxTests {
     @Test(
         "W170: a mailbox matches a list for any window, while its store lags and loses records",
@@ -496,3 +497,4 @@ struct PagedMailboxTests {
         #expect(try MailboxHeader.decode(header.encoded()) == header)
     }
 }
+#endif

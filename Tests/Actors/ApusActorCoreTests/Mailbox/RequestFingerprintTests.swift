@@ -43,6 +43,7 @@ import Testing
         #expect(restored.entry(for: .key("k")) == core.entry(for: .key("k")))
     }
 
+    #if SYSTEM_TIER
     @Test("A large sweep is spread over records and spares keys that are used again", .systemTier)
     func aLargeSweepIsSpreadOverRecordsAndSparesKeysThatAreUsedAgain() {
         var core = DeduplicationCore()
@@ -54,4 +55,5 @@ import Testing
         #expect(batches.allSatisfy { $0.count * 200 < DeduplicationCore.sweepBytesMax })
         #expect(keys.filter { core.check($0, at: 0) != .new } == [keys[2_999]])
     }
+    #endif
 }

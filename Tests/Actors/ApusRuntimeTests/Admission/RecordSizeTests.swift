@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
@@ -10,8 +11,8 @@ import WorkflowTrials
 @testable import ApusRuntime
 
 /// Checks that no record exceeds the journal's size limit. `MemoryStore` traps on an oversized record.
-@Suite(.serialized) struct RecordSizeTests {
-    @Test("An oversized action fails and changes nothing", .systemTier, arguments: ["announce", "planMany"])
+@Suite(.systemTier, .serialized) struct RecordSizeTests {
+    @Test("An oversized action fails and changes nothing", arguments: ["announce", "planMany"])
     func anOversizedActionFailsAndChangesNothing(action: String) async throws {
         try await inWarehouse { node in
             try await node.create("depot", "a")
@@ -25,7 +26,7 @@ import WorkflowTrials
     }
 
     @Test(
-        "A run with an oversized value stalls and can be recovered", .systemTier,
+        "A run with an oversized value stalls and can be recovered",
         arguments: ["loop result", "loop state", "reply", "turn"])
     func aRunWithAnOversizedValueStallsAndCanBeRecovered(place: String) async throws {
         let size = Mutex(17 << 20)
@@ -69,7 +70,7 @@ import WorkflowTrials
     }
 
     @Test(
-        "Ephemeral steps are recorded before they fill a record", .systemTier,
+        "Ephemeral steps are recorded before they fill a record",
         arguments: [FormatVersion.v1, .current])
     func ephemeralStepsAreRecordedBeforeTheyFillARecord(version: FormatVersion) async throws {
         let script: Depot.Script = { workflow, _ in
@@ -105,7 +106,7 @@ import WorkflowTrials
     }
 
     /// Each message must be counted once before the rewind and once after it, regardless of the crash point.
-    @Test("An oversized rewind is atomic", .systemTier)
+    @Test("An oversized rewind is atomic")
     func anOversizedRewindIsAtomic() async throws {
         let filled = Mutex<MemoryStore?>(nil)
         try await inWarehouse(script: Self.importer) { node in
@@ -134,7 +135,7 @@ import WorkflowTrials
         }
     }
 
-    @Test("An oversized rewind waits for version 3 and changes nothing", .systemTier)
+    @Test("An oversized rewind waits for version 3 and changes nothing")
     func anOversizedRewindWaitsForVersion3AndChangesNothing() async throws {
         try await inWarehouse(at: .v2, script: Self.importer) { node in
             try await Self.fill(node)
@@ -156,3 +157,4 @@ import WorkflowTrials
         #expect(throws: WireError.self) { try SplitRecord.Part.decode([2, 1]) }
     }
 }
+#endif

@@ -169,6 +169,7 @@ struct DatabaseTurnTests {
             ])
     }
 
+    #if SYSTEM_TIER
     @Test(
         "Queries cannot write, a handle expires with its turn, and an oversized turn has no effect",
         .systemTier)
@@ -215,6 +216,7 @@ struct DatabaseTurnTests {
                     + "store growing data in the actor's database (`turn.db`)",
             ])
     }
+    #endif
 
     @Test("An operator can query and modify a database, and copy it to another actor")
     func operatorQueriesAndCopiesDatabase() async throws {
@@ -255,6 +257,7 @@ struct DatabaseTurnTests {
             ])
     }
 
+    #if SYSTEM_TIER
     @Test(
         "Evicting an actor's SQLite connection loses no committed data", .systemTier
     )
@@ -275,6 +278,7 @@ struct DatabaseTurnTests {
         }
         #expect(seen == [])
     }
+    #endif
 
     @Test("Each migration runs once, and a failed one parks the actor until compatible code is deployed")
     func eachMigrationRunsOnce() async throws {

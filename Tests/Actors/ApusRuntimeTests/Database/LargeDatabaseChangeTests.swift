@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
@@ -63,13 +64,12 @@ extension HarnessNode {
     }
 }
 
-@Suite("Migrations, imports and external SQL")
+@Suite("Migrations, imports and external SQL", .systemTier)
 struct LargeDatabaseChangeTests {
     private static let integrityOKResponse = #"{"columns":["integrity_check"],"rows":[["ok"]]}"#
 
     @Test(
-        "A migration that spans many records takes effect exactly once, after a crash at any record",
-        .systemTier)
+        "A migration that spans many records takes effect exactly once, after a crash at any record")
     func largeMigrationAppliesOnce() async throws {
         let (seen, _) = try await WorkflowHarness { _ in Archives() }.run { node in
             _ = try await node.call("archive", "a", "fill", "6")
@@ -80,8 +80,7 @@ struct LargeDatabaseChangeTests {
     }
 
     @Test(
-        "An import and a script that span many records take effect exactly once, after a crash at any record",
-        .systemTier)
+        "An import and a script that span many records take effect exactly once, after a crash at any record")
     func largeImportAndScriptApplyOnce() async throws {
         let (seen, _) = try await WorkflowHarness { _ in Archives() }.run { node in
             try node.deployWithSmallRecords()
@@ -208,3 +207,4 @@ struct LargeDatabaseChangeTests {
         #expect(seen == #"{"columns":["n"],"rows":[[1500000]]}"#)
     }
 }
+#endif

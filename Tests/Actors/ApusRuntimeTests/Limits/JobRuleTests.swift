@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
@@ -7,7 +8,7 @@ import TestTiers
 import Testing
 import WorkflowTrials
 
-@Suite("The limits, blobs and recovery of jobs", .timeLimit(.minutes(5)))
+@Suite("The limits, blobs and recovery of jobs", .systemTier, .timeLimit(.minutes(5)))
 struct JobRuleTests {
     private static func script(
         task: String = "render", size: Int = 20, limit: StepLimit? = nil, retries: Int? = nil
@@ -154,7 +155,7 @@ struct JobRuleTests {
 
     /// Reverts one partition to each earlier stage of a job, as a forced promotion can.
     @Test(
-        "W121: a step is offered again after either side has lost records", .systemTier,
+        "W121: a step is offered again after either side has lost records",
         arguments: [false, true], 1...4)
     func stepIsOfferedAfterLostRecords(taskLosesRecords: Bool, stage: Int) async throws {
         for earlier in (taskLosesRecords ? 0 : 1)..<stage {
@@ -197,3 +198,4 @@ struct JobRuleTests {
         return stores
     }
 }
+#endif

@@ -1,14 +1,16 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
 import ApusStorage
+import TestTiers
 import Testing
 import WorkflowTrials
 
 /// Simulates a forced promotion that loses recent records, either in the partition that stores the limit or
 /// in the partition that runs the steps.
-@Suite struct LimitsAfterLostRecordsTests {
+@Suite(.systemTier) struct LimitsAfterLostRecordsTests {
     enum Side: CaseIterable { case limit, steps }
 
     /// The partition that stores the "api" limit, and the keys of three actors that share a different
@@ -150,3 +152,4 @@ import WorkflowTrials
         }
     }
 }
+#endif

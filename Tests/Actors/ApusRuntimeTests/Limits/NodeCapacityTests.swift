@@ -1,13 +1,15 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
 import ApusStorage
 import Synchronization
+import TestTiers
 import Testing
 import WorkflowTrials
 
-@Suite struct NodeCapacityTests {
+@Suite(.systemTier) struct NodeCapacityTests {
     private struct TwoKinds: Registry {
         var lab = Lab().lab
         var other = Lab().lab
@@ -278,3 +280,4 @@ import WorkflowTrials
     }
     #endif
 }
+#endif

@@ -1,13 +1,15 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
 import ApusStorage
 import TestSupport
+import TestTiers
 import Testing
 import WorkflowTrials
 
-@Suite struct PagedBacklogTests {
+@Suite(.systemTier) struct PagedBacklogTests {
     private struct Outcome: Equatable, Sendable {
         var calls: [String]
         /// The number of items that a takeover would load while all runs wait.
@@ -148,3 +150,4 @@ import WorkflowTrials
         #expect(service.calls == ["a", "b", "c", "d", "e"])
     }
 }
+#endif

@@ -403,6 +403,7 @@ struct RemoteStepTests {
         var notes: [String] = []
     }
 
+    #if SYSTEM_TIER
     @Test(
         "Each attempt records at most one outcome, and a late result is rejected", .systemTier,
         arguments: UInt64(1)...6)
@@ -436,6 +437,7 @@ struct RemoteStepTests {
             try await completeSteps(node, models, abandonedBy: workers)
         }
     }
+    #endif
 
     /// Checks that, after any history, a new worker can complete the current step of each run.
     private func completeSteps(

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusActorCore
 import ApusBase
@@ -221,3 +222,4 @@ final class TwinRun {
         #expect(try await node.queue() == "|")
     }
 }
+#endif

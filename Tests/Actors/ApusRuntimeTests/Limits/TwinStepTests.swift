@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
@@ -7,7 +8,7 @@ import TestTiers
 import Testing
 import WorkflowTrials
 
-@Suite("A remote step and its local twin", .timeLimit(.minutes(10)))
+@Suite("A remote step and its local twin", .systemTier, .timeLimit(.minutes(10)))
 struct TwinStepTests {
     enum Event: CaseIterable {
         case pause, park, cancel, rollBack, restart, rewind, rewindEarlier, previewRewind, retryNow, recover
@@ -23,7 +24,7 @@ struct TwinStepTests {
     private static let stages: [Stage] = TestTier.choose(quick: [.running], system: Stage.allCases)
     private static let hibernations: [Bool] = TestTier.choose(quick: [true], system: [false, true])
 
-    @Test("W120: a remote step ends as a local step does", .systemTier, arguments: Event.allCases, stages)
+    @Test("W120: a remote step ends as a local step does", arguments: Event.allCases, stages)
     func remoteStepEndsAsLocalStep(event: Event, stage: Stage) async throws {
         for hibernates in Self.hibernations {
             for retries in stage == .runningAgain ? [3] : [0, 3] {
@@ -157,3 +158,4 @@ struct TwinStepTests {
         try await run.send(.release)
     }
 }
+#endif

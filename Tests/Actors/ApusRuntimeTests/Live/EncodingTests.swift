@@ -64,6 +64,7 @@ private struct EncodeCountingValue: Encodable {
 
 @Suite("Encoding of user values")
 struct EncodingTests {
+    #if SYSTEM_TIER
     @Test("A20: the output always matches Foundation's", .systemTier, arguments: 1...4 as ClosedRange<UInt64>)
     func outputMatchesFoundation(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
@@ -102,6 +103,7 @@ struct EncodingTests {
             try #require(isSame, "\(String(decoding: direct, as: UTF8.self))")
         }
     }
+    #endif
 
     @Test("Unusual uses of containers produce the same bytes as Foundation")
     func unusualUsesOfContainersGiveFoundationsBytes() throws {

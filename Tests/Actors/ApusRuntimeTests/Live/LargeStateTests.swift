@@ -1,6 +1,8 @@
+#if SYSTEM_TIER
 import Apus
 import ApusProtocol
 import Synchronization
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -42,7 +44,7 @@ extension Album.State {
     }
 }
 
-@Suite("Large states")
+@Suite("Large states", .systemTier)
 struct LargeStateTests {
     @Test("W3: changes to a large state survive hibernation and crashes")
     func changesSurviveCrashes() async throws {
@@ -78,3 +80,4 @@ struct LargeStateTests {
         }
     }
 }
+#endif

@@ -1,13 +1,15 @@
+#if SYSTEM_TIER
 import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import TestTiers
 import Testing
 
 @testable import ApusRuntime
 
-@Suite("Uncached pages of an awake actor")
+@Suite("Uncached pages of an awake actor", .systemTier)
 final class ColdPageTests {
     private struct Depots: Registry { let depot: Depot = Depot() }
 
@@ -220,3 +222,4 @@ final class ColdPageTests {
         #expect(node.replies.all.last == "numbers: [1]")
     }
 }
+#endif

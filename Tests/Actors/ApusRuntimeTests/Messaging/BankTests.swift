@@ -77,7 +77,8 @@ struct Teller: DurableActor {
     }
 }
 
-@Suite("Transfers between actors conserve the total balance")
+#if SYSTEM_TIER
+@Suite("Transfers between actors conserve the total balance", .systemTier)
 struct BankTests {
     static let accounts = ["a", "b", "c", "d", "e", "f"]
 
@@ -87,7 +88,7 @@ struct BankTests {
         return (from, to, Int(random.next() % 60))
     }
 
-    @Test("I20, W60: the total survives a crash at any record", .systemTier) func totalSurvivesCrashes()
+    @Test("I20, W60: the total survives a crash at any record") func totalSurvivesCrashes()
         async throws
     {
         // Use few orders, because the scenario is repeated with a crash after each record.
@@ -167,3 +168,4 @@ struct BankTests {
         #expect(nodes.carrier.deliveredCount > 0)
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusActorCore
 import ApusBase
@@ -10,7 +11,7 @@ import Testing
 import WorkflowTrials
 
 /// Delivers message batches directly to a host that owns only some partitions.
-@Suite("Message delivery to a host")
+@Suite("Message delivery to a host", .systemTier)
 struct DeliveryTests {
     private struct Node: Sendable {
         let base = MemoryStore()
@@ -251,7 +252,7 @@ struct DeliveryTests {
     }
 
     @Test(
-        "I18: an actor exceeds a full outbox by one turn, even if it hibernates", .systemTier,
+        "I18: an actor exceeds a full outbox by one turn, even if it hibernates",
         arguments: [false, true])
     func outboxOverflowIsBounded(bySchedule: Bool) async throws {
         let node = try Node(holds: false, idle: .seconds(1)) { workflow, _ in
@@ -387,3 +388,4 @@ struct DeliveryTests {
         node.host.abandon()
     }
 }
+#endif

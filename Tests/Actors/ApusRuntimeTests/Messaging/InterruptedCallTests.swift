@@ -1,12 +1,14 @@
+#if SYSTEM_TIER
 import Apus
 import ApusProtocol
 import ApusRuntime
 import TestSupport
+import TestTiers
 import Testing
 import WorkflowTrials
 
 /// A call between runs must return its actual outcome, even if the caller or the callee is interrupted.
-@Suite("Calls that are interrupted", .timeLimit(.minutes(5)))
+@Suite("Calls that are interrupted", .systemTier, .timeLimit(.minutes(5)))
 struct InterruptedCallTests {
     struct Buyer: DurableActor {
         typealias Input = String
@@ -191,3 +193,4 @@ struct InterruptedCallTests {
         #expect(seen == Array(repeating: isParked ? "parked true" : "run_ended true", count: 2))
     }
 }
+#endif

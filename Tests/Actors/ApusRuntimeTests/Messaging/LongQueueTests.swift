@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusActorCore
 import ApusBase
@@ -5,12 +6,13 @@ import ApusProtocol
 import ApusStorage
 import Foundation
 import TestSupport
+import TestTiers
 import Testing
 import WorkflowTrials
 
 @testable import ApusRuntime
 
-@Suite("Queues that are longer than their window", .timeLimit(.minutes(10)))
+@Suite("Queues that are longer than their window", .systemTier, .timeLimit(.minutes(10)))
 struct LongQueueTests {
     /// Waits for a number, and then notes the given count of jobs.
     private static func consumer(of count: Int) -> LabActor.Script {
@@ -249,3 +251,4 @@ struct LongQueueTests {
         #expect(await node.arrivals(7).last == #"notes: ["a","b","c","d"]"#)
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
@@ -7,7 +8,7 @@ import TestTiers
 import Testing
 import WorkflowTrials
 
-@Suite("Bursts of messages to slow consumers")
+@Suite("Bursts of messages to slow consumers", .systemTier)
 struct MessageBurstTests {
     struct Burst: Codable, Sendable {
         var target: String
@@ -175,3 +176,4 @@ struct MessageBurstTests {
         }
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
@@ -215,7 +216,7 @@ private struct GraphScenario {
     }
 }
 
-@Suite("Generated graphs of senders")
+@Suite("Generated graphs of senders", .systemTier)
 struct MessageGraphTests {
     private static let bursts: Int = TestTier.choose(quick: 12, system: 24)
 
@@ -227,7 +228,6 @@ struct MessageGraphTests {
 
     @Test(
         "W60: sent equals received plus queued plus reported, and a backlog delays no other actor",
-        .systemTier,
         arguments: 0..<TestTier.choose(quick: 2 as UInt64, system: 12))
     func backlogsDelayNoOtherActor(seed: UInt64) throws {
         var scenario = try GraphScenario(seed: seed)
@@ -259,3 +259,4 @@ struct MessageGraphTests {
         try drain(&scenario)
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
@@ -58,7 +59,7 @@ private struct ParcelRoom: DurableActor {
 
 private struct ParcelRooms: Registry { let room: ParcelRoom = ParcelRoom() }
 
-@Suite("Work that covers a whole long queue")
+@Suite("Work that covers a whole long queue", .systemTier)
 struct QueueBatchTests {
     private static let path: String = "room/a"
     /// The size of a parcel of which 18 fill one job.
@@ -196,3 +197,4 @@ struct QueueBatchTests {
         #expect(try receivedNumbers(after: "take", on: node) == "[1,2]")
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusActorCore
 import ApusBase
@@ -47,7 +48,7 @@ private struct Town: Registry {
     let office: Office = Office()
 }
 
-@Suite("Backlogs of undelivered messages")
+@Suite("Backlogs of undelivered messages", .systemTier)
 struct UndeliveredBacklogTests {
     private static let sender: String = "applicant/a"
     private static let holder: String = UndeliveredHolder.kindName + "/a"
@@ -216,3 +217,4 @@ struct UndeliveredBacklogTests {
         }
     }
 }
+#endif

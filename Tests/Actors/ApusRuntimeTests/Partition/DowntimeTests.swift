@@ -1,11 +1,13 @@
+#if SYSTEM_TIER
 import Apus
 import ApusProtocol
 import ApusRuntime
+import TestTiers
 import Testing
 import WorkflowTrials
 
 /// Tests that work that became due while the node was down runs after the restart, earliest first.
-@Suite("Downtime")
+@Suite("Downtime", .systemTier)
 struct DowntimeTests {
     @Test("W42: the earlier sleep wins a race, even if its branch has further operations")
     func earlierSleepWins() async throws {
@@ -129,3 +131,4 @@ struct DowntimeTests {
         #expect(notes == #"["old","new"]"#)
     }
 }
+#endif

@@ -1,9 +1,11 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
 import ApusStorage
 import Synchronization
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -14,7 +16,7 @@ private final class ManualGate: Sendable {
     func wait() async { while !isOpen.load(ordering: .relaxed) { await Task.yield() } }
 }
 
-@Suite("Losing ownership of a partition")
+@Suite("Losing ownership of a partition", .systemTier)
 struct EpochEndTests {
     @Test("R5: a step result that arrives after its epoch is dropped, and the next owner retries")
     func lateStepResultIsDropped() async throws {
@@ -374,3 +376,4 @@ private struct SlowActor: DurableActor {
     let log: EffectLog
     let stops: [ManualGate]
 }
+#endif

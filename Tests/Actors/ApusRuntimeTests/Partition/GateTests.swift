@@ -219,6 +219,7 @@ struct GateTests {
         try await node.host.stop()
     }
 
+    #if SYSTEM_TIER
     @Test("A2: destroying an actor fails waiting requests, deletes its state and frees its key", .systemTier)
     func destroyFailsWaitingRequests() async throws {
         let node = try HeldHost { workflow, _ in
@@ -235,4 +236,5 @@ struct GateTests {
         #expect(seen.dropFirst(2).sorted() == ["add: 1", "ask: actor.destroyed", "destroyed: destroyed"])
         try await node.host.stop()
     }
+    #endif
 }

@@ -1,9 +1,11 @@
+#if SYSTEM_TIER
 import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
 import Synchronization
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -52,7 +54,7 @@ private struct BellRegistry: Registry {
 }
 
 /// Tests that a planned change of partition owner waits for running steps instead of interrupting them.
-@Suite("Partition handover") struct HandoverTests {
+@Suite("Partition handover", .systemTier) struct HandoverTests {
     private final class Switch: Sendable {
         private let flag = Atomic<Bool>(false)
         var isOn: Bool { flag.load(ordering: .relaxed) }
@@ -346,3 +348,4 @@ private struct BellRegistry: Registry {
         node.host.abandon()
     }
 }
+#endif

@@ -79,6 +79,7 @@ struct RecoveryTests {
         }
     }
 
+    #if SYSTEM_TIER
     @Test(
         "W81 W42: a recovered branch takes back the message that it returned when it was cancelled",
         .systemTier)
@@ -106,6 +107,7 @@ struct RecoveryTests {
             return [before, queued, after, try await node.notes(), try await node.queuedCount("lab", "a")]
         }
     }
+    #endif
 
     @Test("W81 W40: recovery retries a step inside a loop iteration and a rethrown attempt")
     func recoveryRetriesStepInLoop() async throws {

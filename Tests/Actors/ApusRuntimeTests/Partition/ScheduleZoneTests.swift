@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusActorCore
 import ApusBase
@@ -5,6 +6,7 @@ import ApusProtocol
 import ApusStorage
 import Foundation
 import TestSupport
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -25,7 +27,7 @@ private struct Alarm: DurableActor {
 
 private struct Alarms: Registry { let alarm = Alarm() }
 
-@Suite("Schedules and time zones in a host")
+@Suite("Schedules and time zones in a host", .systemTier)
 struct ScheduleZoneTests {
     /// The host's clock, which starts at 08:00 UTC.
     private let clock = ManualClock()
@@ -155,3 +157,4 @@ struct ScheduleZoneTests {
         try await host.stop()
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
@@ -114,7 +115,7 @@ private struct DiskHost {
     }
 }
 
-@Suite("The cost of sweeps", .timeLimit(.minutes(2))) final class SweepCostTests {
+@Suite("The cost of sweeps", .systemTier, .timeLimit(.minutes(2))) final class SweepCostTests {
     private let directory: String = NSTemporaryDirectory() + "apus-sweeps-" + UUID().uuidString
     private let clock: ManualClock = ManualClock()
 
@@ -122,7 +123,6 @@ private struct DiskHost {
 
     @Test(
         "Retention applies a changed policy, and with an index examines only the actors that are due (D240)",
-        .systemTier,
         arguments: [[FormatVersion.v6, .v6], [.v6, .v7], [.v7, .v7]],
         [RetentionPolicy.Start.lastUse, .endOfRun])
     func retentionExaminesOnlyDueActors(versions: [FormatVersion], start: RetentionPolicy.Start) async throws
@@ -161,3 +161,4 @@ private struct DiskHost {
         try await node.host.stop()
     }
 }
+#endif

@@ -1,9 +1,11 @@
+#if SYSTEM_TIER
 import Apus
 import ApusProtocol
+import TestTiers
 import Testing
 import WorkflowTrials
 
-@Suite("Dead letters of messages that a command processes again")
+@Suite("Dead letters of messages that a command processes again", .systemTier)
 struct DeadLetterRecallTests {
     /// A workflow whose step "work" fails until the test marks the fault as fixed.
     private static let worker: LabActor.Script = { workflow, log in
@@ -90,3 +92,4 @@ struct DeadLetterRecallTests {
         }
     }
 }
+#endif

@@ -1,12 +1,14 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
 import ApusStorage
+import TestTiers
 import Testing
 import WorkflowTrials
 
-@Suite("Management commands across failovers")
+@Suite("Management commands across failovers", .systemTier)
 struct CommandFailoverTests {
     @Test("Each command survives a failover, and its retry has no effect", arguments: [1, 2, 3])
     func commandsSurviveFailover(seed: UInt64) async throws {
@@ -62,3 +64,4 @@ struct CommandFailoverTests {
         #expect(log.names == ["paid", "mailed", "mailed", "mailed", "paid", "mailed", "unbooked"])
     }
 }
+#endif

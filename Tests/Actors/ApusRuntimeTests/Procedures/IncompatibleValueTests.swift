@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusProtocol
 import ApusRuntime
@@ -5,7 +6,7 @@ import TestTiers
 import Testing
 import WorkflowTrials
 
-@Suite("Recorded values that no longer decode")
+@Suite("Recorded values that no longer decode", .systemTier)
 struct IncompatibleValueTests {
     struct Change: Sendable, CustomTestStringConvertible {
         var name: String
@@ -102,7 +103,6 @@ struct IncompatibleValueTests {
 
     @Test(
         "W7: an undecodable value stalls the run with its location, and compatible code resumes it",
-        .systemTier,
         arguments: changes)
     func incompatibleValueStallsRun(change: Change) async throws {
         let (seen, _) = try await WorkflowHarness { _ in Earlier.Program(change.earlierScript) }.run { node in
@@ -204,3 +204,4 @@ struct IncompatibleValueTests {
         #expect(seen == ["stalled", "no stock", "paid"])
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusRuntime
 import Foundation
 import TestTiers
@@ -6,7 +7,7 @@ import WorkflowTrials
 
 /// For a longer run, use `APUS_PROGRAMS=1000000 make test FILTER=RandomWorkflowTests`.
 /// `APUS_PROGRAMS_FROM` sets the first seed.
-@Suite("Random workflows behave as written despite node failures")
+@Suite("Random workflows behave as written despite node failures", .systemTier)
 struct RandomWorkflowTests {
     private static func environmentNumber(_ name: String) -> UInt64? {
         ProcessInfo.processInfo.environment[name].flatMap { UInt64($0) }
@@ -42,7 +43,7 @@ struct RandomWorkflowTests {
     }
 
     @Test(
-        "The model detects a host that violates a rule", .systemTier,
+        "The model detects a host that violates a rule",
         arguments: [("recordedSteps", HostRules.recordedSteps), ("atomicDequeue", .atomicDequeue)])
     func modelDetectsViolations(name: String, rule: HostRules) {
         let isFound = (0..<3_000 as Range<UInt64>).contains { seed in
@@ -54,7 +55,7 @@ struct RandomWorkflowTests {
         #expect(isFound, "no seed detects the lack of \(name)")
     }
 
-    @Test("A failing program shrinks to a few lines", .systemTier)
+    @Test("A failing program shrinks to a few lines")
     func failingProgramShrinks() throws {
         for seed in 0..<3_000 as Range<UInt64> {
             var run = ProgramRun(seed: seed)
@@ -70,3 +71,4 @@ struct RandomWorkflowTests {
         Issue.record("no long program fails")
     }
 }
+#endif

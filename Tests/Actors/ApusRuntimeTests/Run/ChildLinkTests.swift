@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusProtocol
 import ApusRuntime
@@ -7,7 +8,7 @@ import Testing
 import WorkflowTrials
 
 /// A parent and its children stay consistent across cancellations, rewinds and restarts.
-@Suite("Links between parent and child runs")
+@Suite("Links between parent and child runs", .systemTier)
 struct ChildLinkTests {
     struct Parent: DurableActor {
         typealias Input = String
@@ -203,7 +204,7 @@ struct ChildLinkTests {
         #expect(seen == ["run_cancelled", "wait", "undo"])
     }
 
-    @Test("W60: children that have ended do not count towards the limit", .systemTier)
+    @Test("W60: children that have ended do not count towards the limit")
     func endedChildrenDoNotCount() async throws {
         let seen = try await WorkflowHarness { Family($0) }.run(.live) { node -> String in
             try await node.create("parent", "p", input: "\"\(RunCore.childrenMax + 5)\"")
@@ -212,3 +213,4 @@ struct ChildLinkTests {
         #expect(seen.observation == #""all""#)
     }
 }
+#endif

@@ -82,6 +82,7 @@ private struct Factory: Registry {
 
 @Suite("Child runs")
 struct ChildRunTests {
+    #if SYSTEM_TIER
     @Test(
         "W60: a run starts children, awaits their results, and cancels a linked child when it ends",
         .systemTier)
@@ -118,6 +119,7 @@ struct ChildRunTests {
                 "ordered frame", "ordered wheel", "sent wheel back",
             ])
     }
+    #endif
 
     @Test("W32 W60: a run takes a batch from two queues, and cancels another run")
     func runCancelsAnotherRun() async throws {

@@ -92,6 +92,7 @@ struct DivergenceTests {
         }
     }
 
+    #if SYSTEM_TIER
     @Test("W7: a divergence inside a loop iteration stalls the run", .systemTier, arguments: changes)
     func divergenceInLoopStallsRun(change: Change) async throws {
         let expectedPhrases = change.expectedPhrases.map {
@@ -111,6 +112,7 @@ struct DivergenceTests {
                 : changed,
             Self.wrappedInLoop(Self.original), fixed: Self.wrappedInLoop(Self.original))
     }
+    #endif
 
     @Test("W7: a duplicate operation name stalls a run on its first execution")
     func duplicateNameStallsFirstExecution() async throws {

@@ -1,13 +1,15 @@
+#if SYSTEM_TIER
 import Apus
 import ApusProtocol
 import ApusRuntime
 import Foundation
+import TestTiers
 import Testing
 import WorkflowTrials
 
 /// The history must record every step that started. An interrupted step is compensated if it sets
 /// `rollbackOnFailure`.
-@Suite("Interrupted steps")
+@Suite("Interrupted steps", .systemTier)
 struct InterruptedStepTests {
     /// Runs a step that hangs under its first idempotency key and succeeds under any later key.
     private static func charge(_ workflow: inout Workflow<LabActor>, _ log: EffectLog) async throws {
@@ -253,3 +255,4 @@ struct InterruptedStepTests {
         #expect(state == #"{"notes":["ada \#(rollback)"]}"#)
     }
 }
+#endif

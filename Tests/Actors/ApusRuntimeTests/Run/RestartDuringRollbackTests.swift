@@ -1,11 +1,13 @@
+#if SYSTEM_TIER
 import Apus
 import ApusProtocol
 import ApusRuntime
 import Synchronization
+import TestTiers
 import Testing
 import WorkflowTrials
 
-@Suite("A child that its parent restarts during a rollback")
+@Suite("A child that its parent restarts during a rollback", .systemTier)
 struct RestartDuringRollbackTests {
     /// Keeps the child's compensation running until the test opens it.
     final class Gate: Sendable {
@@ -109,3 +111,4 @@ struct RestartDuringRollbackTests {
         #expect(seen == [#""again""#, #"{"hooks":[]}"#])
     }
 }
+#endif

@@ -169,6 +169,7 @@ struct StepInputTests {
         }
     }
 
+    #if SYSTEM_TIER
     @Test("A recovery rewrites more inputs than one record holds", .systemTier)
     func largeInputsAreRecovered() async throws {
         let text = String(repeating: "x", count: 500_000)
@@ -182,6 +183,7 @@ struct StepInputTests {
         }
         #expect(seen == ["failed", "done", "completed"])
     }
+    #endif
 
     @Test("W120: a remote step keeps its first input and its checkpoint")
     func remoteStepKeepsFirstInput() async throws {

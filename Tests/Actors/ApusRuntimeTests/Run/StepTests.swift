@@ -89,6 +89,7 @@ struct StepTests {
         }
     }
 
+    #if SYSTEM_TIER
     @Test("W12: the default retry delay starts at 200 ms and doubles each time", .systemTier)
     func defaultRetryDelayDoubles() async throws {
         var policy = RetryPolicy.default
@@ -100,6 +101,7 @@ struct StepTests {
             #expect(abs(wait - expected) <= 20, "\(waits)")
         }
     }
+    #endif
 
     @Test("W12: a retry policy applies its initial delay, factor, cap, jitter and limit")
     func retryPolicyControlsDelays() {

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
@@ -7,7 +8,7 @@ import TestTiers
 import Testing
 import WorkflowTrials
 
-@Suite("Wide and long runs", .timeLimit(.minutes(5)))
+@Suite("Wide and long runs", .systemTier, .timeLimit(.minutes(5)))
 struct WideRunTests {
     private final class Probe: Sendable {
         let count: Atomic<Int> = Atomic(0)
@@ -27,7 +28,7 @@ struct WideRunTests {
     }
 
     @Test(
-        "Each of many branches receives its own message, through crashes", .systemTier,
+        "Each of many branches receives its own message, through crashes",
         arguments: 1...3)
     func branchesReceiveTheirMessages(seed: Int) async throws {
         let items = Array(0..<150)
@@ -245,7 +246,7 @@ struct WideRunTests {
     }
 
     @Test(
-        "A step keeps its grant during a slow replay that makes progress", .systemTier,
+        "A step keeps its grant during a slow replay that makes progress",
         arguments: [false, true])
     func slowReplayKeepsItsGrant(isWide: Bool) async throws {
         let probe: Probe = Probe()
@@ -364,3 +365,4 @@ struct WideRunTests {
         }
     }
 }
+#endif

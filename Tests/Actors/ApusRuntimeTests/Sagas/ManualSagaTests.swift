@@ -42,7 +42,8 @@ final class FakeVendor: ManualPrograms.Payments, ManualPrograms.Bookings {
     }
 }
 
-@Suite("The manual's sagas and consumer under faults")
+#if SYSTEM_TIER
+@Suite("The manual's sagas and consumer under faults", .systemTier)
 struct ManualSagaTests {
     private enum Disturbance: CaseIterable { case none, cancellation, deadline, restart }
 
@@ -183,6 +184,7 @@ struct ManualSagaTests {
         }
     }
 }
+#endif
 
 extension SteppedNode {
     /// Returns the messages in a queue of strings.

@@ -1,11 +1,13 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
+import TestTiers
 import Testing
 import WorkflowTrials
 
-@Suite("Commands that meet a failed or unfinished rollback")
+@Suite("Commands that meet a failed or unfinished rollback", .systemTier)
 struct UnfinishedRollbackTests {
     enum Refund: CaseIterable { case succeeds, fails, isDelayed }
     enum Shape: CaseIterable { case saga, consumer, consumerWithDeadline }
@@ -246,3 +248,4 @@ struct UnfinishedRollbackTests {
         #expect(try node.json("state", "cancellations", of: Self.buyer) == "2")
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
@@ -11,7 +12,7 @@ import Testing
 import WorkflowTrials
 
 /// A faulty actor affects only itself: other actors on its shard continue if it traps or blocks.
-@Suite("User code that traps or blocks", .serialized)
+@Suite("User code that traps or blocks", .systemTier, .serialized)
 struct TrapContainmentTests {
     struct Rogues: Registry {
         let rogue: Rogue
@@ -134,3 +135,4 @@ struct TrapContainmentTests {
         }
     }
 }
+#endif

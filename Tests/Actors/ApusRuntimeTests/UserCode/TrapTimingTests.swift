@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusProtocol
@@ -6,6 +7,7 @@ import ApusStorage
 import Foundation
 import Synchronization
 import TestSupport
+import TestTiers
 import Testing
 import WorkflowTrials
 
@@ -70,7 +72,7 @@ private struct FaultInjectingRegistry: Registry {
 }
 
 /// Tests cases in which user code traps or blocks while other work is queued behind it.
-@Suite("Traps and blocking during lifecycle transitions", .serialized, .timeLimit(.minutes(1)))
+@Suite("Traps and blocking during lifecycle transitions", .systemTier, .serialized, .timeLimit(.minutes(1)))
 struct TrapTimingTests {
     private func node() throws -> MovingNode { try MovingNode { _ in FaultInjectingRegistry() } }
 
@@ -181,3 +183,4 @@ struct TrapTimingTests {
         node.host.abandon()
     }
 }
+#endif

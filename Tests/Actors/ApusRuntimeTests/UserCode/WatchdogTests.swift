@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusStorage
@@ -5,11 +6,12 @@ import CApusTraps
 import Foundation
 import Synchronization
 import TestSupport
+import TestTiers
 import Testing
 
 @testable import ApusRuntime
 
-@Suite("Watchdogs, priorities and the log queue")
+@Suite("Watchdogs, priorities and the log queue", .systemTier)
 struct WatchdogTests {
     @Test("D56: the running clock omits pauses, even before the watchdog has noticed them")
     func runningClockOmitsPauses() {
@@ -227,3 +229,4 @@ struct WatchdogTests {
         #expect(log.all == (1...9).map { "\($0)" } + [warning, "later"])
     }
 }
+#endif

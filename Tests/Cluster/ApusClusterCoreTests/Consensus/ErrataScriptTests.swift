@@ -1,7 +1,9 @@
+#if SYSTEM_TIER
+import TestTiers
 import Testing
 
 /// Scenarios for known bugs in other Raft implementations and for easily missed rules of the paper.
-@Suite("Known Raft pitfalls")
+@Suite("Known Raft pitfalls", .systemTier)
 struct ErrataScriptTests {
     @Test("A learner neither campaigns nor counts toward a quorum")
     func learnerNeitherCampaignsNorCountsTowardQuorum() {
@@ -264,3 +266,4 @@ struct ErrataScriptTests {
             """)
     }
 }
+#endif

@@ -1,6 +1,8 @@
+#if SYSTEM_TIER
+import TestTiers
 import Testing
 
-@Suite("Scripted membership changes")
+@Suite("Scripted membership changes", .systemTier)
 struct MembershipScriptTests {
     /// A node joins as a learner and can be promoted once it has all committed entries. Changes happen one at
     /// a time.
@@ -414,3 +416,4 @@ struct MembershipScriptTests {
             """)
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusClusterCore
 import Foundation
 import TestTiers
@@ -7,7 +8,7 @@ import Testing
 ///
 /// `APUS_RAFT_SEED=7 swift test --filter SimulationTests` repeats one seed and prints its trace.
 /// `APUS_RAFT_SEEDS=5000 swift test -c release --filter SimulationTests` runs more seeds.
-@Suite("Random faults", .serialized)
+@Suite("Random faults", .systemTier, .serialized)
 struct SimulationTests {
     private static func setting(_ name: String) -> UInt64? {
         ProcessInfo.processInfo.environment[name].flatMap(UInt64.init)
@@ -45,3 +46,4 @@ struct SimulationTests {
         }
     }
 }
+#endif

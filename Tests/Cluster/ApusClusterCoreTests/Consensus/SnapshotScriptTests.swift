@@ -1,6 +1,8 @@
+#if SYSTEM_TIER
+import TestTiers
 import Testing
 
-@Suite("Scripted snapshots")
+@Suite("Scripted snapshots", .systemTier)
 struct SnapshotScriptTests {
     /// Each snapshot chunk is acknowledged, and a lost chunk is resent. Log replication then resumes.
     @Test("A lagging follower receives a snapshot")
@@ -144,3 +146,4 @@ struct SnapshotScriptTests {
             """)
     }
 }
+#endif

@@ -6,6 +6,7 @@ import Testing
 
 @Suite("The planner")
 struct PlannerTests {
+    #if SYSTEM_TIER
     @Test(
         "Random clusters converge to a balanced placement that respects zones", .systemTier, arguments: 0..<20
     )
@@ -56,6 +57,7 @@ struct PlannerTests {
             #expect(fleet.placementViolations() == [])
         }
     }
+    #endif
 
     @Test("Learners on failed nodes are removed to make room for a new replica")
     func failedLearnersAreRemoved() throws {
@@ -158,6 +160,7 @@ struct PlannerTests {
         #expect(work.copies == 32)
     }
 
+    #if SYSTEM_TIER
     @Test("Above twenty nodes, the scatter width is limited as far as balance allows", .systemTier)
     func scatterWidthIsLimited() {
         func settled(widthMax: Int) -> Fleet {
@@ -186,6 +189,7 @@ struct PlannerTests {
         #expect(isNarrow(), "\(fleet.scatterWidths())")
         #expect(fleet.placementViolations() == [])
     }
+    #endif
 
     @Test("Changing the replication factor adds or removes replicas")
     func replicasFollowReplicationFactor() {

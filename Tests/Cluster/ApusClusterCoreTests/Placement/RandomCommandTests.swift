@@ -1,9 +1,10 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusClusterCore
 import TestTiers
 import Testing
 
-@Suite("Random commands")
+@Suite("Random commands", .systemTier)
 struct RandomCommandTests {
     /// Generates commands, most of which are valid or nearly valid.
     private struct CommandGenerator {
@@ -159,3 +160,4 @@ struct RandomCommandTests {
         }
     }
 }
+#endif

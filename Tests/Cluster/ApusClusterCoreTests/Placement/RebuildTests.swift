@@ -1,9 +1,11 @@
+#if SYSTEM_TIER
 import ApusBase
+import TestTiers
 import Testing
 
 @testable import ApusClusterCore
 
-@Suite("Rebuilding replicas without harm") struct RebuildTests {
+@Suite("Rebuilding replicas without harm", .systemTier) struct RebuildTests {
     /// Returns reports in which every replica has 100 bytes, and each node has room for `room()` more.
     private func reports(of fleet: Fleet, room: () -> Int) -> [NodeID: NodeReport] {
         var reports: [NodeID: NodeReport] = [:]
@@ -148,3 +150,4 @@ import Testing
         #expect(try FormatStatus.decode(status.encoded()) == status)
     }
 }
+#endif

@@ -193,6 +193,7 @@ struct RegistrationTests {
         #expect(sound.promote(0, to: 2) == .refused(.notInSync))
     }
 
+    #if SYSTEM_TIER
     @Test("The number of nodes in a cluster is limited", .systemTier)
     func nodeCountIsLimited() {
         var plane = ControlPlane(nodes: 1, partitions: 1)
@@ -203,4 +204,5 @@ struct RegistrationTests {
         #expect(plane.map.nodes.count == ClusterMap.nodesMax)
         #expect(plane.register(store: 5000) == .refused(.full))
     }
+    #endif
 }

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import Foundation
 import TestTiers
@@ -7,7 +8,7 @@ import Testing
 @testable import ApusMesh
 
 /// Checks that acknowledged writes survive a crash at any point, and that every write is atomic.
-@Suite struct CrashTests {
+@Suite(.systemTier) struct CrashTests {
     private let scratch = TempDirectory()
 
     /// Applies random Raft writes to a store, and calls `visit` with the expected states before and after
@@ -55,7 +56,7 @@ import Testing
         }
     }
 
-    @Test("A torn last transaction is atomic", .systemTier)
+    @Test("A torn last transaction is atomic")
     func tornLastTransactionIsAtomic() throws {
         var random = SplitMix64(seed: 3)
         var (old, new) = (0, 0)
@@ -89,7 +90,7 @@ import Testing
         #expect(old > 20 && new > 20, "\(old) before, \(new) after")
     }
 
-    @Test("A checkpoint that is interrupted at any page loses no data", .systemTier)
+    @Test("A checkpoint that is interrupted at any page loses no data")
     func checkpointMayStopAtAnyPage() throws {
         var random = SplitMix64(seed: 4)
         var checkpoints = 0
@@ -164,3 +165,4 @@ import Testing
         #expect(try contents(scratch.copy("crash", to: "last")) == disk)
     }
 }
+#endif

@@ -1,6 +1,8 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusStorage
 import Foundation
+import TestTiers
 import Testing
 
 @testable import ApusClusterCore
@@ -8,7 +10,7 @@ import Testing
 
 /// Checks that a store with damaged files either opens with exactly the written state or fails with a
 /// descriptive error (D15, R13).
-@Suite struct DamageTests {
+@Suite(.systemTier) struct DamageTests {
     private let scratch = TempDirectory()
 
     /// Fills `data` with a snapshot and entries in several terms, and returns the stored state.
@@ -254,3 +256,4 @@ import Testing
         #expect(try Seal.decode(seal.encoded()) == seal)
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import TestTiers
 import Testing
@@ -6,8 +7,8 @@ import Testing
 @testable import ApusMesh
 
 /// Checks that the store behaves like the in-memory model, `Raft.PersistentState.apply`.
-@Suite struct EqualityTests {
-    @Test("The stored state matches after random writes and restarts (R14)", .systemTier)
+@Suite(.systemTier) struct EqualityTests {
+    @Test("The stored state matches after random writes and restarts (R14)")
     func storedStateMatchesAfterRandomWritesAndRestarts() throws {
         var seen: Group.WriteKinds = []
         for seed in 1...4 as ClosedRange<UInt64> { seen.formUnion(try runScenario(seed: seed)) }
@@ -83,3 +84,4 @@ import Testing
         }
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 
 @testable import ApusClusterCore
@@ -113,3 +114,4 @@ struct Group {
         }
     }
 }
+#endif

@@ -217,6 +217,7 @@ struct TransportTests {
         for node in [left, old, new] { await node.transport.close() }
     }
 
+    #if SYSTEM_TIER
     @Test("A node handles 200 simultaneous connections", .systemTier, arguments: [false, true])
     func handlesManyConnections(plain: Bool) async throws {
         // Allow a slow machine enough time for 400 handshakes.
@@ -242,6 +243,7 @@ struct TransportTests {
             await spoke.transport.close()
         }
     }
+    #endif
 
     @Test("Closing releases all libuv handles and ends the thread, despite pending operations")
     func closeReleasesAllHandles() async throws {

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusStorage
 
@@ -196,3 +197,4 @@ final class OracleHarness {
         return dump
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusStorage
 import Foundation
@@ -6,13 +7,13 @@ import Testing
 
 /// For a longer run, use `APUS_SQL_SECONDS=600 swift test --filter OracleTests`. To repeat one seed, set
 /// `APUS_SQL_SEED=17`.
-@Suite("An actor database behaves like a plain SQLite file")
+@Suite("An actor database behaves like a plain SQLite file", .systemTier)
 struct OracleTests {
     private static let environment = ProcessInfo.processInfo.environment
     private static let seconds = environment["APUS_SQL_SECONDS"].flatMap { Double($0) }
     private static let seed = environment["APUS_SQL_SEED"].flatMap { UInt64($0) }
 
-    @Test("Random SQL gives the same results despite rollbacks, faults and reopening", .systemTier)
+    @Test("Random SQL gives the same results despite rollbacks, faults and reopening")
     func randomSQLMatchesOracle() {
         let end = Date(timeIntervalSinceNow: Self.seconds ?? 0)
         var total = OracleHarness.Counts()
@@ -63,3 +64,4 @@ struct OracleTests {
         return runScenario.counts
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusStorage
 import CApusSQLite
@@ -53,3 +54,4 @@ final class PlainDatabase {
         }
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 
 /// Generates random statements on a few tables. Many fail because of a missing table or a constraint.
@@ -129,3 +130,4 @@ struct RandomSQL {
         """
     }
 }
+#endif

@@ -130,6 +130,7 @@ struct StagingTests {
         }
     }
 
+    #if SYSTEM_TIER
     @Test(
         "A migration larger than the memory limit and the turn limit runs through temporary files",
         .systemTier)
@@ -154,6 +155,7 @@ struct StagingTests {
         #expect(
             try database.first(Int.self, "SELECT count(*) FROM t INDEXED BY i WHERE text > 'y'") == 36_000)
     }
+    #endif
 
     @Test("A cancelled or failed bulk transaction changes nothing")
     func failedBulkTransactionChangesNothing() throws {

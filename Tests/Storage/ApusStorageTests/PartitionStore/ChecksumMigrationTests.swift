@@ -1,10 +1,12 @@
+#if SYSTEM_TIER
 import ApusBase
 import Foundation
+import TestTiers
 import Testing
 
 @testable import ApusStorage
 
-@Suite("Adding checksums to a state store") struct ChecksumMigrationTests {
+@Suite("Adding checksums to a state store", .systemTier) struct ChecksumMigrationTests {
     private static let items: [(space: ItemSpace, id: [UInt8], body: [UInt8])] = [
         (.history, [1], [2]), (.blobChunk, [3], [4]), (.page, PageItems.countID, TurnOperation.itemID(1)),
         (.page, PageItems.id(of: 1), [UInt8](repeating: 5, count: 4_096)),
@@ -141,3 +143,4 @@ import Testing
         try expectIntact(node)
     }
 }
+#endif

@@ -43,6 +43,7 @@ private struct ReferenceStateStore {
 }
 
 @Suite struct CoalescerTests {
+    #if SYSTEM_TIER
     @Test(
         "Coalesced turns give the same state as applying them one by one (W3)", .systemTier,
         arguments: 0..<4 as Range<UInt64>)
@@ -64,6 +65,7 @@ private struct ReferenceStateStore {
             try compare(file, naive)
         }
     }
+    #endif
 
     private func randomTurn(
         _ log: inout LogMaker, _ naive: inout ReferenceStateStore, _ random: inout SplitMix64

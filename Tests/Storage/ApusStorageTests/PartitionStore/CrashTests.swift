@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import Foundation
 import Synchronization
@@ -6,7 +7,7 @@ import Testing
 
 @testable import ApusStorage
 
-@Suite struct CrashTests {
+@Suite(.systemTier) struct CrashTests {
     @Test("A record is on disk when it is acknowledged (R6)")
     func recordIsOnDiskWhenItIsAcknowledged() throws {
         let scratch = Scratch()
@@ -140,7 +141,7 @@ import Testing
         }
     }
 
-    @Test("Ten thousand actors in many partitions survive a restart", .systemTier)
+    @Test("Ten thousand actors in many partitions survive a restart")
     func tenThousandActorsInManyPartitionsSurviveRestart() throws {
         let scratch = Scratch()
         let configuration = StoreConfiguration.test(scratch.subpath("data"), partitions: 64)
@@ -179,3 +180,4 @@ import Testing
         try again.close()
     }
 }
+#endif

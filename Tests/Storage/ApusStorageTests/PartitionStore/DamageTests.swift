@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import Foundation
 import TestTiers
@@ -7,7 +8,7 @@ import Testing
 
 /// Checks that a store with corrupt journal files either recovers every acknowledged record or fails to open
 /// (D15, R13).
-@Suite struct DamageTests {
+@Suite(.systemTier) struct DamageTests {
     private let scratch = Scratch()
     private let partitions = 3
 
@@ -73,7 +74,7 @@ import Testing
         #expect(damaged > offsets.count / 2)
     }
 
-    @Test("A flipped bit in the journal's file never shortens the log (R13)", .systemTier)
+    @Test("A flipped bit in the journal's file never shortens the log (R13)")
     func flippedBitInJournalsFileNeverShortensLog() throws {
         let logs = try fill(30, logBytesMax: 40_000)
         let file = "lanes/0/journal.db"
@@ -232,3 +233,4 @@ import Testing
         try reopened.close()
     }
 }
+#endif

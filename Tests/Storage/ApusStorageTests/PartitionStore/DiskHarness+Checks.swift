@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusReplicationCore
 import FaultyDisk
@@ -243,3 +244,4 @@ extension DiskHarness {
         try verifyRecovery(again)
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusReplicationCore
 import FaultyDisk
@@ -130,3 +131,4 @@ extension DiskHarness {
         }
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusReplicationCore
 import FaultyDisk
@@ -384,3 +385,4 @@ final class DiskHarness {
         return kept
     }
 }
+#endif

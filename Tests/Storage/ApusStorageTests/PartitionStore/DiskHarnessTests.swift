@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import FaultyDisk
 import Foundation
@@ -6,7 +7,7 @@ import Testing
 
 @testable import ApusStorage
 
-@Suite struct DiskHarnessTests {
+@Suite(.systemTier) struct DiskHarnessTests {
     static let seedCount = environmentNumber("APUS_DISK_SEEDS") ?? TestTier.choose(quick: 5, system: 25)
     static let firstSeed = environmentNumber("APUS_DISK_FROM") ?? 0
 
@@ -55,7 +56,7 @@ import Testing
         }
     }
 
-    @Test("R13, D15: without the witness, a flipped bit can silently lose commits", .systemTier)
+    @Test("R13, D15: without the witness, a flipped bit can silently lose commits")
     func withoutWitnessFlippedBitCanSilentlyLoseCommits() {
         let caught = (0..<60 as Range<UInt64>).filter { seed in
             let harness = DiskHarness(seed: seed)
@@ -67,7 +68,7 @@ import Testing
         print("without the witness, rot was served with \(caught.count) of 60 seeds")
     }
 
-    @Test("R6: the harness detects a disk that ignores syncs", .systemTier)
+    @Test("R6: the harness detects a disk that ignores syncs")
     func harnessDetectsDiskThatIgnoresSyncs() {
         let caught = (0..<20 as Range<UInt64>).filter { seed in
             let harness = DiskHarness(seed: seed)
@@ -79,3 +80,4 @@ import Testing
         print("a lying disk was noticed with \(caught.count) of 20 seeds")
     }
 }
+#endif

@@ -107,6 +107,7 @@ struct FormatVersionTests {
         try store.close()
     }
 
+    #if SYSTEM_TIER
     @Test("A record with more operations than a node may write is read to its end", .systemTier)
     func recordWithMoreOperationsThanNodeMayWriteIsReadToItsEnd() throws {
         // Each `[3, 0]` pair encodes one `wake(at: nil)` operation.
@@ -116,6 +117,7 @@ struct FormatVersionTests {
         while try reader.next() != nil { count += 1 }
         #expect(count == TurnBody.operationsMax + 1)
     }
+    #endif
 
     @Test("An unknown operation is reported as a newer format")
     func unknownOperationIsReportedAsNewerFormat() throws {

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusReplicationCore
 import Foundation
@@ -255,7 +256,7 @@ private final class ReplicaCrashHarness {
     }
 }
 
-@Suite struct ReplicaModelTests {
+@Suite(.systemTier) struct ReplicaModelTests {
     @Test(
         "After any crash, the logs match a prefix of the writes (R6, R7, R18)",
         arguments: 0..<TestTier.choose(quick: 2 as UInt64, system: 6))
@@ -264,3 +265,4 @@ private final class ReplicaCrashHarness {
         for incarnation in 0..<5 { try walk.runIncarnation(incarnation) }
     }
 }
+#endif

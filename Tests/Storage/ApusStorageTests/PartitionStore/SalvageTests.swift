@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import Foundation
 import TestTiers
@@ -5,7 +6,7 @@ import Testing
 
 @testable import ApusStorage
 
-@Suite("Salvaging a damaged directory")
+@Suite("Salvaging a damaged directory", .systemTier)
 struct SalvageTests {
     private enum Harm: CaseIterable {
         case flippedBit, zeroedBlock, randomBlock, truncated, deleted
@@ -48,7 +49,7 @@ struct SalvageTests {
     }
 
     @Test(
-        "D107: after damage to any file, each actor is intact or named", .systemTier,
+        "D107: after damage to any file, each actor is intact or named",
         arguments: 0..<6)
     func eachActorIsIntactOrNamed(seed: Int) throws {
         let fixture = try SalvageFixture(seed: UInt64(seed), crashes: seed % 2 == 0, trims: seed % 3 != 2)
@@ -68,7 +69,7 @@ struct SalvageTests {
         }
     }
 
-    @Test("One bad page of a state store costs few actors, and all of them are named", .systemTier)
+    @Test("One bad page of a state store costs few actors, and all of them are named")
     func badPageCostsFewActors() throws {
         let fixture = try SalvageFixture(seed: 7, crashes: true)
         let byteCount: Int = try RawFile(path: fixture.scratch.subpath("node/" + Self.stateStore)).byteCount
@@ -147,7 +148,7 @@ struct SalvageTests {
     }
 
     @Test(
-        "D107: without page checksums, lost blocks and files leave each actor intact or named", .systemTier,
+        "D107: without page checksums, lost blocks and files leave each actor intact or named",
         arguments: TestTier.choose(quick: [FormatVersion.v5], system: [.v1, .v2, .v3, .v4, .v5]))
     func olderFormatsAreSalvaged(version: FormatVersion) throws {
         let fixture = try SalvageFixture(seed: UInt64(version.rawValue), crashes: true, version: version)
@@ -226,3 +227,4 @@ struct SalvageTests {
         #expect(salvage.warnings.contains { $0.contains("0001, 0003") } == (version < .v6))
     }
 }
+#endif

@@ -1,14 +1,16 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusReplicationCore
 import Dispatch
 import Foundation
 import Synchronization
+import TestTiers
 import Testing
 
 @testable import ApusStorage
 
 /// Tests that a crash during a snapshot import leaves either the old or the new data, never a mix (D21, D22).
-@Suite struct SnapshotCrashTests {
+@Suite(.systemTier) struct SnapshotCrashTests {
     private let scratch = Scratch()
     private let owner: TestReplica
     private let reader: SnapshotReader
@@ -280,3 +282,4 @@ import Testing
         try owner.store.close()
     }
 }
+#endif

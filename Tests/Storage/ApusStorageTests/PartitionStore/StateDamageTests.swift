@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import FaultyDisk
 import Foundation
@@ -6,7 +7,7 @@ import Testing
 
 @testable import ApusStorage
 
-@Suite("Damaged state stores") struct StateDamageTests {
+@Suite("Damaged state stores", .systemTier) struct StateDamageTests {
     private static let seeds: Range<UInt64> = 0..<TestTier.choose(quick: 1, system: 6)
     private let scratch: Scratch = Scratch()
     private let model: ModeledStore.Model
@@ -54,8 +55,7 @@ import Testing
     }
 
     @Test(
-        "Damage to any file of a stopped node causes no wrong read, and an examination finds it (D100)",
-        .systemTier)
+        "Damage to any file of a stopped node causes no wrong read, and an examination finds it (D100)")
     func damageWhileStoppedCausesNoWrongRead() throws {
         try forEachCase(in: "") { file, damage, comment in
             try damage()
@@ -71,8 +71,7 @@ import Testing
     }
 
     @Test(
-        "Damage to an open state store causes no wrong read, also after writes and a restart (D100)",
-        .systemTier)
+        "Damage to an open state store causes no wrong read, also after writes and a restart (D100)")
     func damageWhileRunningCausesNoWrongRead() throws {
         try forEachCase(in: "parts/") { file, damage, comment in
             var node: ModeledStore? = try open()
@@ -254,3 +253,4 @@ import Testing
         #expect(Array(sealed[4_080...]) == expected.bytes)
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 
 @testable import ApusStorage
@@ -82,3 +83,4 @@ struct ModelState: Equatable {
         }
     }
 }
+#endif

@@ -1,3 +1,4 @@
+#if SYSTEM_TIER
 import ApusBase
 import ApusWorkflowCore
 import TestTiers
@@ -101,7 +102,7 @@ private struct Population {
     }
 }
 
-@Suite("Sweep index") struct SweepIndexTests {
+@Suite("Sweep index", .systemTier) struct SweepIndexTests {
     private static let lists: [SweepList] =
         SweepList.listedSpaces.map { .items($0) }
         + Population.kinds.flatMap { kind in
@@ -183,3 +184,4 @@ private struct Population {
         #expect(rows == "0/A/0/0,10d//0/2,209/A/9/2,309/A/7/2")
     }
 }
+#endif
