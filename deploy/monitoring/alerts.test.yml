@@ -50,6 +50,7 @@ tests:
       - { series: 'apus_agent_answers_completed_total{job="apus", instance="b:7420"}', values: 0+1x60 }
       - { series: 'apus_dead_letters_total{job="apus", instance="b:7420"}', values: 0+1x60 }
       - { series: 'apus_actors_needing_attention{job="apus", instance="b:7420", kind="sink", reason="backlog"}', values: 1x60 }
+      - { series: 'apus_actors_needing_attention{job="apus", instance="b:7420", kind="order", reason="owedRollback"}', values: 1x60 }
       - { series: 'apus_messages_undelivered_total{job="apus", instance="b:7420"}', values: 0+1x60 }
       - { series: 'apus_disk_free_bytes{job="apus", instance="b:7420"}', values: 9x60 }
       - { series: 'apus_disk_reserve_bytes{job="apus", instance="b:7420"}', values: 5x60 }
@@ -101,6 +102,11 @@ tests:
         exp_alerts:
           - exp_labels: { job: apus, kind: sink, severity: ticket }
             exp_annotations: { summary: "a queue of kind sink has been over its capacity for 15 minutes" }
+      - eval_time: 30m
+        alertname: ApusRollbackOwed
+        exp_alerts:
+          - exp_labels: { job: apus, kind: order, severity: ticket }
+            exp_annotations: { summary: "an actor of kind order owes a rollback" }
       - eval_time: 30m
         alertname: ApusDeadLetters
         exp_alerts:

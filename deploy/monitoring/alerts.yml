@@ -135,6 +135,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "a queue of kind {{ $labels.kind }} has been over its capacity for 15 minutes"
+      - alert: ApusRollbackOwed
+        expr: sum by (job, kind) (apus_actors_needing_attention{reason="owedRollback"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "an actor of kind {{ $labels.kind }} owes a rollback"
       - alert: ApusMessagesUndelivered
         expr: increase(apus_messages_undelivered_total[1h]) > 0
         labels: { severity: ticket }

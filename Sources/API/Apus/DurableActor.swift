@@ -348,6 +348,15 @@ public struct ActorOptions: Sendable {
         case explicit
     }
 
+    /// Determines what follows an error of a rollback that a step would not retry, such as ``Unretryable``.
+    public enum FailedRollbacks: Sendable {
+        /// The actor owes the rollback, and its run continues or ends without it.
+        case owe
+        /// The actor owes the rollback, and retries it. Its run waits until the rollback succeeds, or an
+        /// operator resolves it.
+        case retry
+    }
+
     /// Whether actors of this kind are created on first use or only explicitly.
     public var creation: Creation
     /// The idle time after which the actor hibernates.
@@ -363,13 +372,17 @@ public struct ActorOptions: Sendable {
     public var historyMax: Int
     /// The maximum size of a blob that a client uploads. With the default of 0, clients cannot upload.
     public var uploadBytesMax: Int
+    /// Whether a run continues after a rollback has failed, or retries every error of a rollback.
+    public var failedRollbacks: FailedRollbacks
 
     /// Creates options. Each parameter sets the property of the same name.
     public init(
         creation: Creation = .onFirstUse,
         idle: Duration = .seconds(30), actionTimeout: Duration = .seconds(60), retainedIterations: Int = 20,
-        historyMax: Int = 50_000, turnTimeout: Duration = .seconds(30), uploadBytesMax: Int = 0
+        historyMax: Int = 50_000, turnTimeout: Duration = .seconds(30), uploadBytesMax: Int = 0,
+        failedRollbacks: FailedRollbacks = .owe
     ) {
+        self.failedRollbacks = failedRollbacks
         self.creation = creation
         self.idle = idle
         self.actionTimeout = actionTimeout

@@ -97,6 +97,7 @@ extension Workflow {
     ///   - timeout: The longest time for which an attempt may report no progress, or `nil` for no limit.
     ///   - commit: A turn that commits together with the result, exactly once.
     ///   - rollback: Reverses the step if the run fails later. It runs in the node.
+    ///   - rollbackCommit: A turn that reverses `commit`. It commits once, when `rollback` has succeeded.
     ///   - retryIf: Receives the type name of the handler's error. Return `false` to fail the step at once.
     ///     It comes last, so that a trailing closure is `commit`.
     /// - Throws: ``StepFailure`` when no retries remain.
@@ -106,10 +107,12 @@ extension Workflow {
         limit: StepLimit? = nil, retry: RetryPolicy = .default, timeout: Duration? = nil,
         commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
         rollback: (@Sendable (Output) async throws -> Void)? = nil,
+        rollbackCommit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
         retryIf: (@Sendable (String) -> Bool)? = nil
     ) async throws -> Output {
         let job = RemoteJob(task, input, nil, limit)
-        return try await job.run(in: self, name, formerly, retry, retryIf, timeout, commit, rollback)
+        return try await job.run(
+            in: self, name, formerly, retry, retryIf, timeout, commit, rollback, rollbackCommit)
     }
 
     /// Performs a step on a worker, and appends the values that the worker emits to the stream `progress`.
@@ -120,13 +123,15 @@ extension Workflow {
         timeout: Duration? = nil,
         commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
         rollback: (@Sendable (Output) async throws -> Void)? = nil,
+        rollbackCommit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
         retryIf: (@Sendable (String) -> Bool)? = nil
     ) async throws -> Output {
         let normalize: @Sendable ([UInt8]) throws -> [UInt8] = {
             try PayloadCoding.encode(PayloadCoding.decodeInput(Value.self, from: $0))
         }
         let job = RemoteJob(task, input, (progress.settings, normalize), limit)
-        return try await job.run(in: self, name, formerly, retry, retryIf, timeout, commit, rollback)
+        return try await job.run(
+            in: self, name, formerly, retry, retryIf, timeout, commit, rollback, rollbackCommit)
     }
 }
 
@@ -136,7 +141,8 @@ extension RemoteJob {
         _ retry: RetryPolicy,
         _ retryIf: (@Sendable (String) -> Bool)?, _ timeout: Duration?,
         _ commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)?,
-        _ rollback: (@Sendable (Output) async throws -> Void)?
+        _ rollback: (@Sendable (Output) async throws -> Void)?,
+        _ rollbackCommit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)?
     ) async throws -> Output {
         // A test can replace the task with a closure. The step is then local, and runs `effect`.
         let replacement: RemoteJob.Replacement? = queue.task.flatMap(workflow.driver.replacement)
@@ -156,8 +162,10 @@ extension RemoteJob {
                 retryIf: allowsRetry,
                 timeout: timeout, ephemeral: false, effect: effect,
                 commit: commit.map { erasure.commit($0, of: name) },
-                rollback: erasure.compensation(rollback, of: name), limit: limit, formerName: formerly,
-                job: replacement == nil ? self : nil))
+                rollback: erasure.compensation(rollback, of: name),
+                rollbackCommit: rollbackCommit.map { erasure.commit($0, of: name) }, limit: limit,
+                formerName: formerly,
+                job: replacement == nil ? self : nil, remoteInput: encodeInput))
         return try workflow.recordReader(for: name).value(of: result, as: Output.self)
     }
 }

@@ -183,8 +183,7 @@ package final class StepRequest: Sendable {
     package let isEphemeral: Bool
     package let effect: @Sendable () async throws -> RecordedValue
     package let commit: (@Sendable (OperationResult, Timestamp) throws -> TurnEffects)?
-    /// Compensates the effect. It receives the step's result, or nil if the step failed (W54).
-    package let rollback: (@Sendable (OperationResult?) async throws -> Void)?
+    package let rollback: StepRollback?
     package let rollsBackFailure: Bool
     /// Whether this step compensates another step.
     package let isRollback: Bool
@@ -196,12 +195,15 @@ package final class StepRequest: Sendable {
     /// The declared input of a local step.
     package let input: StepInput?
 
+    // Inlining removes the handling of the arguments that a plain step omits.
+    @inline(__always)
     init(
         name: String, scope: WorkflowCore.Node, retry: RetryPolicy, retryIf: (@Sendable (any Error) -> Bool)?,
         timeout: Duration?, ephemeral: Bool, effect: @escaping @Sendable () async throws -> RecordedValue,
         commit: (@Sendable (OperationResult, Timestamp) throws -> TurnEffects)?,
-        rollback: (@Sendable (OperationResult?) async throws -> Void)? = nil, rollsBackFailure: Bool = false,
-        limit: StepLimit? = nil, formerName: String? = nil, job: RemoteJob? = nil, input: StepInput? = nil
+        rollback: StepRollback.Effect? = nil, rollbackCommit: StepRollback.Commit? = nil,
+        rollsBackFailure: Bool = false, limit: StepLimit? = nil, formerName: String? = nil,
+        job: RemoteJob? = nil, input: StepInput? = nil, remoteInput: (@Sendable () throws -> [UInt8])? = nil
     ) {
         self.input = input
         self.job = job
@@ -216,7 +218,13 @@ package final class StepRequest: Sendable {
         self.isEphemeral = ephemeral
         self.effect = effect
         self.commit = commit
-        self.rollback = rollback
+        if rollback == nil, rollbackCommit == nil {
+            self.rollback = nil
+        } else {
+            self.rollback = StepRollback(effect: rollback ?? { _ in }, commit: rollbackCommit) {
+                try remoteInput?() ?? input?.json
+            }
+        }
         self.rollsBackFailure = rollsBackFailure
         isRollback = false
     }
@@ -224,7 +232,7 @@ package final class StepRequest: Sendable {
     /// Creates the compensation for the named step, in a scope that is rolling back.
     package init(
         compensating name: String, in scope: WorkflowCore.Node, limit: StepLimit? = nil,
-        _ body: @escaping @Sendable () async throws -> Void
+        commit: StepRollback.Commit?, _ body: @escaping @Sendable () async throws -> Void
     ) {
         self.limit = limit
         self.name = name
@@ -237,7 +245,7 @@ package final class StepRequest: Sendable {
             try await body()
             return .void
         }
-        commit = nil
+        self.commit = commit
         rollback = nil
         rollsBackFailure = false
         isRollback = true

@@ -1,12 +1,15 @@
 import ApusProtocol
+import Synchronization
 
 /// The type-erased input of a local step. It is a class to keep `StepRequest` small.
 package final class StepInput: Sendable {
     private let encoding: Result<[UInt8], Unretryable>
-    private let canonicalize: @Sendable ([UInt8]) throws -> [UInt8]
+    private let canonicalize: @Sendable (_ stored: [UInt8], _ computed: [UInt8]) throws -> [UInt8]
+    /// The recorded input, if an operator has accepted it in place of the computed one.
+    private let accepted: Mutex<[UInt8]?> = Mutex(nil)
 
     init<Input: Codable & Sendable>(_ input: Input) {
-        canonicalize = { try Self.canonical($0, as: Input.self) }
+        canonicalize = { try Self.canonical($0, addingFieldsOf: $1, as: Input.self) }
         do {
             encoding = .success(try Self.encode(input))
         } catch {
@@ -27,11 +30,21 @@ package final class StepInput: Sendable {
         return json
     }
 
+    package func accept(_ recorded: [UInt8]) { accepted.withLock { $0 = recorded } }
+
+    /// Returns a step's body, which calls `effect` with the input and the current attempt.
+    func passing<Input: Codable & Sendable, Value: Sendable>(
+        to effect: @escaping @Sendable (Input, StepAttempt) async throws -> Value
+    ) -> @Sendable () async throws -> Value {
+        { try await effect(self.value(as: Input.self), .requiredCurrent) }
+    }
+
     /// Decodes the input for an attempt, which therefore cannot depend on a property that is not recorded.
-    func value<Input: Decodable>(as type: Input.Type) throws -> Input {
+    private func value<Input: Decodable>(as type: Input.Type) throws -> Input {
         let json: [UInt8] = try encoding.get()
         do {
-            return try PayloadCoding.decode(type, from: json)
+            let recorded: [UInt8] = accepted.withLock { $0 } ?? json
+            return try RecordedInput.decode(type, from: recorded, addingFieldsOf: json)
         } catch {
             throw Unretryable("the input cannot be decoded as \(type): \(PayloadCoding.explain(error))")
         }
@@ -41,12 +54,15 @@ package final class StepInput: Sendable {
     package func matches(_ recorded: [UInt8]) throws -> Bool {
         guard let json else { return false }
         if json == recorded { return true }
-        return try canonicalize(recorded) == canonicalize(json)
+        return try canonicalize(recorded, json) == canonicalize(json, json)
     }
 
     /// Encodes a stored value again with the current type, and sorts its sets and dictionaries.
-    private static func canonical<Input: Codable>(_ stored: [UInt8], as type: Input.Type) throws -> [UInt8] {
-        let json: [UInt8] = try PayloadCoding.encode(PayloadCoding.decodeWithPaths(type, from: stored))
+    private static func canonical<Input: Codable>(
+        _ stored: [UInt8], addingFieldsOf computed: [UInt8], as type: Input.Type
+    ) throws -> [UInt8] {
+        let value: Input = try RecordedInput.decode(type, from: stored, addingFieldsOf: computed)
+        let json: [UInt8] = try PayloadCoding.encode(value)
         guard json.contains(UInt8(ascii: "[")) else { return json }
         let tree: ValueTree? = try? ValueTree(encoded: json, by: type)
         return tree?.content ?? json

@@ -13,8 +13,7 @@ extension Workflow {
     ) async throws -> Value {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
-            ephemeral: ephemeral,
-            { try await effect(.requiredCurrent) }, rollback: rollback)
+            ephemeral: ephemeral, { try await effect(.requiredCurrent) }, rollback: rollback)
     }
 
     /// Performs a step whose effect receives the current ``StepAttempt``, including its idempotency key.
@@ -27,8 +26,8 @@ extension Workflow {
     ) async throws -> VoidOrNotCodable {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
-            ephemeral: ephemeral,
-            rollbackOnFailure: rollbackOnFailure, { try await effect(.requiredCurrent) }, rollback: rollback)
+            ephemeral: ephemeral, rollbackOnFailure: rollbackOnFailure,
+            { try await effect(.requiredCurrent) }, rollback: rollback)
     }
 
     /// Performs a step whose effect receives the current ``StepAttempt``, including its idempotency key.
@@ -38,26 +37,28 @@ extension Workflow {
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
-        rollback: (@Sendable (Value) async throws -> Void)? = nil
+        rollback: (@Sendable (Value) async throws -> Void)? = nil,
+        rollbackCommit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil
     ) async throws -> Value {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
-            { try await effect(.requiredCurrent) }, commit: commit, rollback: rollback)
+            { try await effect(.requiredCurrent) }, commit: commit, rollback: rollback,
+            rollbackCommit: rollbackCommit)
     }
 
     /// Performs a step whose effect receives the current ``StepAttempt``, including its idempotency key.
     public mutating func step(
         _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
-        rollbackOnFailure: Bool = false,
-        _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
+        rollbackOnFailure: Bool = false, _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
         commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
-        rollback: (@Sendable () async throws -> Void)? = nil
+        rollback: (@Sendable () async throws -> Void)? = nil,
+        rollbackCommit: (@Sendable (inout Turn<Definition>) throws -> Void)? = nil
     ) async throws -> VoidOrNotCodable {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
-            rollbackOnFailure: rollbackOnFailure,
-            { try await effect(.requiredCurrent) }, commit: commit, rollback: rollback)
+            rollbackOnFailure: rollbackOnFailure, { try await effect(.requiredCurrent) }, commit: commit,
+            rollback: rollback, rollbackCommit: rollbackCommit)
     }
 }
 

@@ -33,20 +33,7 @@ extension Workflow {
         _ body: (inout Workflow<Definition>) async throws -> Value
     ) async throws -> Result<Value, AttemptFailure> {
         var workflow = try await enterScope(name)
-        let inner = workflow.scope
-        let failure: AttemptFailure
-        do {
-            let value = try await body(&workflow)
-            try await driver.endScope(inner, nil, rollsBack: false)
-            return .success(value)
-        } catch let error as StepFailure { failure = .step(error) } catch let error as BranchesFailed {
-            failure = .branches(error)
-        } catch {
-            try await driver.endScope(inner, error, rollsBack: false)
-            throw error
-        }
-        try await driver.endScope(inner, failure, rollsBack: rollback)
-        return .failure(failure)
+        return try await AttemptScope(rollsBack: rollback).run(body, in: &workflow)
     }
 
     func enterScope(_ name: String) async throws -> Workflow {

@@ -26,8 +26,7 @@ extension Workflow {
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
                 ephemeral: ephemeral, effect: EffectErasure.effect(effect), commit: nil,
                 rollback: erasure.failureCompensation(rollback, of: name),
-                rollsBackFailure: rollbackOnFailure,
-                limit: limit, formerName: formerly))
+                rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
@@ -42,8 +41,8 @@ extension Workflow {
     ) async throws -> Value {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
-            ephemeral: ephemeral,
-            rollbackOnFailure: rollbackOnFailure, { try await effect(.requiredCurrent) }, rollback: rollback)
+            ephemeral: ephemeral, rollbackOnFailure: rollbackOnFailure,
+            { try await effect(.requiredCurrent) }, rollback: rollback)
     }
 
     /// Performs a step with a `commit` turn. `rollback` receives nil if the step produced no result.
@@ -51,19 +50,18 @@ extension Workflow {
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
-        rollbackOnFailure: Bool,
-        _ effect: @escaping @Sendable () async throws -> Value,
+        rollbackOnFailure: Bool, _ effect: @escaping @Sendable () async throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
-        rollback: @escaping @Sendable (Value?) async throws -> Void
+        rollback: @escaping @Sendable (Value?) async throws -> Void,
+        rollbackCommit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil
     ) async throws -> Value {
         let result = try await driver.step(
             StepRequest(
-                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
-                ephemeral: false, effect: EffectErasure.effect(effect),
-                commit: erasure.commit(commit, of: name),
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
+                effect: EffectErasure.effect(effect), commit: erasure.commit(commit, of: name),
                 rollback: erasure.failureCompensation(rollback, of: name),
-                rollsBackFailure: rollbackOnFailure,
-                limit: limit, formerName: formerly))
+                rollbackCommit: rollbackCommit.map { erasure.commit($0, of: name) },
+                rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
@@ -72,14 +70,14 @@ extension Workflow {
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
-        rollbackOnFailure: Bool,
-        _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
+        rollbackOnFailure: Bool, _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
-        rollback: @escaping @Sendable (Value?) async throws -> Void
+        rollback: @escaping @Sendable (Value?) async throws -> Void,
+        rollbackCommit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil
     ) async throws -> Value {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             rollbackOnFailure: rollbackOnFailure, { try await effect(.requiredCurrent) }, commit: commit,
-            rollback: rollback)
+            rollback: rollback, rollbackCommit: rollbackCommit)
     }
 }

@@ -22,6 +22,7 @@ extension Workflow {
     ///   - effect: The side effect.
     ///   - commit: A turn that commits together with the result, exactly once.
     ///   - rollback: Reverses the effect if the run fails later.
+    ///   - rollbackCommit: A turn that reverses `commit`. It commits once, when `rollback` has succeeded.
     /// - Throws: ``StepFailure`` when no retries remain, or if the input cannot be stored.
     @discardableResult
     public mutating func step<Input: Codable & Sendable, Value: Codable & Sendable>(
@@ -30,18 +31,18 @@ extension Workflow {
         timeout: Duration? = .seconds(30),
         _ effect: @escaping @Sendable (Input, StepAttempt) async throws -> Value,
         commit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil,
-        rollback: (@Sendable (Value) async throws -> Void)? = nil
+        rollback: (@Sendable (Value) async throws -> Void)? = nil,
+        rollbackCommit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil
     ) async throws -> Value {
         let input = StepInput(input)
-        let body: @Sendable () async throws -> Value = {
-            try await effect(input.value(as: Input.self), .requiredCurrent)
-        }
         let result = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
-                effect: EffectErasure.effect(body), commit: commit.map { erasure.commit($0, of: name) },
-                rollback: erasure.compensation(rollback, of: name), limit: limit, formerName: formerly,
-                input: input))
+                effect: EffectErasure.effect(input.passing(to: effect)),
+                commit: commit.map { erasure.commit($0, of: name) },
+                rollback: erasure.compensation(rollback, of: name),
+                rollbackCommit: rollbackCommit.map { erasure.commit($0, of: name) }, limit: limit,
+                formerName: formerly, input: input))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
@@ -50,14 +51,15 @@ extension Workflow {
     public mutating func step<Input: Codable & Sendable, Value: Codable & Sendable>(
         _ name: String, formerly: String? = nil, input: Input, limit: StepLimit? = nil,
         retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
-        timeout: Duration? = .seconds(30),
-        _ effect: @escaping @Sendable (Input) async throws -> Value,
+        timeout: Duration? = .seconds(30), _ effect: @escaping @Sendable (Input) async throws -> Value,
         commit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil,
-        rollback: (@Sendable (Value) async throws -> Void)? = nil
+        rollback: (@Sendable (Value) async throws -> Void)? = nil,
+        rollbackCommit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil
     ) async throws -> Value {
         try await step(
             name, formerly: formerly, input: input, limit: limit, retry: retry, retryIf: retryIf,
-            timeout: timeout, { input, _ in try await effect(input) }, commit: commit, rollback: rollback)
+            timeout: timeout, { input, _ in try await effect(input) }, commit: commit, rollback: rollback,
+            rollbackCommit: rollbackCommit)
     }
 
     /// Performs a step without a result. Its effect receives the recorded input and the ``StepAttempt``.
@@ -67,19 +69,17 @@ extension Workflow {
         timeout: Duration? = .seconds(30), rollbackOnFailure: Bool = false,
         _ effect: @escaping @Sendable (Input, StepAttempt) async throws -> Void,
         commit: (@Sendable (inout Turn<Definition>) throws -> Void)? = nil,
-        rollback: (@Sendable () async throws -> Void)? = nil
+        rollback: (@Sendable () async throws -> Void)? = nil,
+        rollbackCommit: (@Sendable (inout Turn<Definition>) throws -> Void)? = nil
     ) async throws -> VoidOrNotCodable {
         let input = StepInput(input)
-        let body: @Sendable () async throws -> Void = {
-            try await effect(input.value(as: Input.self), .requiredCurrent)
-        }
         _ = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
-                effect: EffectErasure.effect(body), commit: commit.map { erasure.commit($0) },
-                rollback: EffectErasure.compensation(rollback), rollsBackFailure: rollbackOnFailure,
-                limit: limit,
-                formerName: formerly, input: input))
+                effect: EffectErasure.effect(input.passing(to: effect)),
+                commit: commit.map { erasure.commit($0) }, rollback: EffectErasure.compensation(rollback),
+                rollbackCommit: rollbackCommit.map { erasure.commit($0) },
+                rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly, input: input))
     }
 
     /// Performs a step without a result. Its effect receives only the recorded input.
@@ -89,12 +89,13 @@ extension Workflow {
         timeout: Duration? = .seconds(30), rollbackOnFailure: Bool = false,
         _ effect: @escaping @Sendable (Input) async throws -> Void,
         commit: (@Sendable (inout Turn<Definition>) throws -> Void)? = nil,
-        rollback: (@Sendable () async throws -> Void)? = nil
+        rollback: (@Sendable () async throws -> Void)? = nil,
+        rollbackCommit: (@Sendable (inout Turn<Definition>) throws -> Void)? = nil
     ) async throws -> VoidOrNotCodable {
         try await step(
             name, formerly: formerly, input: input, limit: limit, retry: retry, retryIf: retryIf,
             timeout: timeout, rollbackOnFailure: rollbackOnFailure, { input, _ in try await effect(input) },
-            commit: commit, rollback: rollback)
+            commit: commit, rollback: rollback, rollbackCommit: rollbackCommit)
     }
 
     /// Performs a step with a recorded input. `rollback` receives nil if the step produced no result.
@@ -105,19 +106,18 @@ extension Workflow {
         timeout: Duration? = .seconds(30), rollbackOnFailure: Bool,
         _ effect: @escaping @Sendable (Input, StepAttempt) async throws -> Value,
         commit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil,
-        rollback: @escaping @Sendable (Value?) async throws -> Void
+        rollback: @escaping @Sendable (Value?) async throws -> Void,
+        rollbackCommit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil
     ) async throws -> Value {
         let input = StepInput(input)
-        let body: @Sendable () async throws -> Value = {
-            try await effect(input.value(as: Input.self), .requiredCurrent)
-        }
         let result = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
-                effect: EffectErasure.effect(body), commit: commit.map { erasure.commit($0, of: name) },
+                effect: EffectErasure.effect(input.passing(to: effect)),
+                commit: commit.map { erasure.commit($0, of: name) },
                 rollback: erasure.failureCompensation(rollback, of: name),
-                rollsBackFailure: rollbackOnFailure,
-                limit: limit, formerName: formerly, input: input))
+                rollbackCommit: rollbackCommit.map { erasure.commit($0, of: name) },
+                rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly, input: input))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
@@ -129,11 +129,12 @@ extension Workflow {
         timeout: Duration? = .seconds(30), rollbackOnFailure: Bool,
         _ effect: @escaping @Sendable (Input) async throws -> Value,
         commit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil,
-        rollback: @escaping @Sendable (Value?) async throws -> Void
+        rollback: @escaping @Sendable (Value?) async throws -> Void,
+        rollbackCommit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil
     ) async throws -> Value {
         try await step(
             name, formerly: formerly, input: input, limit: limit, retry: retry, retryIf: retryIf,
             timeout: timeout, rollbackOnFailure: rollbackOnFailure, { input, _ in try await effect(input) },
-            commit: commit, rollback: rollback)
+            commit: commit, rollback: rollback, rollbackCommit: rollbackCommit)
     }
 }

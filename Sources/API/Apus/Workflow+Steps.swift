@@ -50,8 +50,7 @@ extension Workflow {
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
                 ephemeral: ephemeral, effect: EffectErasure.effect(effect), commit: nil,
                 rollback: EffectErasure.compensation(rollback), rollsBackFailure: rollbackOnFailure,
-                limit: limit,
-                formerName: formerly))
+                limit: limit, formerName: formerly))
     }
 
     /// Performs a side effect, then commits its result together with a turn that runs exactly once.
@@ -61,13 +60,16 @@ extension Workflow {
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         _ effect: @escaping @Sendable () async throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
-        rollback: (@Sendable (Value) async throws -> Void)? = nil
+        rollback: (@Sendable (Value) async throws -> Void)? = nil,
+        rollbackCommit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil
     ) async throws -> Value {
         let result = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
                 effect: EffectErasure.effect(effect), commit: erasure.commit(commit, of: name),
-                rollback: erasure.compensation(rollback, of: name), limit: limit, formerName: formerly))
+                rollback: erasure.compensation(rollback, of: name),
+                rollbackCommit: rollbackCommit.map { erasure.commit($0, of: name) }, limit: limit,
+                formerName: formerly))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
@@ -75,16 +77,17 @@ extension Workflow {
     public mutating func step(
         _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
-        rollbackOnFailure: Bool = false,
-        _ effect: @escaping @Sendable () async throws -> Void,
+        rollbackOnFailure: Bool = false, _ effect: @escaping @Sendable () async throws -> Void,
         commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
-        rollback: (@Sendable () async throws -> Void)? = nil
+        rollback: (@Sendable () async throws -> Void)? = nil,
+        rollbackCommit: (@Sendable (inout Turn<Definition>) throws -> Void)? = nil
     ) async throws -> VoidOrNotCodable {
         _ = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
                 effect: EffectErasure.effect(effect), commit: erasure.commit(commit),
                 rollback: EffectErasure.compensation(rollback),
+                rollbackCommit: rollbackCommit.map { erasure.commit($0) },
                 rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly))
     }
 

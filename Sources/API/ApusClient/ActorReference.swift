@@ -186,9 +186,11 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     /// ```
     @discardableResult
     public func steer(
-        _ command: Steering.Command, by person: String = ""
+        _ command: Steering.Command, options: Steering.Options = [], reason: String = "",
+        by person: String = ""
     ) async throws -> SteeringOutcome {
-        try await withUnwrappedErrors { try await connection.steer(address, Steering(command, by: person)) }
+        let steering = Steering(command, options: options, reason: reason, by: person)
+        return try await withUnwrappedErrors { try await connection.steer(address, steering) }
     }
 
     /// Destroys the actor and deletes its data.

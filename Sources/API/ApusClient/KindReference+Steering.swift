@@ -46,18 +46,21 @@ extension KindReference {
     /// ```
     /// - Parameters:
     ///   - command: The command.
+    ///   - options: The options of the command.
     ///   - filter: The conditions. Without statuses, it selects those to which the command applies.
     ///   - person: The author to record.
     ///   - progress: Called with the outcome for each actor.
     @discardableResult
     public func steer(
-        _ command: Steering.Command, where filter: ActorFilter, by person: String = "",
+        _ command: Steering.Command, options: Steering.Options = [], where filter: ActorFilter,
+        by person: String = "",
         progress: (ActorKey, Result<SteeringOutcome, ActorError>) -> Void = { _, _ in }
     ) async throws -> SteeringReport {
         try filter.validateForCommand()
-        let steering = Steering(command, by: person)
+        let steering = Steering(command, options: options, by: person)
         let statuses =
-            filter.statuses.isEmpty ? steering.usualStatuses : try filter.statuses.map(ActorFilter.status)
+            filter.statuses.isEmpty
+            ? steering.usualStatuses(with: filter) : try filter.statuses.map(ActorFilter.status)
         var search = ActorSearch(try restrictedToKind(filter, fields: ["run"]))
         search.filter.statuses = Set(statuses)
         var report = SteeringReport()

@@ -21,6 +21,7 @@ extension HostSettings {
         settings.observerThrottleInterval = .zero
         settings.replayAudit = ReplayAuditSink.report
         settings.isFirstProgram = true
+        settings.workflowWarningLevel = .error
         // Paging saves no memory with an in-memory store.
         settings.residentWaitersMax = .max
         return settings

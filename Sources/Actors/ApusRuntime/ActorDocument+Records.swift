@@ -107,6 +107,7 @@ extension RunDocument {
                 "failure": $0.failure?.document(),
             ])
         }
+        owedRollbacks = run.owedRollbackCount > 0 ? run.owedRollbackCount : nil
         strikes = run.strikes.nonEmpty?.map { strike in
             StrikeDocument { ($0.at, $0.reason) = (strike.time.instant, strike.reason) }
         }
@@ -172,7 +173,7 @@ extension EntryDocument {
             )
         case .completion(let number): message = number
         case .send(let sent): to = sent.target
-        case .checkpoint, .iteration, .items, .attempt(nil): break
+        case .checkpoint, .iteration, .items, .processed, .attempt(nil): break
         case .version(let version): value = .encoded(Array(String(version).utf8))
         case .join(let ended), .race(let ended):
             branches = ended.map(\.document)
@@ -192,7 +193,16 @@ extension EntryDocument {
                 }
             }
         }
+        if to != nil { input = entry.operation.recordedInput.map(JSONValue.encoded) }
+        markIfCancelled(entry, cancelled: cancelled, runStatus: runStatus)
+    }
+
+    private mutating func markIfCancelled(
+        _ entry: HistoryEntry, cancelled: Set<[PathComponent]>, runStatus: StoredRunStatus
+    ) {
         guard ["running", "retrying", "sleeping", "waiting"].contains(status) else { return }
+        // A rollback continues in a cancelled branch.
+        if entry.operation.kind == .rollback, !runStatus.hasEnded { return }
         let isCancelled: Bool = runStatus == .cancelled || BranchCancellation.isInside(entry, of: cancelled)
         guard isCancelled || runStatus.hasEnded else { return }
         // A loop that was not cancelled and has no result has thrown an error.
@@ -256,7 +266,7 @@ extension HistoryPath {
 }
 
 extension FailureRecord {
-    fileprivate func document(path: String? = nil, of attempt: AttemptRecord? = nil) -> FailureDocument {
+    func document(path: String? = nil, of attempt: AttemptRecord? = nil) -> FailureDocument {
         FailureDocument {
             ($0.path, $0.type, $0.message) = (path, type, message)
             ($0.startedAt, $0.endedAt) = (attempt?.startedAt.instant, attempt?.endedAt.instant)

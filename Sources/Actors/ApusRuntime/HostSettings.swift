@@ -3,6 +3,7 @@ import ApusBase
 import ApusProtocol
 import ApusStorage
 import ApusTracing
+import Logging
 
 /// The limits and options of an `ActorHost`.
 package struct HostSettings: Sendable {
@@ -92,6 +93,8 @@ package struct HostSettings: Sendable {
     /// If set, each run is replayed before every new operation to detect nondeterminism. The closure receives
     /// a description of each difference found.
     package var replayAudit: (@Sendable (_ finding: String) -> Void)?
+    /// The level of a warning about a probable mistake in a workflow. Tests raise it to `.error`.
+    package var workflowWarningLevel: Logger.Level = .warning
     /// Whether all stored data was written by the current code rather than an earlier deployment. Only tests
     /// set this.
     package var isFirstProgram: Bool = false

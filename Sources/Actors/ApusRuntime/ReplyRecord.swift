@@ -70,3 +70,11 @@ package enum ReplyRecord {
         return reply
     }
 }
+
+extension ReplyRecord {
+    /// An undecodable reply is not known to be a failure, so its call counts as having had an effect.
+    static func isFailure(_ reply: [UInt8]) -> Bool {
+        guard case .failure? = try? decode(reply) else { return false }
+        return true
+    }
+}

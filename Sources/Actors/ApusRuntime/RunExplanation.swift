@@ -6,7 +6,10 @@ enum RunExplanation {
     /// Returns the explanation. `next` is the run's next wake time, in microseconds since 1970.
     static func text(_ run: RunRecord, _ parking: Parking?, next: UInt64?) -> String {
         let status = statusText(run, parking, next: next)
-        return parking == nil && !run.status.hasEnded ? status + details(run.diagnosis) : status
+        let text = parking == nil && !run.status.hasEnded ? status + details(run.diagnosis) : status
+        guard run.owedRollbackCount > 0 else { return text }
+        let count: String = run.owedRollbackCount == 1 ? "1 rollback" : "\(run.owedRollbackCount) rollbacks"
+        return text + (text.hasSuffix(".") ? "" : ".") + " The actor owes \(count); see `apus runs owed`."
     }
 
     /// Returns sentences that describe the last error of a retrying step, the current waits and the failed
@@ -59,9 +62,11 @@ enum RunExplanation {
             guard case .message? = run.activity else { return text + "." }
             return text + ". Send a message to continue the run."
         case .rollingBack:
+            if case .resume? = run.pendingCommand?.action {
+                return "The run has been retrying its owed rollbacks since \(since)."
+            }
             if let command = run.pendingCommand, run.failure?.isPostponedCommand == true {
-                return "The run has been compensating interrupted steps since \(since). "
-                    + "The \(command.name) follows."
+                return "The run has been rolling back since \(since). The \(command.name) follows."
             }
             let cause = run.failure?.isCancellation == true ? "was cancelled" : "failed"
             let sequel: String = run.pendingCommand.map { " The \($0.name) follows." } ?? ""
@@ -78,7 +83,7 @@ enum RunExplanation {
         case .failed:
             return """
                 The run failed at \(since). Use `recover` to retry it (unless its rollback succeeded), \
-                `rewind` to return to an earlier step, or `restart` to start over.
+                `rewind` to return to an earlier step, or `restart --rollback` to start over.
                 """
         case .destroyed: return "The actor was destroyed."
         }

@@ -14,7 +14,7 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         /// instead.
         case attemptRemoved(successor: String)
         /// The code computes another input for a step than the recorded one.
-        case input
+        case input(recorded: String, computed: String)
         /// The current type of a step's input cannot decode the recorded input.
         case undecodableInput(String)
         /// The code used one name twice in a scope.
@@ -55,7 +55,11 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
     /// Describes the mismatch and its remedy.
     /// - Parameter isCodeUnchanged: whether the running code is known to have recorded the history.
     package func message(isCodeUnchanged: Bool) -> String {
-        switch reason {
+        var mismatch: String = mismatch
+        if case .input(let recorded, let computed) = reason {
+            mismatch += " (recorded: \(recorded), now: \(computed))"
+        }
+        return switch reason {
         case .nameReused, .nameReserved, .limit, .attemptRemoved, .undecodableInput: mismatch
         case _ where isCodeUnchanged: "\(mismatch); no deploy has happened, so \(Self.determinismAdvice)"
         default: advice.map { "\(mismatch); after a rollback, deploy the later release; \($0)" } ?? mismatch
@@ -65,9 +69,10 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
     /// The declaration that makes changed code match the history.
     package var advice: String? {
         let removal = #"replace it with `try await workflow.removed("…", was: …)`"#
-        if reason == .input {
+        if case .input = reason {
             return """
-                if you changed the input, guard the change with `workflow.version`; otherwise, \
+                if you changed the input, guard the change with `workflow.version`, or keep the recorded \
+                inputs with `apus runs recover --accept-inputs`; otherwise, \
                 \(Self.determinismAdvice)
                 """
         }

@@ -8,8 +8,9 @@ package struct HistoryEntry: Hashable, Sendable {
     /// interrupted attempts; 5, branches and compensation; 6, results of failed steps; 7, code versions; 8,
     /// error values; 9, input digests; 10, message senders; 11, message origins; 12, fan-out items; 13,
     /// checkpoints of remote steps; 14, condition waits, job origins, tracebacks and error descriptions;
-    /// 15, step inputs, and the error values of commit turns.
-    package static let version: UInt8 = 15
+    /// 15, step inputs, and the error values of commit turns; 16, the arguments of calls, and processed
+    /// messages.
+    package static let version: UInt8 = 16
     /// How many failed attempts a step's entry keeps.
     package static let failuresMax = 20
 
@@ -32,6 +33,15 @@ package struct HistoryEntry: Hashable, Sendable {
         self.recordedAt = recordedAt
         self.operation = operation
     }
+
+    /// Whether this is a call of a rollback's turn. It has a number, whereas a workflow's call has a name.
+    var isRollbackCall: Bool {
+        guard case .call = operation, case .iteration? = path.components.last else { return false }
+        return true
+    }
+
+    var isAttachment: Bool { operation.kind.isAttachment || isRollbackCall }
+    var isVisitedByCode: Bool { operation.kind.isVisitedByCode && !isRollbackCall }
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 96)

@@ -34,6 +34,8 @@ package enum HistoryOperation: Hashable, Sendable {
     indirect case items(FanOutItems)
     /// A wait for a condition on the actor's state.
     case wait(deadline: UInt64?, ConditionState)
+    /// Marks the messages of a `next` operation whose branch has succeeded while its join continues.
+    case processed
 
     package var kind: OperationKind {
         switch self {
@@ -54,6 +56,7 @@ package enum HistoryOperation: Hashable, Sendable {
         case .version: .version
         case .items: .items
         case .wait: .wait
+        case .processed: .processed
         }
     }
 
@@ -110,6 +113,7 @@ package enum HistoryOperation: Hashable, Sendable {
         case .step(.failed(let failure, _), _, _, _), .rollback(.failed(let failure, _), _, _, _),
             .turn(.failed(let failure)):
             failure.value == nil ? kind.firstVersion : 8
+        case .call(let sent, _, _), .send(let sent): sent.request == nil ? kind.firstVersion : 16
         default: kind.firstVersion
         }
     }
@@ -144,7 +148,7 @@ package enum HistoryOperation: Hashable, Sendable {
         case .completion(let message):
             writer.varint(message)
         case .call(let sent, let deadline, let state):
-            sent.write(to: &writer)
+            sent.write(to: &writer, version)
             writer.optional(deadline) { $0.varint($1) }
             switch state {
             case .waiting: writer.byte(0)
@@ -154,11 +158,11 @@ package enum HistoryOperation: Hashable, Sendable {
             case .timedOut: writer.byte(2)
             }
         case .send(let sent):
-            sent.write(to: &writer)
+            sent.write(to: &writer, version)
         case .join(let branches), .race(let branches):
             writer.varint(branches.count)
             for branch in branches { branch.write(to: &writer) }
-        case .checkpoint: break
+        case .checkpoint, .processed: break
         case .attempt(let failure): writer.optional(failure) { $1.write(to: &$0) }
         case .iteration(let startedAt, let state):
             writer.varint(startedAt)
@@ -202,7 +206,7 @@ package enum HistoryOperation: Hashable, Sendable {
             return .loop(iteration: iteration, state: state, result: result)
         case .completion: return .completion(message: try reader.varint())
         case .call:
-            let sent = try SentMessage.read(&reader)
+            let sent = try SentMessage.read(&reader, version)
             let deadline = try reader.optional { reader throws(WireError) in try reader.varint() }
             switch try reader.byte() {
             case 0: return .call(sent, deadline: deadline, .waiting)
@@ -210,10 +214,11 @@ package enum HistoryOperation: Hashable, Sendable {
             case 2: return .call(sent, deadline: deadline, .timedOut)
             case let tag: throw .unknown(what: "call state", value: UInt64(tag))
             }
-        case .send: return .send(try SentMessage.read(&reader))
+        case .send: return .send(try SentMessage.read(&reader, version))
         case .join: return .join(try BranchRecord.readAll(&reader))
         case .race: return .race(try BranchRecord.readAll(&reader))
         case .checkpoint: return .checkpoint
+        case .processed: return .processed
         case .items: return .items(try FanOutItems(from: &reader))
         case .attempt:
             return .attempt(

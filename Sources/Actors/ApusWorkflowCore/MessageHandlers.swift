@@ -5,20 +5,12 @@ package struct MessageHandlers {
     /// The reserved name of the `attempt` scope in which `consume` runs its body.
     package static let scopeName: String = "(handler)"
 
+    /// Returns the name of the turn in which `next(commit:)` applies its message.
+    package static func commitName(of next: String) -> String { "\(next) (commit)" }
+
     private let history: WorkflowCore
 
     package init(in history: WorkflowCore) { self.history = history }
-
-    /// Returns the sequence numbers of the pending compensations of the handlers below `scope`. Such a
-    /// handler has not succeeded, because success discards its compensations.
-    package func pendingRollbacks(under scope: Node) -> Set<UInt64> {
-        let inHandlers = history.rollbacks(under: scope).filter { rollback in
-            sequence(first: rollback, next: history.parent).prefix { $0 != scope }.contains {
-                history.isHandler($0.index)
-            }
-        }
-        return Set(inHandlers.compactMap(history.sequence(of:)))
-    }
 
     package func hasFailedRollback(under scope: Node) -> Bool {
         contains(under: scope.index) { entry in
@@ -30,19 +22,9 @@ package struct MessageHandlers {
     /// Returns the handler of the messages that `next` has taken, or nil if `consume` did not take them.
     package func answeredHandler(of next: Node) -> Node? { history.parent(of: next).flatMap(handler(in:)) }
 
-    /// Whether an iteration has a handler that must be compensated before its messages are requeued.
-    package func needsCompensation(_ iteration: Node) -> Bool {
-        handler(in: iteration) != nil && history.lastRollback(under: iteration) != nil
-    }
-
-    /// Whether another delivery would repeat an effect, because a compensation is pending or has failed.
-    package func hasUnreversedWork(_ iteration: Node) -> Bool {
-        needsCompensation(iteration) || (handler(in: iteration) != nil && hasFailedRollback(under: iteration))
-    }
-
     /// Returns the iterations below `scope` whose handlers have neither succeeded nor released their
     /// messages.
-    package func unsettledIterations(under scope: Node) -> [Node] {
+    func unsettledIterations(under scope: Node) -> [Node] {
         var found: [Node] = []
         var unvisited: [Int32] = [scope.index]
         while let index = unvisited.popLast() {
@@ -61,7 +43,7 @@ package struct MessageHandlers {
         }
     }
 
-    private func handler(in iteration: Node) -> Node? { history.node(named: Self.scopeName, in: iteration) }
+    func handler(in iteration: Node) -> Node? { history.node(named: Self.scopeName, in: iteration) }
 
     /// Whether the scope of a `next` operation has completed a later operation that can change something.
     /// The handler of `consume` is exempt, because it is compensated when its message is requeued.
@@ -87,8 +69,11 @@ package struct MessageHandlers {
 extension WorkflowCore {
     func isHandler(_ index: Int32) -> Bool { items[Int(index)].component == .name(MessageHandlers.scopeName) }
 
-    func isInHandler(_ index: Int32) -> Bool {
-        index > 0 && (isHandler(index) || isInHandler(items[Int(index)].parent))
+    static let processedComponent: PathComponent = .name("(processed)")
+
+    /// Returns the entry which shows that the branch of a `next` operation has succeeded.
+    func processedMark(of next: Node) -> Node? {
+        items[Int(next.index)].children[Self.processedComponent].map(node)
     }
 
     /// Whether a scope belongs to a handler whose failure is recorded.

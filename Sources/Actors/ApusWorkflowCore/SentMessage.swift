@@ -2,10 +2,23 @@ import ApusBase
 
 /// A message that a run has sent. The target's partition and a sequence number identify it.
 package struct SentMessage: Hashable, Sendable {
+    /// The name of an action or a queue, and the JSON that it receives.
+    package struct Request: Hashable, Sendable {
+        package let name: String
+        package let argument: [UInt8]
+
+        package init(name: String, argument: [UInt8]) {
+            self.name = name
+            self.argument = argument
+        }
+    }
+
     /// The target actor, for display.
     package var target: String
     package var partition: UInt32
     package var number: UInt64
+    /// Recorded only if the operation has a rollback or belongs to one. Requires format version 8.
+    package var request: Request?
 
     package init(target: String, partition: UInt32, number: UInt64) {
         self.target = target
@@ -13,16 +26,26 @@ package struct SentMessage: Hashable, Sendable {
         self.number = number
     }
 
-    func write(to writer: inout ByteWriter) {
+    func write(to writer: inout ByteWriter, _ version: UInt8) {
         writer.string(target)
         writer.fixed(partition)
         writer.varint(number)
+        guard version > 15 else { return }
+        writer.optional(request) { writer, request in
+            writer.string(request.name)
+            writer.blob(request.argument)
+        }
     }
 
-    static func read(_ reader: inout ByteReader) throws(WireError) -> SentMessage {
+    static func read(_ reader: inout ByteReader, _ version: UInt8) throws(WireError) -> SentMessage {
         let target = try reader.string()
         let partition = try reader.fixed(UInt32.self)
-        return SentMessage(target: target, partition: partition, number: try reader.varint())
+        var message = SentMessage(target: target, partition: partition, number: try reader.varint())
+        guard version > 15 else { return message }
+        message.request = try reader.optional { reader throws(WireError) in
+            Request(name: try reader.string(), argument: try reader.blob())
+        }
+        return message
     }
 }
 

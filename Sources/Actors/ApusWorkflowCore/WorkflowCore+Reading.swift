@@ -30,13 +30,23 @@ extension WorkflowCore {
         return found
     }
 
-    /// The retained entries inside of a scope, in the order of their sequence numbers.
-    package func entries(under scope: HistoryPath) -> [HistoryEntry] {
+    package func node(at path: HistoryPath) -> Node? {
         var index: Int32 = 0
-        for component in scope.components {
-            guard let child = items[Int(index)].children[component] else { return [] }
+        for component in path.components {
+            guard let child = items[Int(index)].children[component] else { return nil }
             index = child
         }
+        return node(index)
+    }
+
+    /// Returns the nodes that contain a node, from its parent to the root.
+    func ancestors(of node: Node) -> [Node] {
+        Array(Swift.sequence(first: node, next: parent).dropFirst())
+    }
+
+    /// The retained entries inside of a scope, in the order of their sequence numbers.
+    package func entries(under scope: HistoryPath) -> [HistoryEntry] {
+        guard let index = node(at: scope)?.index else { return [] }
         var found: [HistoryEntry] = []
         var open = Array(items[Int(index)].children.values)
         while let next = open.popLast() {

@@ -12,8 +12,6 @@ package struct RunRecovery: Hashable, Sendable {
     package var reopenedPaths: [HistoryPath] = []
     /// The steps among `reopenedPaths` that keep their results, and repeat only their commit turns.
     package var reopenedCommits: Set<HistoryPath> = []
-    /// Whether the recovery only retries failed compensations, instead of resuming the run.
-    package var isRollback = false
 
     /// Returns the paths of the operations that are deleted entirely. It excludes scopes that still contain
     /// an entry, because those are only reopened.
@@ -50,8 +48,8 @@ package enum RecoveryRejection: Error, Hashable, Sendable, CustomStringConvertib
         switch self {
         case .undone(let steps):
             """
-            the run was rolled back (\(Self.list(steps))) and cannot be recovered; use `restart` to run \
-            it from the start
+            the run was rolled back (\(Self.list(steps))) and cannot be recovered; use \
+            `restart --rollback` to run it from the start
             """
         case .effectSucceeded(let step):
             """
@@ -88,36 +86,10 @@ extension WorkflowCore {
     ) throws(RecoveryRejection) -> RunRecovery {
         var search = RecoverySearch(time: time, receiveCounts: receiveCounts)
         try reopen(lastIn: 0, &search, isFailure)
-        if let rollback = try retryRollbacks(search) { return rollback }
+        let undone = compensatedSteps(besides: search.recovery.deletedSequences)
+        guard undone.isEmpty else { throw .undone(undone) }
         for scope in search.resumedBranches { try reclaimMessages(in: scope, &search, isQueued) }
         return search.recovery
-    }
-
-    /// Returns the changes that retry the failed compensations of a cancelled run, or nil if it has none.
-    package func rollbackRecovery(at time: UInt64) -> RunRecovery? {
-        // The only rejection reports that all compensations have succeeded.
-        try? retryRollbacks(RecoverySearch(time: time, receiveCounts: [:]))
-    }
-
-    /// Returns a recovery that retries the failed compensations which block a postponed restart, or nil if
-    /// there are none. The new run would repeat their operations (W154).
-    package func rollbackRecovery(before command: PendingCommand, at time: UInt64) -> RunRecovery? {
-        guard case .restart = command.action else { return nil }
-        var recovery = RunRecovery()
-        recovery.isRollback = true
-        for (index, item) in items.enumerated() {
-            guard let entry = item.entry, command.rollbacks.contains(entry.sequence),
-                case .rollback(.failed, _, let log, _) = entry.operation
-            else { continue }
-            // A handler's message becomes a dead letter instead.
-            if isInHandler(Int32(index)) { continue }
-            // An unfinished or failed step may have had no effect to reverse.
-            if belongsToUnfinishedStep(Int32(index)) { continue }
-            if case .step(.failed, _, _, _)? = items[Int(item.parent)].entry?.operation { continue }
-            recovery.retry(entry, at: time, log)
-            recovery.reopenedPaths.append(HistoryPath(entry.path.components.dropLast()))
-        }
-        return recovery.reopenedPaths.isEmpty ? nil : recovery
     }
 
     /// Returns the latest step, turn or call that failed, whether or not the code caught the failure.
@@ -227,29 +199,12 @@ extension WorkflowCore {
 
     // MARK: Compensations
 
-    /// Returns a recovery that retries the run's failed compensations, or nil if the run was not rolled back.
-    /// Throws `.undone` if the rollback succeeded, because the run can then no longer resume.
-    private func retryRollbacks(_ search: RecoverySearch) throws(RecoveryRejection) -> RunRecovery? {
-        var again = RunRecovery()
-        again.isRollback = true
-        var undone: [HistoryPath] = []
-        for (index, item) in items.enumerated() {
-            guard let entry = item.entry,
-                case .rollback(let state, _, let log, _) = entry.operation,
-                !isCaught(Int32(index), besides: search.recovery.deletedSequences)
-            else { continue }
-            let step = HistoryPath(entry.path.components.dropLast())
-            switch state {
-            case .completed, .uncommitted: undone.append(step)
-            case .failed:
-                again.retry(entry, at: search.time, log)
-                again.reopenedPaths.append(step)
-            case .started, .retrying, .leased: break
-            }
-        }
-        if !again.reopenedPaths.isEmpty { return again }
-        guard undone.isEmpty else { throw .undone(undone) }
-        return nil
+    /// Returns the operations that were compensated for an uncaught failure, so that the run cannot resume.
+    /// Even a failed compensation may have had its effect.
+    private func compensatedSteps(besides deleted: Set<UInt64>) -> [HistoryPath] {
+        let rollbacks = Rollbacks(in: self)
+        let ended = rollbacks.all.filter { !rollbacks.isPending($0) && !isCaught($0.index, besides: deleted) }
+        return ended.map { rollbacks.reference(to: $0).operation }
     }
 
     /// Returns whether a compensation ran for only a part of the run: a failed `attempt` scope, or a step

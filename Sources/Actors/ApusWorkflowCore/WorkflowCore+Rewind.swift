@@ -7,10 +7,6 @@ package struct RunRewind: Hashable, Sendable {
     package var recovery = RunRecovery()
     /// Messages to requeue, because the run will receive them again.
     package var messagesToRequeue: [TakenMessage] = []
-    /// The external effects that will be repeated: steps, calls and sent messages.
-    package var repeatedEffects: [HistoryPath] = []
-    /// The turns that will be repeated. Their earlier changes are not reverted.
-    package var repeatedTurns: [HistoryPath] = []
 }
 
 /// The reason why a run cannot be rewound to an operation.
@@ -58,7 +54,7 @@ extension WorkflowCore {
         to name: String, at time: UInt64, isQueued: (UInt64) -> Bool
     ) throws(RewindRejection) -> RunRewind {
         guard let target = operation(named: name) else {
-            let known = entries.filter { !$0.operation.kind.isAttachment }.suffix(5).map(\.path)
+            let known = entries.filter { !$0.isAttachment }.suffix(5).map(\.path)
             throw .notFound(name, known: known)
         }
         var rewind = RunRewind(target: path(of: node(target)))
@@ -70,11 +66,15 @@ extension WorkflowCore {
                 let began = firstSequence(under: child)
                 for sibling in items[Int(scope)].children.values
                 where sibling != child && firstSequence(under: sibling) > began { drop(sibling, &rewind) }
+                for (next, _, _) in takenMessages(in: node(scope)) {
+                    if let mark = processedMark(of: next) { drop(mark.index, &rewind) }
+                }
             }
             if scope > 0 { try reopen(scope, around: child, at: time, &rewind) }
             child = scope
         }
         if let step = compensatedStep(besides: rewind.recovery.deletedSequences) { throw .undone(step) }
+        withdrawDueRollbacks(&rewind)
         collectMessagesToRequeue(&rewind, isQueued)
         return rewind
     }
@@ -84,6 +84,7 @@ extension WorkflowCore {
             let item = items[Int(place)]
             guard item.parent >= 0, case .name(let own) = item.component else { return false }
             guard item.entry != nil || !item.children.isEmpty else { return false }
+            if item.entry?.isAttachment == true { return false }
             return own == name || path(of: node(place)).description == name
         }
         let exact = places.filter { path(of: node($0)).description == name }
@@ -105,8 +106,20 @@ extension WorkflowCore {
     // MARK: Deleting entries
 
     private func drop(_ index: Int32, _ rewind: inout RunRewind) {
-        if let entry = items[Int(index)].entry { rewind.drop(entry) }
+        if let entry = items[Int(index)].entry { rewind.recovery.deletedSequences.insert(entry.sequence) }
         for child in items[Int(index)].children.values { drop(child, &rewind) }
+    }
+
+    /// Resets the remaining compensations that are due but have not begun, because their scope may now
+    /// succeed. A scope that still fails marks them again.
+    private func withdrawDueRollbacks(_ rewind: inout RunRewind) {
+        for var entry in rollbacks(under: .root).compactMap(entry(at:)) {
+            guard case .rollback(.retrying(at: 1..., _), attempts: 0, _, _) = entry.operation,
+                !rewind.recovery.deletedSequences.contains(entry.sequence)
+            else { continue }
+            entry.operation = .unstartedRollback
+            rewind.recovery.changedEntries.append(entry)
+        }
     }
 
     /// Reopens a scope that contains the rewind target.
@@ -177,20 +190,5 @@ extension WorkflowCore {
             }
         }
         rewind.messagesToRequeue = returned.values.sorted { $0.number < $1.number }
-        rewind.repeatedEffects.sort { $0.description < $1.description }
-        rewind.repeatedTurns.sort { $0.description < $1.description }
-    }
-}
-
-extension RunRewind {
-    fileprivate mutating func drop(_ entry: HistoryEntry) {
-        guard recovery.deletedSequences.insert(entry.sequence).inserted else { return }
-        switch entry.operation {
-        case .step(let state, let attempts, _, _):
-            if attempts > 0 || state == .started { repeatedEffects.append(entry.path) }
-        case .call, .send: repeatedEffects.append(entry.path)
-        case .turn(.completed): repeatedTurns.append(entry.path)
-        default: break
-        }
     }
 }

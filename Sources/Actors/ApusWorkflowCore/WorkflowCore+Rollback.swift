@@ -23,9 +23,20 @@ extension WorkflowCore {
         return last.flatMap { dueRollbacks[$0] }.map(node)
     }
 
-    /// Returns the sequence numbers of the pending compensations of unfinished steps.
-    package func rollbacksOfOpenSteps(under scope: Node) -> Set<UInt64> {
-        Set(rollbacks(under: scope).filter { belongsToUnfinishedStep($0.index) }.compactMap(sequence(of:)))
+    /// Changes the state of a compensation without affecting the replay, and returns the entry to store.
+    /// - Parameter note: An error or an operator's decision to add to the compensation's attempts.
+    mutating func setRollback(
+        _ node: Node, to state: StepState, noting note: FailureRecord?, at time: UInt64
+    ) -> HistoryEntry? {
+        guard var entry = entry(at: node),
+            case .rollback(_, let attempts, var log, let startedAt) = entry.operation
+        else { return nil }
+        if let note { log.append(AttemptRecord(startedAt: time, endedAt: time, failure: note.withoutValue)) }
+        entry.operation = .rollback(state, attempts: attempts, log: log, startedAt: startedAt)
+        entry.recordedAt = time
+        items[Int(node.index)].entry = entry
+        indexRollback(entry, node.index)
+        return entry
     }
 
     func belongsToUnfinishedStep(_ rollback: Int32) -> Bool {

@@ -99,7 +99,7 @@ package struct WorkflowCore: Sendable {
                 index = child
             } else {
                 let child = insert(component, under: index, visited: false)
-                if !(depth == components.count - 1 && entry.operation.kind.isAttachment) {
+                if !(depth == components.count - 1 && entry.isAttachment) {
                     items[Int(index)].unvisitedChildCount += 1
                 }
                 index = child
@@ -113,7 +113,7 @@ package struct WorkflowCore: Sendable {
             unreachedVersions[items[Int(index)].parent, default: []].append(index)
         }
         entryCount += 1
-        if entry.operation.kind.isVisitedByCode { unvisitedEntryCount += 1 }
+        if entry.isVisitedByCode { unvisitedEntryCount += 1 }
         nextSequence = max(nextSequence, entry.sequence + 1)
     }
 
@@ -424,7 +424,7 @@ package struct WorkflowCore: Sendable {
                 waitingCalls[Call(partition: sent.partition, number: sent.number)] = nil
             }
             entryCount -= 1
-            if !items[Int(index)].isVisited, entry.operation.kind.isVisitedByCode { unvisitedEntryCount -= 1 }
+            if !items[Int(index)].isVisited, entry.isVisitedByCode { unvisitedEntryCount -= 1 }
         }
         close(branch: index)
         if !reservedNames.isEmpty { reservedNames[index] = nil }
@@ -438,10 +438,9 @@ package struct WorkflowCore: Sendable {
     /// Marks an operation and its descendants as visited. Responses to its pending calls are still recorded,
     /// because a recovery or rewind can resume the code that waits for them.
     mutating func markSubtreeVisited(_ index: Int32) {
-        let operation = items[Int(index)].entry?.operation
         if !items[Int(index)].isVisited {
             items[Int(index)].isVisited = true
-            if operation?.kind.isVisitedByCode ?? false { unvisitedEntryCount -= 1 }
+            if items[Int(index)].entry?.isVisitedByCode == true { unvisitedEntryCount -= 1 }
         }
         skip(index)
     }

@@ -166,7 +166,9 @@ struct HTTPRouter {
         guard steering.condition == CommandCondition() else {
             throw .badRequest("ifRun and ifMatch apply to one actor; use the actor's path")
         }
-        if search.filter.statuses.isEmpty { search.filter.statuses = Set(steering.usualStatuses) }
+        if search.filter.statuses.isEmpty {
+            search.filter.statuses = Set(steering.usualStatuses(with: search.filter))
+        }
         search.filter.fields = ["run"]
         let credentials = exchange.credentials
         let from = connection.clientAddress

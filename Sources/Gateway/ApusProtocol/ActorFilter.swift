@@ -78,7 +78,7 @@ public struct ActorFilter: Hashable, Sendable {
     /// retrying a step, has a failed branch, or is stalled or parked.
     public var isFailing: Bool?
     /// Selects actors that need attention for this reason: `failedAnswer`, `approval`, `deadLetters`,
-    /// `backlog`, `undelivered` or `setAsideValues`.
+    /// `backlog`, `undelivered`, `owedRollback` or `setAsideValues`.
     public var attention: String?
     /// Selects actors that were created at or after this time.
     public var createdAfter: SearchTime?

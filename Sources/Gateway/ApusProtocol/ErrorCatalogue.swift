@@ -53,7 +53,11 @@ extension ActorError.Code {
     /// The run cannot be recovered, rewound or rolled back as requested, for example because it was already
     /// rolled back.
     public static let notRecoverable = Self(
-        "actor.not_recoverable", 409, "Follow the message. `apus runs restart` starts the run over.")
+        "actor.not_recoverable", 409,
+        "Follow the message. `apus runs restart --rollback` starts the run over.")
+    /// The command would repeat an operation whose rollback is owed.
+    public static let rollbackOwed = Self(
+        "actor.rollback_owed", 409, "Run `apus runs recover` or `apus runs resolve`, or pass `--abandon`.")
     /// A step that cannot be retried is in progress.
     public static let notPausable = Self(
         "actor.not_pausable", 409, "Repeat the command after the step finishes.")
@@ -356,7 +360,8 @@ extension ActorError.Code {
     public static let all: [Self] = [
         actorNotFound, kindNotFound, actionNotFound, validationFailed, duplicateKey, actorDestroyed,
         actionTimedOut, codeTrapped, actorQuarantined, actorParked, stateUnreadable, databaseUnreadable,
-        runEnded, runFailed, runCancelled, notRecoverable, notPausable, notRestorable, halfRestored,
+        runEnded, runFailed, runCancelled, notRecoverable, rollbackOwed, notPausable, notRestorable,
+        halfRestored,
         internalError, unreadableReply, queueUnknown, queueFull, messageExpired, messageCancelled,
         messageUnanswered,
         eventUnknown, outboxFull,

@@ -1,3 +1,5 @@
+import ApusBase
+
 /// A management command for an actor or its run, such as pausing, cancelling or recovering it.
 ///
 /// ```swift
@@ -79,6 +81,33 @@ public struct Steering: Hashable, Sendable {
         /// The reserved name of the undelivered messages. Their commands are not cases, because a new case
         /// breaks exhaustive switches in users' code. Match them before `redeliver` and `cancelMessage`.
         private static let undeliveredQueue: String = "apus:undelivered"
+
+        /// Returns the command that records an owed rollback as done by hand. It requires a reason.
+        /// - Parameter id: The rollback's ID, or `nil` for all that are owed or being retried.
+        public static func resolveRollback(_ id: UInt64?) -> Steering.Command {
+            .cancelMessage(id ?? allMessages, queue: owedRollbacks)
+        }
+
+        /// The reserved name of the owed rollbacks; see `undeliveredQueue`.
+        package static let owedRollbacks: String = "apus:rollbacks"
+    }
+
+    /// Modifies a management command. A command rejects an option that it does not support.
+    public struct Options: OptionSet, Hashable, Sendable {
+        /// The bits of the options.
+        public let rawValue: UInt8
+
+        /// Creates options from their bits.
+        public init(rawValue: UInt8) { self.rawValue = rawValue }
+
+        /// Describes the effect of a destructive command without applying it.
+        public static let preview: Options = Options(rawValue: 1)
+        /// Makes `restart` or `rewind` first reverse the work that it repeats, and return its messages.
+        public static let rollback: Options = Options(rawValue: 2)
+        /// Allows `restart`, `rewind` or `redeliver` to repeat work whose rollback is owed.
+        public static let abandon: Options = Options(rawValue: 4)
+        /// Makes `recover` continue a run that a changed step input has stalled, with its recorded inputs.
+        public static let acceptInputs: Options = Options(rawValue: 8)
     }
 
     /// The command to execute.
@@ -89,28 +118,67 @@ public struct Steering: Hashable, Sendable {
     /// Restricts the command to runs with one of these statuses. If empty, any status is allowed.
     public var ifStatus: [String] = []
     package var condition: CommandCondition = CommandCondition()
+    /// The options of the command.
+    public var options: Options = []
+    /// The reason for a command whose case has no such parameter.
+    package var givenReason: String = ""
 
     /// Creates a request for `command`. `by` names the caller who issues it.
     public init(_ command: Command, by: String = "") {
         self.command = command
         self.by = by
     }
+
+    /// Creates a request for `command` with options, and with the reason that `resolveRollback` requires.
+    public init(_ command: Command, options: Options, reason: String = "", by: String = "") {
+        self.init(command, by: by)
+        self.options = options
+        givenReason = reason
+        // Earlier releases support this preview, as a part of the command.
+        if case .rewind(let step, _) = command, options.contains(.preview) {
+            self.command = .rewind(step: step, isPreview: true)
+            self.options.remove(.preview)
+        }
+    }
 }
 
 extension Steering {
     /// Whether repeating the command has no further effect.
     public var isIdempotent: Bool {
-        switch command {
-        case .rewind(_, let isPreview): isPreview
+        if isPreview { return true }
+        return switch command {
         case .redeliver(_, let message, _): message != nil
         default: definition.idempotency == .idempotent
         }
+    }
+
+    package var isPreview: Bool {
+        if case .rewind(_, isPreview: true) = command { return true }
+        return options.contains(.preview)
+    }
+
+    package var supportedOptions: Options {
+        switch command {
+        case .restart, .rewind: [.preview, .rollback, .abandon]
+        case .resendUndelivered: []
+        case .redeliver: [.preview, .abandon]
+        case .cancel, .cancelMessage, .unschedule: .preview
+        case .recover: .acceptInputs
+        case .park, .release, .pause, .resume, .keep, .unkeep, .retryNow, .readImage, .restore: []
+        }
+    }
+
+    /// Like `usualStatuses`, except that a run in any status can owe a rollback that `recover` retries.
+    package func usualStatuses(with filter: ActorFilter) -> [String] {
+        let selectsOwed: Bool = (try? filter.attentionReason()) == .owedRollback
+        return command == .recover && selectsOwed ? [] : usualStatuses
     }
 
     /// The run statuses that a bulk command selects if its filter has no status. An empty list selects all
     /// statuses.
     public var usualStatuses: [String] {
         switch command {
+        case .recover where options.contains(.acceptInputs): ["stalled"]
         case .recover: ["failed", "stalled", "quarantined"]
         case .release: ["parked", "quarantined"]
         case .pause: ActorFilter.going
@@ -118,7 +186,7 @@ extension Steering {
         case .cancel: ActorFilter.going + ["paused", "stalled"]
         case .rewind: ActorFilter.going + ["failed", "stalled", "paused"]
         case .restart: ActorFilter.going + ["failed", "stalled", "paused", "cancelled"]
-        case .retryNow: ["retrying"]
+        case .retryNow: ["retrying", "rollingBack"]
         case .resendUndelivered, .discardUndelivered: []
         case .redeliver: ActorFilter.going + ["paused"]
         case .park, .keep, .unkeep, .unschedule, .cancelMessage, .readImage, .restore: []
@@ -129,7 +197,7 @@ extension Steering {
     /// `filter`. A run can change between being listed and receiving the command.
     package func limited(to filter: ActorFilter, run: String?) -> Steering {
         var (limited, filter) = (self, filter)
-        if filter.statuses.isEmpty { filter.statuses = Set(usualStatuses) }
+        if filter.statuses.isEmpty { filter.statuses = Set(usualStatuses(with: filter)) }
         // Also set `ifStatus`, because nodes of earlier releases ignore `condition`.
         if ifStatus.isEmpty {
             limited.ifStatus = ActorFilter.statuses(equivalentTo: filter.statuses).sorted()
@@ -147,11 +215,11 @@ extension Steering {
     /// The reserved action name, `apus:NAME`, under which clients send the command.
     public var action: String { "apus:" + name }
 
-    /// The reason given for `park` or `pause`, or an empty string.
+    /// The reason given for `park`, `pause` or `resolveRollback`, or an empty string.
     public var reason: String {
         switch command {
         case .park(let reason), .pause(let reason): reason
-        default: ""
+        default: givenReason
         }
     }
 
@@ -159,7 +227,8 @@ extension Steering {
     /// - Parameters:
     ///   - name: The command's name, such as `pause`.
     ///   - document: `null`, or a JSON object with any of `by`, `reason`, `rollback`, `step`, `preview`,
-    ///     `schedule`, `queue`, `message`, `to`, `input` and `ifStatus`.
+    ///     `schedule`, `queue`, `message`, `to`, `input`, `abandon`, `acceptInputs`, `id`, `all` and
+    ///     `ifStatus`.
     /// - Throws: A validation error if an argument is missing or has the wrong type.
     public init?(name: String, document: Payload) throws(ActorError) {
         let definition = Self.definitions.first { $0.name == name }
@@ -173,7 +242,7 @@ extension Steering {
     public var document: Payload {
         .object(
             ["by": by.nonEmpty, "reason": reason.nonEmpty, "ifStatus": ifStatus.nonEmpty] + encoding.members
-                + condition.members)
+                + optionMembers + condition.members)
     }
 }
 

@@ -6,6 +6,8 @@ public struct SteeringOutcome: Codable, Hashable, Sendable {
     public var detail: String
     /// Optional, because the JSON form omits the member unless the command was skipped.
     private let skipped: Bool?
+    /// The totals of a preview.
+    package var plan: PlanTotals?
 
     /// Nodes and clients up to release 0.6 identify a skipped command only by this prefix of `detail`.
     private static let skippedPrefix: String = "skipped: "
@@ -14,6 +16,12 @@ public struct SteeringOutcome: Codable, Hashable, Sendable {
 
     package static func skipped(_ reason: String) -> Self {
         Self(changed: false, detail: skippedPrefix + reason, skipped: true)
+    }
+
+    package static func preview(_ detail: String, _ plan: PlanTotals = PlanTotals()) -> Self {
+        var outcome = Self(changed: false, detail: detail)
+        outcome.plan = plan
+        return outcome
     }
 
     /// Creates an outcome that reports whether the command changed anything.
@@ -43,6 +51,7 @@ public struct SteeringOutcome: Codable, Hashable, Sendable {
             changed: try members.decode(Bool.self, forKey: .changed),
             detail: try members.decode(String.self, forKey: .detail),
             skipped: try members.decodeIfPresent(Bool.self, forKey: .skipped))
+        plan = try members.decodeIfPresent(PlanTotals.self, forKey: .plan)
     }
 
     /// Whether the command was not applied because the actor did not meet its conditions.
@@ -50,4 +59,18 @@ public struct SteeringOutcome: Codable, Hashable, Sendable {
 
     /// The JSON form: `{"changed": …, "detail": …}`, with `"skipped": true` for a skipped command.
     public var document: Payload { Payload(encoding: self) }
+}
+
+/// The numbers of operations and messages in the preview of a command that would take effect.
+package struct PlanTotals: Codable, Hashable, Sendable {
+    package var rolledBack: Int = 0
+    package var unreversed: Int = 0
+    package var repeated: Int = 0
+    package var owed: Int = 0
+    package var redelivered: Int = 0
+    package var deadLetters: Int = 0
+    package var notRedelivered: Int = 0
+    package var deleted: Int = 0
+
+    package init() {}
 }

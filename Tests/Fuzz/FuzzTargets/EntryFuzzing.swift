@@ -23,6 +23,21 @@ extension FuzzTarget {
         return (try? RunRecord.decode(run.encoded())) == run ? nil : "a run changed on its way: \(run)"
     }
 
+    package static let owedRollback: FuzzTarget = FuzzTarget("OwedRollback", corpus: [owed.encoded()]) {
+        bytes in
+        guard let owed = try? OwedRollback.decode(bytes) else { return nil }
+        return (try? OwedRollback.decode(owed.encoded())) == owed ? nil : "an owed rollback changed: \(owed)"
+    }
+
+    private static let owed: OwedRollback = {
+        let reference = RollbackReference(id: 4, operation: HistoryPath([.name("charge")]))
+        var owed = OwedRollback(
+            OwedWork(reference, messages: [7], isPerMessage: true), failure: failure, at: 9)
+        owed.input = [0x31]
+        owed.idempotencyKey = "key"
+        return owed
+    }()
+
     private static let failure = FailureRecord(type: "Refused", message: "no — nein")
     private static let typedFailure = FailureRecord(
         type: "Declined", message: "no", value: ErrorValue(type: "Shop.Declined", json: [0x7B, 0x7D]))
@@ -31,6 +46,8 @@ extension FuzzTarget {
         let attempt = AttemptRecord(startedAt: 1, endedAt: 2, failure: failure)
         let taken = TakenMessage(number: 1 << 40, queue: "jobs", body: Array("{}".utf8), requester: [1, 2])
         let sent = SentMessage(target: "order/a", partition: 255, number: 1 << 40)
+        var compensated = sent
+        compensated.request = SentMessage.Request(name: "debit", argument: [0x31])
         var signed = taken
         signed.sender = [0, 2]
         var job = attempt
@@ -68,7 +85,7 @@ extension FuzzTarget {
             .next(deadline: 7, taken: [taken, taken]), .loop(iteration: 3, state: [1], result: nil),
             .loop(iteration: 4, state: [], result: [2]), .completion(message: 12),
             .call(sent, deadline: 7, .waiting), .call(sent, deadline: nil, .answered([1, 0, 1, 0x31])),
-            .call(sent, deadline: 7, .timedOut), .send(sent),
+            .call(sent, deadline: 7, .timedOut), .send(sent), .send(compensated), .processed,
             .join([
                 BranchRecord(name: "a", outcome: .completed(value: [0x31])),
                 BranchRecord(name: "b", outcome: .failed(failure)),
@@ -99,8 +116,17 @@ extension FuzzTarget {
                 parking: Parking(cause: .quarantined, reason: "turn \"add\"", since: 7),
                 strikes: [Strike(time: 5, reason: "one"), Strike(time: 6, reason: "two")],
                 steering: [CommandRecord(time: 7, by: "ada", command: "recover", outcome: "went on")]),
-            linkedRun, reopenedRun,
+            linkedRun, reopenedRun, owingRun,
         ]
+
+    private static let owingRun: RunRecord = {
+        var run = RunRecord(status: .rollingBack, since: 9, startedAt: 8)
+        run.owedRollbackCount = 1
+        run.lastOwedRollback = 4
+        run.pendingCommand = PendingCommand(
+            .resume(SavedStatus(of: linkedRun)), after: [4], options: RepeatOptions(rollsBack: true))
+        return run
+    }()
 
     private static let reopenedRun = {
         var run = RunRecord(status: .rollingBack, since: 9, startedAt: 8)

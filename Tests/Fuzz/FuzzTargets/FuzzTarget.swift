@@ -28,7 +28,7 @@ package struct FuzzTarget: Sendable {
 
     private static let formats: [FuzzTarget] = [
         .journalRecord, .recordRun, .turnBody, .actorKeyPath, .uuidText, .checksumFraming,
-        .historyEntry, .runRecord, .childCall, .clientFrame, .serverFrame, .replicationFrame,
+        .historyEntry, .runRecord, .owedRollback, .childCall, .clientFrame, .serverFrame, .replicationFrame,
         .snapshotMessage, .snapshotReply,
         .queuedMessage, .queueIndex, .retainedEvents, .scheduleTable, .accessTable, .requestContext,
         .actionTurn,

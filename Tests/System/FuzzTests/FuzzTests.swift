@@ -81,6 +81,7 @@ struct FuzzTests {
         "ApusWorkflowCore/FanOutItems": "HistoryEntry",
         "ApusWorkflowCore/HistoryPath": "HistoryEntry",
         "ApusWorkflowCore/Run/RunRecord": "RunRecord",
+        "ApusWorkflowCore/Plan/OwedRollback": "OwedRollback",
         "ApusWorkflowCore/Run/RunLinks": "RunRecord",
         "ApusWorkflowCore/Run/RunLineage": "RunRecord",
         "ApusWorkflowCore/Run/ActiveOperation": "RunRecord",

@@ -158,7 +158,9 @@ export interface Filter<Name extends string = string> {
   /** Whether the run has an error. */
   failing?: boolean
   /** Selects actors that need attention although their runs have not failed. */
-  attention?: "failedAnswer" | "approval" | "deadLetters" | "backlog" | "undelivered" | "setAsideValues"
+  attention?:
+    "failedAnswer" | "approval" | "deadLetters" | "backlog" | "undelivered" | "setAsideValues"
+    | "owedRollback"
   /** The minimum time that the run has had its status, such as `90s`, `15m`, `1h` or `2d`. */
   older?: string
   newer?: string
@@ -225,6 +227,8 @@ export interface BulkOptions extends Limits {
   by?: string
   reason?: string
   rollback?: boolean
+  abandon?: boolean
+  acceptInputs?: boolean
   step?: string
   input?: unknown
   queue?: string
@@ -571,11 +575,11 @@ export interface Actor<Type = any> {
   /** Cancels the run and keeps the actor. With `rollback`, compensates the run's steps first. */
   cancel(options?: SteeringOptions & { rollback?: boolean }): Promise<SteeringOutcome>
   /** Resumes a failed or stalled run with a new retry budget. */
-  recover(options?: SteeringOptions): Promise<SteeringOutcome>
+  recover(options?: SteeringOptions & { acceptInputs?: boolean }): Promise<SteeringOutcome>
   /** Rewinds the run to the step with this history path, and resumes from that step. */
-  rewind(step: string, options?: SteeringOptions & { preview?: boolean }): Promise<SteeringOutcome>
+  rewind(step: string, options?: RepeatOptions & { preview?: boolean }): Promise<SteeringOutcome>
   /** Restarts the run from the beginning, optionally with a new input. */
-  restart(options?: SteeringOptions & { input?: Part<Type, "input"> }): Promise<SteeringOutcome>
+  restart(options?: RepeatOptions & { input?: Part<Type, "input"> }): Promise<SteeringOutcome>
   /** Parks the actor, so that none of its code runs until you release it. */
   park(options?: SteeringOptions): Promise<SteeringOutcome>
   /** Releases a parked or quarantined actor, so that its code can run again. */
@@ -682,6 +686,8 @@ export interface Run {
   activities?: Activity[]
   /** The actors whose runs this run waits for, as `kind/key`. */
   awaits?: string[]
+  /** The number of rollbacks that have failed or were abandoned, and are not resolved. */
+  owedRollbacks?: number
   /** The failed branches of unfinished joins and races. */
   failedBranches?: { path: string; type: string; message: string }[]
   /** The run's result. */
@@ -855,4 +861,12 @@ export class Unretryable extends Error {}
 export class RetryAfter extends Error {
   constructor(delayMs: number, message?: string)
   readonly delayMs: number
+}
+
+/** The options of a command that repeats work. */
+export interface RepeatOptions extends SteeringOptions {
+  /** First reverses the work that will be repeated. Nodes before release 0.8 ignore this option. */
+  rollback?: boolean
+  /** Repeats work even if its rollback is owed. */
+  abandon?: boolean
 }

@@ -4,13 +4,15 @@ import { h } from "./dom.js"
 import { json } from "./json-view.js"
 import { ask } from "./node.js"
 import { actorLink, factList } from "./parts.js"
-import { link } from "./route.js"
+import { link, requestPath } from "./route.js"
 import { awaitsChatSignal } from "./sentence.js"
 import { may } from "./session.js"
 import { View } from "./view.js"
 import { clock, count, isInternal } from "./words.js"
 import "./actor-connections.js"
 import "./actor-streams.js"
+
+const owedShownMax = 50
 
 /**
  * What an actor is and has, besides its run. Properties: `actor` as its node describes it; `command(name,
@@ -46,6 +48,7 @@ export class ActorFacts extends View {
     const { state, input, undelivered, createdAt, awake, run } = this.actor
     const now = Date.now()
     return h("div.facts",
+      run?.owedRollbacks > 0 && this.#owedRollbacks(now),
       h("section", h("h2", "State"), json(state)),
       input !== undefined && h("section", h("h2", "Input"), json(input)),
       this.hasWorkflow && run?.output !== undefined && h("section", h("h2", "Result"), json(run.output)),
@@ -73,6 +76,23 @@ export class ActorFacts extends View {
       run?.steering && h("section", h("h2", "Management commands"),
         h("ol.log", [...run.steering].reverse().map(({ at, by, command, outcome }) => h("li",
           h("time", clock(at, now)), " ", h("b", command), by && ` by ${by}`, `: ${outcome}`)))))
+  }
+
+  /** @param {number} now */
+  #owedRollbacks(now) {
+    const { value, error } = this.polls.get(`${requestPath(this.actor)}/owed-rollbacks`)
+    const others = this.actor.run.owedRollbacks - owedShownMax
+    return h("section", { key: "owed" }, h("h2", "Owed rollbacks"),
+      may("operate") && h("p", h("button", { onclick: () => this.command("recover", {}) }, "Retry all…")),
+      error && h("p.error", { role: "alert" }, `Cannot list the rollbacks: ${error.message}`),
+      value?.rollbacks.slice(0, owedShownMax).map(({ id, operation, failedAt, error, ...facts }) =>
+        h("div.lost", { key: String(id) },
+          h("p", `${clock(failedAt, now)}, “${operation}” (ID ${id}): `, h("b", error.message), " ",
+            may("operate") && h("button", {
+              "aria-label": `Resolve rollback ${id}`, onclick: () => this.command("resolve", { id }),
+            }, "Resolve…")),
+          json(facts))),
+      others > 0 && h("p", `${count(others)} more are listed by “apus runs owed”.`))
   }
 
   /** @param {number} now */

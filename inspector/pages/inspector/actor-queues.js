@@ -80,9 +80,10 @@ export class ActorQueues extends View {
   }
 
   /** @param {any} message @param {string} from @param {string[]} sources */
-  #row({ id, body, enqueuedAt, availableAt, priority, delivery, sender }, from, sources) {
+  #row({ id, body, enqueuedAt, availableAt, priority, delivery, sender, owes = [] }, from, sources) {
     const now = Date.now()
     const notes = [
+      ...owes.map(({ operation }) => `owes the rollback of “${operation}”`),
       sender && `sent by ${sender}`, priority > 0 && `priority ${priority}`,
         delivery > 1 && `delivery ${delivery}`,
       (instant(availableAt) ?? 0) > now && `delayed until ${clock(availableAt, now)}`,

@@ -1,5 +1,5 @@
 import { isSkipped } from "./apus/search.js"
-import { commands, statusesFor } from "./commands.js"
+import { commands, required, statusesFor } from "./commands.js"
 import { announce, openDialog, person } from "./dialog.js"
 import { h } from "./dom.js"
 import { ask, client } from "./node.js"
@@ -24,7 +24,7 @@ export function openBulk(name, selected) {
   const filter = new URLSearchParams(selected)
   filter.delete("status")
   for (const status of statusesFor(name, selected)) filter.append("status", status)
-  const typed = { by: userName() ?? person.name, reason: "", rollback: false }
+  const typed = { by: userName() ?? person.name, reason: "", rollback: false, ...command.defaults }
   const progress = { changed: 0, same: 0, skipped: /** @type {any[]} */ ([]),
     failed: /** @type {any[]} */ ([]) }
   /** @type {{ total?: number, sample: any[], error?: string }} */
@@ -32,6 +32,21 @@ export function openBulk(name, selected) {
   /** @type {Target[]} */
   const targets = []
   let phase = /** @type {"asking" | "working" | "over"} */ ("asking")
+
+  /** @type {{ text?: string }} */
+  let plan = {}
+  const preview = async () => {
+    if (!command.hasPlan || !match.total) return
+    const current = plan = { text: "Loading the preview…" }
+    dialog.draw()
+    const outcomes = /** @type {any[]} */ ([])
+    for await (const results of apply(name, targets, filter, { ...typed, preview: required(true) })) {
+      if (plan !== current || phase !== "asking") return
+      outcomes.push(...results)
+    }
+    current.text = describePlans(outcomes)
+    dialog.draw()
+  }
 
   const begin = async () => {
     if (phase !== "asking" || !match.total) return
@@ -58,7 +73,8 @@ export function openBulk(name, selected) {
 
   const dialog = openDialog(close => [
     h("h2", match.total === undefined ? `${verb} runs` : `${verb} ${several(match.total, "run")}`),
-    phase === "asking" ? question(name, match, typed) : report(progress, match.total ?? 0, close),
+    phase === "asking" ? question(name, match, typed, preview) : report(progress, match.total ?? 0, close),
+    phase === "asking" && plan.text && h("p.preview", plan.text),
     match.error && h("p.error", { role: "alert" }, match.error),
     h("p.buttons",
       h("button", { type: "button", onclick: close }, phase === "working" ? "Stop" : "Close"),
@@ -75,8 +91,28 @@ export function openBulk(name, selected) {
       more = page.more
     }
     Object.assign(match, { total: targets.length, sample: targets.slice(0, sampleSize) })
+    await preview()
   }
   list().catch(error => { match.error = `Cannot count the runs: ${error.message}` }).finally(dialog.draw)
+}
+
+/** The members of a plan's totals, each with its noun and its outcome. @type {string[][]} */
+const planTotals = [
+  ["rolledBack", "operation", "rolled back"], ["unreversed", "operation", "not rolled back"],
+  ["repeated", "external effect", "repeated"], ["owed", "rollback", "owed"],
+  ["redelivered", "message", "redelivered"], ["deadLetters", "dead letter", "kept"],
+  ["notRedelivered", "message", "not redelivered"],
+]
+
+/** @param {any[]} outcomes of the previews @returns {string} */
+function describePlans(outcomes) {
+  const parts = planTotals.flatMap(([member, noun, outcome]) => {
+    const total = outcomes.reduce((sum, { plan }) => sum + (plan?.[member] ?? 0), 0)
+    return total > 0 ? [`${several(total, noun)} ${outcome}`] : []
+  })
+  const failed = outcomes.filter(({ error }) => error)
+  if (failed.length > 0) parts.push(`${several(failed.length, "run")} rejected (${failed[0].error.message})`)
+  return `Preview: ${parts.join(", ") || "no completed operation or message is affected"}.`
 }
 
 /** @typedef {{ kind: string, key: string[], ifRun?: string }} Target */
@@ -89,13 +125,15 @@ const skip = reason => ({ changed: false, detail: `skipped: ${reason}`, skipped:
  * @param {string} name
  * @param {Target[]} targets
  * @param {URLSearchParams} filter
- * @param {object} body
+ * @param {Record<string, any>} body
  * @returns {AsyncGenerator<any[]>}
  */
 async function* apply(name, targets, filter, body) {
+  const anyStatus = new URLSearchParams([...filter].filter(([part]) => part !== "status"))
   // An owner that runs an earlier release checks only the status.
-  const ifStatus = name === "restart" ? ["failed"] : statusesFor(name, new URLSearchParams())
-  const input = { ...body, ifMatch: String(filter), ifStatus }
+  const ifStatus = name === "restart" ? ["failed"] : statusesFor(name, anyStatus)
+  const rollback = name === "restart" ? required(body.rollback) : body.rollback
+  const input = { ...body, rollback, ifMatch: String(filter), ifStatus }
   const gone = skip("the actor no longer exists")
   /** @param {any} actor @param {string} [ifRun] */
   const perform = async (actor, ifRun) => {
@@ -117,8 +155,9 @@ async function* apply(name, targets, filter, body) {
  * @param {string} name
  * @param {{ total?: number, sample: any[] }} match
  * @param {Record<string, any>} typed
+ * @param {() => void} preview
  */
-function question(name, { total, sample }, typed) {
+function question(name, { total, sample }, typed, preview) {
   const field = (part, label) => h("label", label, h("input", {
     value: typed[part], autocomplete: "off", oninput: event => { typed[part] = event.target.value },
   }))
@@ -128,8 +167,10 @@ function question(name, { total, sample }, typed) {
     h("ul.sample", sample.map(actor => h("li", addressOf(actor))),
       others > 0 && h("li", `and ${count(others)} more`),
       !total && h("li", total === 0 ? "The command applies to none of the matching runs." : "Counting…")),
-    name === "cancel" && check(typed.rollback, checked => { typed.rollback = checked },
-      "Compensate completed steps first"),
+    commands[name].fields.includes("rollback") && check(typed.rollback, checked => {
+      typed.rollback = checked
+      preview()
+    }, "Compensate completed steps first"),
     commands[name].fields.includes("reason") && field("reason", "Reason (stored with each run)"),
     !userName() && field("by", "Your name (stored with each run)"),
   ]

@@ -26,7 +26,8 @@ export async function openCommand(actor, name, values, known) {
   // The user has clicked twice or left the page meanwhile.
   if (document.querySelector("dialog[open]") || location.hash !== hash) return
   /** What was typed. */
-  const typed = /** @type {Record<string, any>} */ ({ by: userName() ?? person.name, ...values })
+  const typed = /** @type {Record<string, any>} */ (
+    { by: userName() ?? person.name, ...command.defaults, ...values })
   /** @type {{ answer?: { value: any }, error?: string, preview?: string, isBusy?: boolean }} */
   let outcome = {}
   let names = /** @type {string[]} */ ([])
@@ -43,10 +44,12 @@ export async function openCommand(actor, name, values, known) {
     dialog.draw()
   }
   const given = () => part && { [part]: draft && valueOf(draft) }
+  let plan = askPlan(command, actor, typed, () => dialog.draw())
   const set = (field, value) => {
     typed[field] = value
     outcome.preview = outcome.answer = undefined
     if (field === "queue" || field === "action") propose()
+    if (["rollback", "abandon", "to"].includes(field)) plan = askPlan(command, actor, typed, dialog.draw)
     dialog.draw()
   }
   const needsPreview = () => name === "rewind" && outcome.preview === undefined
@@ -103,6 +106,7 @@ export async function openCommand(actor, name, values, known) {
         typed.message !== undefined && `, message ${typed.message}`),
       h("p", command.says),
       fieldsOf(command, typed, set, names, draft && { ...draft, hidden: decision }, edit),
+      plan.text && !error && h("p.preview", { role: "status" }, plan.text),
       preview && h("p.preview", `Preview: ${preview}.`),
       error && h("p.error", { role: "alert" }, error),
       answer && [h("h3", "Result"), json(answer.value ?? null)],
@@ -120,6 +124,26 @@ export async function openCommand(actor, name, values, known) {
     offer(all)
     dialog.draw()
   })
+}
+
+/**
+ * Requests the plan of a command, if it has one, and calls `draw` when the returned text has changed.
+ * @param {import("./commands.js").Command} command
+ * @param {any} actor
+ * @param {Record<string, any>} typed
+ * @param {() => void} draw
+ * @returns {{ text?: string }}
+ */
+function askPlan(command, actor, typed, draw) {
+  if (!command.hasPlan) return {}
+  const plan = { text: "Loading the preview…" }
+  command.perform(actor, { ...typed, preview: true })
+    .then(({ detail }) => `Preview: ${detail}.`, error => `The preview failed: ${error.message}.`)
+    .then(text => {
+      plan.text = text
+      draw()
+    })
+  return plan
 }
 
 /** What the queues or actions take, if the command is for one of them. */

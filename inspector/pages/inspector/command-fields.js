@@ -11,6 +11,7 @@ const labels = {
   priority: "Priority (0 to 9)", queue: "Queue", reason: "Reason (stored with the run)", schedule: "Schedule",
   step: "Step", to: "Original queue",
   rollback: "Compensate completed steps first, in reverse order",
+  abandon: "Repeat work even if its rollback is owed",
 }
 const limits = { delay: { type: "number", min: 0 }, priority: { type: "number", min: 0, max: 9 } }
 
@@ -32,7 +33,9 @@ export function fieldsOf({ fields }, typed, set, names, draft, change) {
       return draft && h("fieldset", { key }, valueFields(draft, labels[name], change))
     }
     const value = typed[name] ?? ""
-    if (name === "rollback") return check(Boolean(value), checked => set(name, checked), labels[name])
+    if (name === "rollback" || name === "abandon") {
+      return check(Boolean(value), checked => set(name, checked), labels[name])
+    }
     const onchange = event => set(name, event.target.value)
     if (["queue", "action", "step", "to"].includes(name) && names.length > 0) {
       // Without an option for the value, the browser would show another one than the command uses.

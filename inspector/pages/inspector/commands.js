@@ -10,12 +10,25 @@ import { groups } from "./statuses.js"
  * @property {boolean} [isCall] a token needs only the `call` scope
  * @property {boolean} [isGrave] something ends or may happen twice
  * @property {string[]} [fits] the statuses of runs to which it does something; all if absent
+ * @property {boolean} [hasPlan] `perform` changes nothing and returns the plan if `values.preview` is set
+ * @property {Record<string, any>} [defaults] the initial values of fields
  * @property {(actor: any, values: Record<string, any>) => Promise<any>} perform
  */
 
 const going = ["pending", "running", "sleeping", "waiting", "retrying"]
 /** @param {Record<string, any>} values */
-const who = ({ by, reason, ifRun }) => ({ by: by || undefined, reason: reason || undefined, ifRun })
+const who = ({ by, reason, ifRun, preview }) =>
+  ({ by: by || undefined, reason: reason || undefined, ifRun, preview: required(preview) })
+/** A node that lacks an option rejects this value. @param {any} isSet @returns {string | undefined} */
+export const required = isSet => isSet ? "required" : undefined
+/** @param {Record<string, any>} values @returns {object} */
+const repeating = ({ rollback, abandon }) => ({ rollback: required(rollback), abandon: abandon || undefined })
+
+/** @param {any} actor @returns {Promise<{ detail: string }>} */
+async function deletionPlan(actor) {
+  const { consequences } = await actor.call("apus:deletion-plan")
+  return { detail: ["the actor would be deleted", ...consequences].join("; ") }
+}
 
 /** @type {Record<string, Command>} */
 export const commands = {
@@ -54,9 +67,15 @@ export const commands = {
   recover: {
     title: "Recover",
     says: "Continues the run from where it failed or stalled, with new attempts for failed steps. "
-      + "Completed steps are not repeated.",
+      + "Completed steps are not repeated. Owed rollbacks are retried.",
     fields: ["by"], fits: ["failed", "stalled", "quarantined"],
     perform: (actor, values) => actor.recover(who(values)),
+  },
+  resolve: {
+    title: "Resolve",
+    says: "Records that you have reversed the operation by hand. None of the rollback's code runs.",
+    fields: ["reason", "by"], isGrave: true, hasPlan: true,
+    perform: (actor, { id, ...values }) => actor.call("apus:resolve-rollback", { ...who(values), id }),
   },
   retry: {
     title: "Retry now",
@@ -68,21 +87,24 @@ export const commands = {
   cancel: {
     title: "Cancel run",
     says: "Ends the run permanently. The actor and its state are kept.",
-    fields: ["rollback", "by"], isGrave: true, fits: [...going, "paused", "stalled", "quarantined"],
+    fields: ["rollback", "by"], isGrave: true, hasPlan: true,
+    fits: [...going, "paused", "stalled", "quarantined"],
     perform: (actor, values) => actor.cancel({ ...who(values), rollback: Boolean(values.rollback) }),
   },
   rewind: {
     title: "Rewind to a step",
-    says: "Executes a step and everything after it again. Completed steps are not compensated.",
-    fields: ["step", "by"], isGrave: true,
-    perform: (actor, values) => actor.rewind(values.step, { ...who(values), preview: values.preview }),
+    says: "Executes a step and everything after it again.",
+    fields: ["step", "rollback", "abandon", "by"], isGrave: true, defaults: { rollback: true },
+    perform: (actor, values) =>
+      actor.rewind(values.step, { ...who(values), ...repeating(values), preview: values.preview }),
   },
   restart: {
     title: "Restart",
     says: "Starts the run again from the beginning and repeats all steps. The actor keeps its state "
       + "and the previous run's history.",
-    fields: ["input", "by"], isGrave: true,
-    perform: (actor, values) => actor.restart({ ...who(values), input: values.input }),
+    fields: ["input", "rollback", "abandon", "by"], isGrave: true, hasPlan: true,
+    defaults: { rollback: true },
+    perform: (actor, values) => actor.restart({ ...who(values), ...repeating(values), input: values.input }),
   },
   park: {
     title: "Park",
@@ -106,7 +128,7 @@ export const commands = {
   cancelMessage: {
     title: "Cancel message",
     says: "Deletes the message from its queue. A sender that waits for a reply receives an error.",
-    fields: ["by"], isGrave: true,
+    fields: ["by"], isGrave: true, hasPlan: true,
     perform: (actor, { from, message, ...values }) =>
       actor.call("apus:cancel-message", { ...who(values), queue: from, message }),
   },
@@ -114,15 +136,15 @@ export const commands = {
     title: "Purge queue",
     says: "Deletes the oldest messages of the queue, up to 10,000 or about 16 MiB at a time. This cannot be "
       + "undone. Senders that wait for a reply receive an error.",
-    fields: ["by"], isGrave: true,
+    fields: ["by"], isGrave: true, hasPlan: true,
     perform: (actor, { from, ...values }) => actor.call("apus:purge-queue", { ...who(values), queue: from }),
   },
   redeliver: {
     title: "Redeliver",
     says: "Moves dead letters to the end of their original queue, where they have all their attempts again.",
-    fields: ["to", "by"],
-    perform: (actor, { from, message, to, ...values }) =>
-      actor.call("apus:redeliver", { ...who(values), queue: from, message, to: to || undefined }),
+    fields: ["to", "abandon", "by"], hasPlan: true,
+    perform: (actor, { from, message, to, abandon, ...values }) => actor.call("apus:redeliver",
+      { ...who(values), queue: from, message, to: to || undefined, abandon: abandon || undefined }),
   },
   resend: {
     title: "Resend",
@@ -140,11 +162,12 @@ export const commands = {
     title: "Destroy",
     says: "Deletes the actor with its state, history, messages and database. This cannot be undone. "
       + "If the actor is parked or quarantined, its onDestroy hook is not called.",
-    fields: ["confirm"], isGrave: true,
-    perform: (actor, { ifRun }) => actor.call("apus:delete", { ifRun, includeKept: true }).catch(error => {
-      if (!error.is?.("cluster", "upgrade_pending")) throw error
-      return actor.destroy()
-    }),
+    fields: ["confirm"], isGrave: true, hasPlan: true,
+    perform: (actor, { ifRun, preview }) => preview ? deletionPlan(actor)
+      : actor.call("apus:delete", { ifRun, includeKept: true }).catch(error => {
+        if (!error.is?.("cluster", "upgrade_pending")) throw error
+        return actor.destroy()
+      }),
   },
 }
 
@@ -158,18 +181,22 @@ export const forMany = ["recover", "retry", "resume", "pause", "cancel", "releas
  */
 export function statusesFor(name, filter) {
   const all = Object.values(groups).flatMap(group => group.statuses)
-  return (filter.has("status") ? filter.getAll("status") : all).filter(status => fits(name, status))
+  const owes = filter.get("attention") === "owedRollback"
+  return (filter.has("status") ? filter.getAll("status") : all).filter(status => fits(name, status, owes))
 }
 
 /**
  * Whether a command has something to do.
  * @param {string} name
  * @param {string | undefined} status of the run
+ * @param {boolean} [owes] whether the actor owes a rollback
  */
-export function fits(name, status) {
+export function fits(name, status, owes = false) {
   const { fits } = commands[name]
-  const hasOwnButton = ["create", "unschedule", "cancelMessage", "purge", "redeliver", "resend", "discard"]
+  const hasOwnButton =
+    ["create", "unschedule", "cancelMessage", "purge", "redeliver", "resend", "discard", "resolve"]
   if (hasOwnButton.includes(name)) return false
+  if (name === "recover" && owes) return true
   if (name === "park") return status !== "parked" && status !== "quarantined"
   if (["rewind", "restart"].includes(name)) return ![undefined, "parked", "quarantined"].includes(status)
   return !fits || fits.includes(status ?? "")

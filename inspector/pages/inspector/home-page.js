@@ -102,7 +102,8 @@ export class HomePage extends View {
     // Until an upgrade has finished, the nodes cannot search for the newer reasons.
     const failure = attention.find(({ check, poll }) => {
       const awaitsUpgrade = poll.error?.is?.("cluster", "upgrade_pending")
-      return poll.error && !(awaitsUpgrade && ["undelivered", "backlog"].includes(check.query.attention))
+      const isNewer = ["undelivered", "backlog", "owedRollback"].includes(check.query.attention)
+      return poll.error && !(awaitsUpgrade && isNewer)
     })?.poll.error
     if (failure) {
       return ["", `No run has an error${age}. Cannot check agents and dead letters: ${failure.message}`]

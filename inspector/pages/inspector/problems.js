@@ -24,6 +24,10 @@ export const problemTotalsPath = "actors/count?failing=true&group=status"
  *   view: string, intervalMs: number }>}
  */
 export const attentionReasons = {
+  owedRollback: {
+    title: "Owed rollbacks", color: "failed", noun: "actor", condition: "with an owed rollback",
+    advice: "Recover the run, or reverse the work by hand and resolve it.", view: "state", intervalMs: 10_000,
+  },
   failedAnswer: {
     title: "Failed answer", color: "failed", noun: "chat", condition: "with a failed answer",
     advice: "Read the error in the conversation, and retry.", view: "chat", intervalMs: 3_000,

@@ -29,7 +29,7 @@ export function explain({ run }, entries, now) {
   const ago = since(run.since, now)
   const open = entries.filter(entry => entry.status === run.status)
   const detail = run.failure ? failureText(run.failure) : run.reason
-  const said = explainStatus({ run, now, ago, entries, open, detail })
+  const said = withOwed(explainStatus({ run, now, ago, entries, open, detail }), run.owedRollbacks)
   if (!["running", "sleeping", "waiting", "rollingBack"].includes(run.status)) return said
   // The status describes one branch, and would hide the errors of the others.
   const retrying = entries.filter(entry => entry.status === "retrying" && entry.retryAt)
@@ -41,6 +41,10 @@ export function explain({ run }, entries, now) {
   return { ...said, offers: retrying.length > 0 ? [...said.offers, "retry"] : said.offers,
     detail: [said.detail, ...errors.slice(0, 3)].filter(Boolean).join("\n") || undefined }
 }
+
+/** @param {Explanation} said @param {number} [owed] @returns {Explanation} */
+const withOwed = (said, owed) => !owed ? said
+  : { ...said, end: `${said.end} The actor owes ${several(owed, "rollback")}; see the State tab.`.trim() }
 
 const failureText = failure => failure && `${failure.type}: ${messageOf(failure)}`
 const took = run => duration((instant(run.since) ?? 0) - (instant(run.startedAt) ?? 0))

@@ -12,7 +12,7 @@ struct MessageCommit<Definition: DurableActor, Body: Codable & Sendable>: Sendab
         let message = try Message<Body, Never>(taken, node: node, index: 0, workflow.recordReader(for: name))
         let body = message.body
         var request = TurnRequest(
-            name: "\(name) (commit)", scope: workflow.scope,
+            name: MessageHandlers.commitName(of: name), scope: workflow.scope,
             body: workflow.erasure.voidTurn { try commit(&$0, body) },
             messageToComplete: (taken, node, 0))
         if let rollback { request.rollback = workflow.erasure.turnCompensation { try rollback(&$0, body) } }

@@ -104,9 +104,11 @@ struct RecordAdmission {
             return (.v5, .runs)
         }
         switch operation {
+        case .set(.run, let value) where value.first == 14: return (.v8, .runs)
         case .set(.run, let value) where value.first == 13: return (.v7, .runs)
         case .set(.run, let value) where value.first == 12: return (.v6, .runs)
         case .set(.run, let value): return format(value, v1: 1, v2: 6, v3: 11)
+        case .put(.history, _, let value) where value.first == 16: return (.v8, .runs)
         case .put(.history, _, let value) where value.first == 15: return (.v7, .runs)
         case .put(.history, _, let value) where value.first == 14: return (.v6, .runs)
         case .put(.history, _, let value): return format(value, v1: 5, v2: 8, v3: 11, v4: 12)
@@ -149,6 +151,7 @@ extension ItemSpace {
         case ...20, 23: .v3
         case 26, 27, 29, 30: .v4
         case 21: .v7
+        case 37: .v8
         default: .v5
         }
     }

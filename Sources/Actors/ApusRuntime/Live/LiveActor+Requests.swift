@@ -37,7 +37,7 @@ extension LiveActor {
             if condition.skipsKept, (try? parts.retention.isExempt(self)) != false {
                 return replyToRead(request, with: .success(.output(SteeringOutcome.kept.document)))
             }
-            let detail = instance is ParkedInstance ? ParkedInstance.deletionDetail : "deleted"
+            let detail = DescribedActor.live(self).deletionDetail
             let reply = ActorReply.output(SteeringOutcome(changed: true, detail: detail).document)
             parts.actions.respond(to: request, .hook("onDestroy"), self) { now in
                 (reply, try destroyInstance(for: request, at: now))

@@ -292,8 +292,6 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     func forget(_ queue: String) { mailbox.forget(queue) }
     func remove(numbers: Set<UInt64>) { mailbox.remove(numbers: numbers) }
 
-    func removeRedelivered() -> [QueuedMessage] { mailbox.removeRedelivered() }
-
     /// Sets the request that awaits a queued message's reply. Returns the operation that stores the updated
     /// message, or nil if the message is not queued.
     func setRequester(_ identity: RequestIdentityID, of number: UInt64) -> TurnOperation? {

@@ -179,6 +179,7 @@ extension ActorImage.Item {
         switch space {
         case .history: fits = try id == TurnOperation.itemID(HistoryEntry.decode(body).sequence)
         case .message: fits = try id == TurnOperation.itemID(QueuedMessage.decode(body).number)
+        case .owedRollback: fits = try id == TurnOperation.itemID(OwedRollback.decode(body).id)
         case .page where id == PageItems.countID: fits = try PageItems.decodePageCount(body) < .max
         case .page: fits = try TurnOperation.itemNumber(id) < UInt32.max && body.count == PageDelta.pageBytes
         case .attention:

@@ -1,4 +1,5 @@
 import Apus
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
@@ -41,14 +42,29 @@ struct ManagementCommand {
         }
         do {
             try actor.admission.require(.runs, for: "the \(steering.name) command")
+            try checkOptions()
             actor.parts.retention.markUsedByCommand(actor)
             if !hasBegun, let statusViolation {
                 replyUnchanged(statusViolation)
-            } else if let detail = try dispatch() {
-                replyUnchanged(SteeringOutcome(changed: false, detail: detail))
+                return
+            }
+            switch try dispatch() {
+            case .recorded: break
+            case .unchanged(let detail): replyUnchanged(SteeringOutcome(changed: false, detail: detail))
+            case .previewed(let detail, let totals): replyUnchanged(.preview(detail, totals))
             }
         } catch {
             actor.replyToRead(request, with: .failure(actor.turns.publicError(error, of: steering.name)))
+        }
+    }
+
+    private func checkOptions() throws(ActorError) {
+        guard steering.supportedOptions.isSuperset(of: steering.options) else {
+            throw .validation("\(steering.name) does not support one of these options", field: "options")
+        }
+        // An older node cannot parse these options, and forwards the command without checking its scope.
+        if !steering.options.isDisjoint(with: [.preview, .rollback]), actor.admission.version < .v8 {
+            throw .upgradePending("this option of \(steering.name)", needs: .v8)
         }
     }
 
@@ -71,59 +87,76 @@ struct ManagementCommand {
         return matches ? nil : .skipped("the run is now \(status)")
     }
 
-    /// Executes the command. If nothing changed, returns the text for the caller to reply with. Returns nil
-    /// if the command's handler is responsible for the reply.
-    private func dispatch() throws -> String? {
+    /// Executes the command. After `.recorded`, its handler is responsible for the reply.
+    private func dispatch() throws -> RunCommandResult {
         let commands = actor.run.commands(
             RunCommands.Request(
                 steering: steering, parent: request.parent, isFromRun: request.isStoredCall,
                 hasCode: !actor.lifecycle.isCommandOnly, claimActor: claimActor, recordCommand: recordCommand)
         )
+        let messages = MessageCommands(actor: actor, options: steering.options, recordCommand: recordCommand)
         switch steering.command {
-        case .pause: return try commands.pause().detailIfUnchanged
-        case .resume: return try commands.resume().detailIfUnchanged
-        case .rewind(let step, let isPreview):
-            return try commands.rewind(to: step, isPreview: isPreview).detailIfUnchanged
+        case .pause: return try commands.pause()
+        case .resume: return try commands.resume()
+        case .rewind(let step, _): return try commands.rewind(to: step)
         case .restart(let input):
-            if !deferIfParked() { return try commands.restart(input: input?.bytes).detailIfUnchanged }
-        case .recover: return try recover(commands)
-        case .retryNow: return try commands.retryNow().detailIfUnchanged
+            if !deferIfParked() { return try commands.restart(input: input?.bytes) }
+        case .recover: return try recover(RecoveryCommands(commands: commands))
+        case .retryNow: return try commands.retryNow()
         case .resendUndelivered:
-            return try UndeliveredCommands(actor: actor, recordCommand: recordCommand)
-                .resend(request, noteCommand: noteCommand, deferUntilApplied: deferUntilApplied)
+            return try result {
+                try UndeliveredCommands(actor: actor, recordCommand: recordCommand)
+                    .resend(request, noteCommand: noteCommand, deferUntilApplied: deferUntilApplied)
+            }
+        case .discardUndelivered where steering.isPreview: return try messages.previewDiscard()
         case .discardUndelivered:
-            return try UndeliveredCommands(actor: actor, recordCommand: recordCommand).discard()
+            return try result(of: UndeliveredCommands(actor: actor, recordCommand: recordCommand).discard)
+        case .resolveRollback(nil): return try RecoveryCommands(commands: commands).resolve(nil)
+        case .cancelMessage(let id, Steering.Command.owedRollbacks):
+            return try RecoveryCommands(commands: commands).resolve(id)
         case .cancelMessage(Steering.Command.allMessages, let queue):
-            return try MessageCommands(actor: actor, recordCommand: recordCommand).purge(queue, request)
-        case .cancelMessage(let number, let queue):
-            return try MessageCommands(actor: actor, recordCommand: recordCommand).cancel(
-                number, in: queue, commands)
+            return try messages.purge(queue, request)
+        case .cancelMessage(let number, let queue): return try messages.cancel(number, in: queue, commands)
         case .redeliver(let queue, let number, let target):
-            return try MessageCommands(actor: actor, recordCommand: recordCommand).redeliver(
-                number, from: queue, to: target)
+            return try messages.redeliver(number, from: queue, to: target)
         case .cancel(let rollback):
             if let parent = request.parent, parent.actorHash != actor.run.record.parent?.actorHash {
-                return "the run was not started by \(steering.by)"
+                return .unchanged(detail: "the run was not started by \(steering.by)")
             }
             // Treat an ended run as cancellable while calls to it are suspended, because one may restart it.
             let isMoot = actor.hasRunEnded && !actor.partition.calls.hasSuspended(to: actor.address)
-            if isMoot || !deferIfParked() { return try commands.cancel(rollback: rollback).detailIfUnchanged }
-        case .park: return park()
-        case .release: return try release()
-        case .keep: return try setRetentionExempt(true)
-        case .unkeep: return try setRetentionExempt(false)
+            if isMoot || !deferIfParked() { return try commands.cancel(rollback: rollback) }
+        case .park: return result(of: park)
+        case .release: return try result(of: release)
+        case .keep: return try result { try setRetentionExempt(true) }
+        case .unkeep: return try result { try setRetentionExempt(false) }
         case .readImage(let piece):
-            if !deferUntilApplied() { return try ImageRestore(actor: actor).readImage(piece) }
+            if !deferUntilApplied() {
+                return .unchanged(detail: try ImageRestore(actor: actor).readImage(piece))
+            }
         case .restore(let piece, let source):
             try ImageRestore(actor: actor).restore(piece, from: source, request, confirm: recordCommand)
-        case .unschedule(let name):
-            let operations = actor.parts.schedules.cancel(name)
-            guard !operations.isEmpty else { return "schedule \"\(name)\" does not exist" }
-            actor.record(
-                RunChange(operations: operations) + recordCommand("schedule \"\(name)\" was cancelled"))
-            actor.armTimer()
+        case .unschedule(let name): return unschedule(name)
         }
-        return nil
+        return .recorded
+    }
+
+    /// Calls a handler that returns why nothing has changed, or nil if it has recorded a change.
+    private func result(of handler: () throws -> String?) rethrows -> RunCommandResult {
+        try handler().map { .unchanged(detail: $0) } ?? .recorded
+    }
+
+    private func unschedule(_ name: String) -> RunCommandResult {
+        let missing = RunCommandResult.unchanged(detail: "schedule \"\(name)\" does not exist")
+        if steering.isPreview {
+            let exists: Bool = actor.parts.schedules.table[name] != nil
+            return exists ? .previewed(detail: "schedule \"\(name)\" would be cancelled") : missing
+        }
+        let operations = actor.parts.schedules.cancel(name)
+        guard !operations.isEmpty else { return missing }
+        actor.record(RunChange(operations: operations) + recordCommand("schedule \"\(name)\" was cancelled"))
+        actor.armTimer()
+        return .recorded
     }
 
     /// If the actor is parked and another run sent the command, suspends the command until an operator
@@ -173,16 +206,14 @@ struct ManagementCommand {
     }
 
     /// Recovers a failed or stalled run, and releases a quarantined actor.
-    private func recover(_ commands: RunCommands) throws -> String? {
+    private func recover(_ commands: RecoveryCommands) throws -> RunCommandResult {
         if let parking, parking.cause == .byHand {
             throw ActorError(.actorParked, "\(parking.reason); release it first")
         }
         if let unreadableError, parking == nil { throw unreadableError }
         let recovery = try commands.recover()
         let details = [parking.map { _ in "the actor was released" }, recovery?.detail].compactMap { $0 }
-        guard !details.isEmpty else {
-            return "the run is \(actor.run.record.status.name) and does not need recovery"
-        }
+        guard !details.isEmpty else { return try commands.finishWithoutReopening() }
         let change =
             recordCommand(details.joined(separator: "; ")) + RunChange(operations: recovery?.operations ?? [])
         if actor.isParked {
@@ -190,7 +221,7 @@ struct ManagementCommand {
         } else {
             actor.run.recordAndReplay(change)
         }
-        return nil
+        return .recorded
     }
 
     private func setRetentionExempt(_ isKept: Bool) throws -> String? {

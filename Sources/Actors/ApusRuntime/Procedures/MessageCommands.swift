@@ -5,37 +5,57 @@ import ApusProtocol
 import ApusWorkflowCore
 
 /// Performs the management commands that cancel, purge and redeliver queued messages, each as one record.
-///
-/// Each method returns nil if it recorded a change, or a message that explains why nothing changed.
 struct MessageCommands {
     /// The maximum number of messages that one command redelivers.
     static let batchMax = 500
     private static let batchBytesMax = 1 << 20
 
     let actor: LiveActor
+    let options: Steering.Options
     /// Adds the command to the run record, and prepares a response that contains `detail`.
     let recordCommand: (_ detail: String) -> RunChange
 
     private var queues: QueuePart { actor.parts.queues }
     private var contents: QueueContents { QueueContents(queues, of: actor.kind, at: actor.now) }
 
+    private func storedRun() throws -> StoredRun {
+        if actor.hasRunEnded { try actor.run.loadHistory() }
+        return try actor.run.plans.storedRun()
+    }
+
+    private func planDeletion(of messages: [QueuedMessage]) throws -> PlanText {
+        PlanText(try storedRun().plan(.purge(messages.map(TakenMessage.init))))
+    }
+
+    func previewDiscard() throws -> RunCommandResult {
+        try actor.parts.outbox.loadUndelivered(actor)
+        var totals = PlanTotals()
+        totals.deleted = actor.parts.outbox.undeliveredMessages(actor).numbers.count
+        guard totals.deleted > 0 else { return .unchanged(detail: "no messages are undelivered") }
+        return .previewed(detail: "undelivered messages that would be deleted: \(totals.deleted)", totals)
+    }
+
     /// Deletes a message, and fails the request of a sender that waits for its reply.
-    func cancel(_ number: UInt64, in queue: String, _ run: RunCommands) throws -> String? {
+    func cancel(_ number: UInt64, in queue: String, _ run: RunCommands) throws -> RunCommandResult {
         let error = ActorError(.messageCancelled, "an operator cancelled the message in queue \"\(queue)\"")
         guard let message = try contents.reading({ queues.mailbox.message(number) }), message.queue == queue
         else {
-            return try run.cancelTakenMessage(number, in: queue, with: error).detailIfUnchanged
+            return try run.cancelTakenMessage(number, in: queue, with: error)
         }
+        let plan: PlanText = try planDeletion(of: [message])
+        let detail =
+            "message \(number) in queue \"\(queue)\" \(verb(for: 1)) cancelled" + plan.queueConsequences
+        if options.contains(.preview) { return .previewed(detail: detail, plan.totals) }
         queues.remove(message)
         let operations =
             [.deleteMessage(number)] + queues.storeReply(message.requester, .failure(error), actor)
         let change = RunChange(operations: operations) { actor.notifyWaiters(of: number, .failure(error)) }
-        actor.record(change + recordCommand("message \(number) in queue \"\(queue)\" was cancelled"))
-        return nil
+        actor.record(change + recordCommand(detail))
+        return .recorded
     }
 
     /// Deletes a batch of a queue's oldest messages, and fails the requests that wait for their replies.
-    func purge(_ queue: String, _ request: ShardRequest) throws -> String? {
+    func purge(_ queue: String, _ request: ShardRequest) throws -> RunCommandResult {
         let declared = actor.kind.queues
         let isKnown = declared[queue] != nil || !actor.kind.deadLetters.sources(of: queue).isEmpty
         guard isKnown || queues.mailbox.count(in: queue) > 0 else {
@@ -44,11 +64,17 @@ struct MessageCommands {
         let expiry = queues.expire(in: [queue], actor)
         guard expiry == .finished else {
             actor.partition.retryWhenApplied(request)
-            return nil
+            return .recorded
         }
         let messages = try contents.messages(
             in: queue, limit: Steering.purgeCountMax, bytesMax: Steering.purgeBytesMax)
-        guard !messages.isEmpty else { return "queue \"\(queue)\" is empty" }
+        guard !messages.isEmpty else { return .unchanged(detail: "queue \"\(queue)\" is empty") }
+        let plan: PlanText = try planDeletion(of: messages)
+        let subject = messages.count == 1 ? "1 message" : "\(messages.count) messages"
+        let detail: String =
+            "\(subject) \(verb(for: messages.count)) deleted from queue \"\(queue)\""
+            + Self.remainder(queues.mailbox.count(in: queue) - messages.count) + plan.queueConsequences
+        if options.contains(.preview) { return .previewed(detail: detail, plan.totals) }
         let error = ActorError(.messageCancelled, "an operator purged queue \"\(queue)\"")
         let operations = messages.flatMap { queues.delete($0, with: error, actor) }
         // Remove the last message first, so that the window is not refilled with the others.
@@ -57,50 +83,81 @@ struct MessageCommands {
         let change = RunChange(operations: operations) {
             for number in numbers { actor.notifyWaiters(of: number, .failure(error)) }
         }
-        let remaining = queues.mailbox.count(in: queue)
-        let subject = numbers.count == 1 ? "1 message was" : "\(numbers.count) messages were"
-        let rest = remaining > 0 ? "; repeat the command for the other \(remaining)" : ""
-        actor.record(change + recordCommand("\(subject) deleted from queue \"\(queue)\"" + rest))
-        return nil
+        actor.record(change + recordCommand(detail))
+        return .recorded
     }
 
     /// Moves dead letters to the end of their original queue, and resets their attempt counts. If `number` is
     /// nil, moves as many of the oldest messages as fit in the queue and in one batch.
-    func redeliver(_ number: UInt64?, from name: String, to named: String?) throws -> String? {
+    func redeliver(_ number: UInt64?, from name: String, to named: String?) throws -> RunCommandResult {
         let queue = deadLetterQueue(named: name)
         let (target, rules) = try source(of: queue, named: named)
+        let run: StoredRun = try storedRun()
         let letters: [QueuedMessage]
         var total = 1
         if let number {
             letters = try contents.message(number, in: queue).map { [$0] } ?? []
         } else {
-            letters = try contents.messages(in: queue, limit: Self.batchMax, bytesMax: Self.batchBytesMax)
+            letters = try oldestLetters(in: queue, of: run)
             total = try contents.summaries().first { $0.name == queue }?.count ?? 0
         }
         guard !letters.isEmpty else {
-            return number.map { Self.notFoundMessage($0, queue) } ?? "queue \"\(queue)\" is empty"
+            return .unchanged(
+                detail: number.map { Self.notFoundMessage($0, queue) } ?? "queue \"\(queue)\" is empty")
         }
         guard try !actor.rejectsMessages else {
             let remedy = actor.hasRunFailed ? "recover or restart" : "restart"
             throw ActorError(
                 .runEnded, "the run is \(actor.run.status.name); \(remedy) it before you redeliver")
         }
+        let plan = run.plan(.redeliver(letters.map(TakenMessage.init), abandons: options.contains(.abandon)))
+        let text = PlanText(plan)
+        if let refusal = text.refusal { throw refusal }
+        let movable: [QueuedMessage] = zip(letters, plan.messages).filter { $1.fate == .returned }.map(\.0)
+        func detail(moving count: Int) -> String {
+            let subject = count == 1 ? "message \(movable[0].number)" : "\(count) messages"
+            let keptCount: Int = letters.count - movable.count
+            return "\(subject) \(verb(for: count)) moved from queue \"\(queue)\" to queue \"\(target)\""
+                + Self.remainder(total - count - keptCount) + text.queueConsequences
+        }
+        if options.contains(.preview) {
+            return .previewed(detail: detail(moving: movable.count), text.totals)
+        }
         var operations: [TurnOperation] = []
         var count = 0
         var bytes = 0
-        for letter in letters where bytes < Self.batchBytesMax {
+        for letter in movable where bytes < Self.batchBytesMax {
             guard let put = queues.requeue(letter, in: target, rules, actor) else { break }
             operations += [.deleteMessage(letter.number), put]
             count = count + 1
             bytes = bytes + put.byteCount
         }
         guard count > 0 else { throw ActorError.queueFull(target, capacity: rules.capacity) }
-        let subject = count == 1 ? "message \(letters[0].number) was" : "\(count) messages were"
-        let rest = count < total ? "; repeat the command for the other \(total - count)" : ""
-        let detail = "\(subject) moved from queue \"\(queue)\" to queue \"\(target)\"" + rest
-        actor.record(RunChange(operations: operations) + recordCommand(detail))
+        actor.record(RunChange(operations: operations) + recordCommand(detail(moving: count)))
         actor.messagesArrived()
-        return nil
+        return .recorded
+    }
+
+    /// Returns the first batch in which not every dead letter owes a rollback, or else the last batch.
+    private func oldestLetters(in queue: String, of run: StoredRun) throws -> [QueuedMessage] {
+        let owing: Set<UInt64> = options.contains(.abandon) ? [] : Set(run.allOwed.flatMap(\.messages))
+        var batch: [QueuedMessage] = []
+        while batch.allSatisfy({ owing.contains($0.firstNumber) }) {
+            let next = try contents.messages(
+                in: queue, after: batch.last?.number ?? 0, limit: Self.batchMax, bytesMax: Self.batchBytesMax)
+            if next.isEmpty { break }
+            batch = next
+        }
+        return batch
+    }
+
+    private func verb(for count: Int) -> String {
+        if options.contains(.preview) { return "would be" }
+        return count == 1 ? "was" : "were"
+    }
+
+    private static func remainder(_ count: Int) -> String {
+        count > 0 ? "; repeat the command for the other \(count)" : ""
     }
 
     /// Accepts the name of an ordinary queue in place of its default dead-letter queue, if that has messages.

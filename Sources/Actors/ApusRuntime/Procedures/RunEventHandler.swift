@@ -66,6 +66,7 @@ struct RunEventHandler {
             guard actor.slot.queue.senderCount > 0 else { return }
             actor.slot.queue.failSenders(.runEnded, isPending: actor.parts.queues.mailbox.containsMessage)
         case .hookAwaitsUpgrade(let error): actor.deactivation.discard(because: error)
+        case .readFailed: actor.deactivation.discard(because: .storeUnavailable)
         case .codeAbandoned(let isFirstCall):
             if isFirstCall, shard.liveActors.nonHibernatingKinds.insert(actor.address.kind.name).inserted {
                 shard.logger.warning(

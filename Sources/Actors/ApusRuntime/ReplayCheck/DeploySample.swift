@@ -20,7 +20,7 @@ struct DeploySample: Codable {
 
     /// The large data that no finding depends on.
     private static let omittedSpaces: Set<ItemSpace> = [
-        .page, .stream, .blob, .blobChunk, .deduplication, .queueIndex,
+        .page, .stream, .blob, .blobChunk, .deduplication, .queueIndex, .owedRollback,
     ]
 
     let content: Content

@@ -11,6 +11,7 @@ extension DescribedActor {
         let isUnusable: Bool = liveActor?.isParked == true || partition.actors.statusOverride(of: id) != nil
         if run.parking != nil || isUnusable { return ExpiryHold(.parked) }
         guard try isEndedOrIdle(run) else { return ExpiryHold(.run) }
+        if run.owedRollbackCount > 0 { return ExpiryHold(.owedRollback) }
         for part in ActorParts.types {
             if let hold = try part.expiryHold(on: self) { return hold }
         }

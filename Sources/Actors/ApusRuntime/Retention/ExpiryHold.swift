@@ -12,7 +12,7 @@ struct ExpiryHold {
     /// The values of `expiryPreventedBy`, each of which has a row in `docs/reference/expiry.md`.
     enum Reason: String, CaseIterable {
         case kept, parked, run, messages, deadLetters, schedule, undelivered, upload, approval, connection
-        case request, timer, policy
+        case owedRollback, request, timer, policy
     }
 
     /// A request can end without an activation, so its actor is examined regularly.

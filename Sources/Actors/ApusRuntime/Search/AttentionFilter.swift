@@ -2,6 +2,7 @@ import Apus
 import ApusActorCore
 import ApusBase
 import ApusStorage
+import ApusWorkflowCore
 
 /// Finds the actors that need an operator's attention for a given reason, such as dead letters or an open
 /// approval.
@@ -27,6 +28,9 @@ struct AttentionFilter: Sendable {
         if reason.isDerivedFromQueues {
             guard let kind = kinds[actor.address.kind.name] else { return false }
             return kind.needsAttention(for: reason, try actor.queueSummaries())
+        }
+        if case .live(let live) = actor, reason == .owedRollback {
+            return live.run.record.owedRollbackCount > 0
         }
         if case .live(let live) = actor, reason == .setAsideValues {
             return SetAsideValues.exist(in: live.instance.encodedState)

@@ -80,8 +80,9 @@ extension ListMessages: ActorReader {
             throw ActorError.queueUnknown(queue, kind: actor.address.kind, known: Array(declared.keys))
         }
         let bytesMax = 1 << 20
-        let page = try contents.messages(in: queue, after: after, limit: limit, bytesMax: bytesMax).map {
-            message in
+        let messages = try contents.messages(in: queue, after: after, limit: limit, bytesMax: bytesMax)
+        let owed = try actor.owedRollbacks(of: Set(messages.map(\.firstNumber)))
+        let page = messages.map { message in
             Message {
                 $0.id = message.number
                 $0.body = .encoded(message.body)
@@ -90,6 +91,7 @@ extension ListMessages: ActorReader {
                 $0.priority = message.priority
                 $0.delivery = UInt64(message.deliveryCount)
                 $0.sender = message.sender.flatMap { try? RequestContext.decode($0) }?.name
+                $0.owes = owed[message.firstNumber]
             }
         }.prefix(encodedWithin: bytesMax)
         let next = try contents.messages(in: queue, after: page.last?.id ?? after, limit: 1, bytesMax: 0)

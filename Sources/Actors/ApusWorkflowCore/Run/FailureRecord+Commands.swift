@@ -10,6 +10,6 @@ extension FailureRecord {
     /// Whether this represents a cancellation instead of an error.
     package var isCancellation: Bool { type == Self.cancellationType }
 
-    /// Whether this represents a postponed rewind or restart, which neither fails nor cancels the run.
+    /// Whether this represents a `PendingCommand`, which neither fails nor cancels the run.
     package var isPostponedCommand: Bool { PendingCommand.names.contains(type) }
 }

@@ -1,6 +1,6 @@
 import ApusBase
 
-/// A rewind or a restart that waits until the steps that it interrupted have been compensated.
+/// A command that waits for the rollbacks of its plan.
 ///
 /// A compensation is a closure in the run's code, so it can only be found by replaying the history that the
 /// command is about to discard.
@@ -10,23 +10,31 @@ package struct PendingCommand: Hashable, Sendable {
         case rewind(to: String)
         /// Restarts the run with the given JSON input, or with its current input if `input` is nil.
         case restart(input: [UInt8]?)
+        /// Returns the run to the status that it had before `recover` retried its owed rollbacks.
+        indirect case resume(SavedStatus)
     }
 
     private enum ActionTag {
         static let rewind: UInt8 = 0
         static let restart: UInt8 = 1
+        static let resume: UInt8 = 2
+        /// Precedes the tag of an action that has options.
+        static let options: UInt8 = 3
     }
 
     private static let rewindName: String = "rewind"
     private static let restartName: String = "restart"
+    private static let recoverName: String = "recover"
     /// The possible values of `name`.
-    static let names: [String] = [rewindName, restartName]
+    static let names: [String] = [rewindName, restartName, recoverName]
 
     package var action: Action
     /// The sequence numbers of the compensations that must run before the command.
     package var rollbacks: Set<UInt64>
+    package var options: RepeatOptions
 
-    package init(_ action: Action, after rollbacks: Set<UInt64>) {
+    package init(_ action: Action, after rollbacks: Set<UInt64>, options: RepeatOptions = RepeatOptions()) {
+        self.options = options
         self.action = action
         self.rollbacks = rollbacks
     }
@@ -35,11 +43,25 @@ package struct PendingCommand: Hashable, Sendable {
         switch action {
         case .rewind: Self.rewindName
         case .restart: Self.restartName
+        case .resume: Self.recoverName
         }
     }
 
+    var needsFormat8: Bool {
+        if case .resume = action { return true }
+        return options != RepeatOptions()
+    }
+
     func write(to writer: inout ByteWriter) {
+        if options != RepeatOptions() {
+            writer.byte(ActionTag.options)
+            writer.bool(options.rollsBack)
+            writer.bool(options.abandons)
+        }
         switch action {
+        case .resume(let saved):
+            writer.byte(ActionTag.resume)
+            saved.write(to: &writer)
         case .rewind(let path):
             writer.byte(ActionTag.rewind)
             writer.string(path)
@@ -53,16 +75,63 @@ package struct PendingCommand: Hashable, Sendable {
 
     static func read(_ reader: inout ByteReader) throws(WireError) -> PendingCommand {
         let action: Action
-        switch try reader.byte() {
+        var options = RepeatOptions()
+        var tag: UInt8 = try reader.byte()
+        if tag == ActionTag.options {
+            options = RepeatOptions(rollsBack: try reader.bool(), abandons: try reader.bool())
+            tag = try reader.byte()
+        }
+        switch tag {
+        case ActionTag.resume: action = .resume(try SavedStatus(from: &reader))
         case ActionTag.rewind: action = .rewind(to: try reader.string())
         case ActionTag.restart:
             action = .restart(input: try reader.optional { reader throws(WireError) in try reader.blob() })
-        case let tag: throw .unknown(what: "pending command", value: UInt64(tag))
+        default: throw .unknown(what: "pending command", value: UInt64(tag))
         }
         var rollbacks: Set<UInt64> = []
         for _ in 0..<(try reader.count("compensations", limit: .max)) {
             rollbacks.insert(try reader.varint())
         }
-        return PendingCommand(action, after: rollbacks)
+        return PendingCommand(action, after: rollbacks, options: options)
+    }
+}
+
+/// The part of a run's record that a retry of its owed rollbacks replaces, and then restores.
+package struct SavedStatus: Hashable, Sendable {
+    package let status: StoredRunStatus
+    let since: UInt64
+    let detail: String
+    let failure: FailureRecord?
+    let output: [UInt8]?
+    let openOperations: [ActiveOperation]
+
+    package init(of record: RunRecord) {
+        // A replay derives every other status again.
+        let isKept: Bool = record.status.hasEnded || record.status == .paused
+        status = isKept ? record.status : .running
+        since = record.statusChangedAt
+        detail = isKept ? record.detail : ""
+        failure = record.failure
+        output = record.output
+        openOperations = record.openOperations
+    }
+
+    fileprivate init(from reader: inout ByteReader) throws(WireError) {
+        status = try reader.tag("run status")
+        since = try reader.varint()
+        detail = try reader.string()
+        failure = try reader.optional { reader throws(WireError) in try FailureRecord.read(&reader) }
+        output = try reader.optional { reader throws(WireError) in try reader.blob() }
+        openOperations = try ActiveOperation.readAll(&reader)
+    }
+
+    fileprivate func write(to writer: inout ByteWriter) {
+        writer.byte(status.rawValue)
+        writer.varint(since)
+        writer.string(detail)
+        writer.optional(failure) { $1.write(to: &$0) }
+        writer.optional(output) { $0.blob($1) }
+        writer.varint(openOperations.count)
+        for operation in openOperations { operation.write(to: &writer) }
     }
 }

@@ -1,3 +1,5 @@
+import ApusBase
+
 /// The events that change a run's history. The runtime can only read `history`. `WorkflowCore` documents the
 /// rules that each event follows.
 extension RunCore {
@@ -73,6 +75,26 @@ extension RunCore {
 
     package mutating func addRollback(to step: Node) -> Node { history.addRollback(to: step) }
     package mutating func removeRollback(_ node: Node) -> [UInt64] { history.removeRollback(node) }
+
+    package mutating func setRollback(
+        _ node: Node, to state: StepState, noting note: FailureRecord? = nil, at time: Timestamp
+    ) -> HistoryEntry? { history.setRollback(node, to: state, noting: note, at: time.rawValue) }
+
+    /// Returns the node of a call that the turn of a compensation makes.
+    package mutating func addCall(_ number: Int, to rollback: Node) -> Node {
+        history.enter(.iteration(UInt64(number)), of: rollback)
+    }
+
+    /// Marks the messages of a successful branch as processed, and returns the entries to store.
+    package mutating func markProcessed(in branch: Node, at time: Timestamp) -> [HistoryEntry] {
+        var entries: [HistoryEntry] = []
+        let taken = history.openScopes(in: branch).flatMap { history.takenMessages(in: $0) }
+        for (next, _, _) in taken where history.processedMark(of: next) == nil {
+            let mark = history.enter(WorkflowCore.processedComponent, of: next)
+            entries.append(history.record(.processed, at: mark, time: time.rawValue))
+        }
+        return entries
+    }
 
     // MARK: Changed code
 

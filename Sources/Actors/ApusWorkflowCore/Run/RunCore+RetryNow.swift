@@ -28,12 +28,12 @@ extension WorkflowCore {
     /// - Returns: The changed entries, in sequence order.
     fileprivate mutating func advanceRetries(to time: UInt64, onlyRollbacks: Bool) -> [HistoryEntry] {
         var changed: [HistoryEntry] = []
-        var unvisited: [Int32] = [Node.root.index]
-        while let index = unvisited.popLast() {
+        var unvisited: [(index: Int32, onlyRollbacks: Bool)] = [(Node.root.index, onlyRollbacks)]
+        while let (index, onlyRollbacks) = unvisited.popLast() {
             let item = items[Int(index)]
-            // Skip cancelled branches, whose steps are never retried.
-            let cancelled = item.entry?.operation.cancelledBranches.map(PathComponent.name) ?? []
-            unvisited += item.children.filter { !cancelled.contains($0.key) }.values
+            // In a cancelled branch, only compensations are retried.
+            let cancelled = Set(item.entry?.operation.cancelledBranches.map(PathComponent.name) ?? [])
+            unvisited += item.children.map { ($0.value, onlyRollbacks || cancelled.contains($0.key)) }
             guard let old = item.entry, !onlyRollbacks || old.operation.kind == .rollback,
                 let operation = old.operation.retrying(at: time)
             else { continue }

@@ -1,12 +1,11 @@
+import ApusBase
+
 /// Validates management commands against the run's current state.
 extension RunCore {
     /// A command whose effect depends on the run's state.
     package enum Command: Hashable, Sendable {
         case pause, resume, rewind, restart
         case cancel(rollback: Bool)
-        /// A cancellation sent by another run. Even a stalled run accepts it, because the sender never
-        /// retries. The rollback then waits until compatible code is deployed.
-        case cancelByRun(rollback: Bool)
     }
 
     package enum CommandDecision: Hashable, Sendable {
@@ -37,11 +36,6 @@ extension RunCore {
             let step = runningUnretryableStep ?? unretryableJob
             return step.map { .stepInProgress(step: $0) } ?? .perform
         case .cancel(let rollback): return cancelDecision(rollback: rollback)
-        case .cancelByRun(let rollback):
-            let verdict = cancelDecision(rollback: rollback)
-            // The sender never retries, so a stalled run accepts the command and rolls back later.
-            if case .impossible = verdict { return .compensateFirst }
-            return verdict
         }
     }
 
@@ -49,6 +43,7 @@ extension RunCore {
     private func cancelDecision(rollback: Bool) -> CommandDecision {
         let status = record.status
         guard !status.hasEnded else { return .noChange("the run is already \(status.name)") }
+        if record.hasWorkflowEnded { return .noChange("the run has ended, and is retrying its rollbacks") }
         // Ignore a cancellation if a rollback is already in progress. As an exception, a paused or stalled
         // run can be cancelled without compensation.
         let abandonsRollback = !rollback && status.isSuspended
@@ -62,20 +57,64 @@ extension RunCore {
             }
             return .noChange("the run \(cause) and is already being rolled back")
         }
-        guard rollback, !history.rollbacks(under: .root).isEmpty else { return .perform }
-        guard status == .stalled else { return .compensateFirst }
-        return .impossible("the run is stalled and cannot be rolled back: \(record.detail)")
+        return rollback && history.lastRollback(under: .root) != nil ? .compensateFirst : .perform
     }
 
-    /// Whether a rollback is in progress, or continues when the run is resumed.
-    package var canFinishRollback: Bool {
-        record.status == .rollingBack || (record.status == .paused && record.failure != nil)
-    }
-
-    /// Defers a restart until the current rollback ends. The rollback keeps its cause.
-    package mutating func postponeUntilRollbackEnds(_ command: PendingCommand) {
-        assert(canFinishRollback, "only a rollback can postpone a restart")
+    /// Defers a command until its rollbacks have ended. A rollback of the whole run keeps its cause and its
+    /// status, so call `resume` if it is suspended.
+    package mutating func postpone(_ command: PendingCommand, at time: Timestamp) {
+        if !record.isRollingBackWholeRun {
+            if record.status == .cancelled { record.isReopenedAfterCancellation = true }
+            let cause = FailureRecord(
+                type: command.name, message: "the \(command.name) command awaits rollbacks")
+            transition(to: .rollingBack, at: time, failure: cause)
+            record.crashWakeCount = 0
+            rollbackCause = nil
+        }
         record.pendingCommand = command
+        isChanged = true
+    }
+
+    /// Continues the rollback that has ended a failed or cancelled run.
+    package mutating func reopenRollback(at time: Timestamp) {
+        if record.status == .cancelled { record.isReopenedAfterCancellation = true }
+        resume(at: time)
+    }
+
+    /// Ends a retry of owed rollbacks.
+    package mutating func restoreStatus(_ saved: SavedStatus) {
+        let since = Timestamp(rawValue: saved.since)
+        transition(to: saved.status, at: since, detail: saved.detail, failure: saved.failure)
+        record.output = saved.output
+        record.openOperations = saved.openOperations
+        record.pendingCommand = nil
+        rollbackCause = nil
+        updateCancellationDetail()
+    }
+
+    /// Reports a failed rollback as the reason of a cancelled run.
+    package mutating func updateCancellationDetail() {
+        guard record.status == .cancelled else { return }
+        record.detail = Rollbacks(in: history).failed.isEmpty ? "" : "a rollback has failed"
+        isChanged = true
+    }
+
+    package mutating func countOwedRollback(_ id: UInt64) {
+        record.owedRollbackCount += 1
+        record.lastOwedRollback = max(record.lastOwedRollback, id)
+        isChanged = true
+    }
+
+    package mutating func countSettledRollback() {
+        record.owedRollbackCount -= min(1, record.owedRollbackCount)
+        isChanged = true
+    }
+
+    /// Notes that `acceptRecordedInputs` can end the current stall.
+    package mutating func markStalledByInput() { record.isStalledByInput = true }
+
+    package mutating func acceptRecordedInputs() {
+        record.lastAcceptedInput = history.nextSequence - 1
         isChanged = true
     }
 

@@ -61,7 +61,7 @@ package struct RunCore: ~Copyable, Sendable {
     /// Whether the current execution has been stopped.
     package private(set) var isClosed = false
     /// The failure that caused the rollback in progress.
-    package private(set) var rollbackCause: FailureRecord?
+    package internal(set) var rollbackCause: FailureRecord?
     /// Steps that have not ended, by their tickets.
     package internal(set) var steps: TicketTable<StepProgress> = TicketTable()
     var stepIndex: StepIndex = StepIndex()
@@ -369,9 +369,7 @@ extension RunCore {
     ) {
         assert(status.hasEnded, "a run ends with a final status")
         transition(to: status, at: time, failure: failure)
-        if status == .cancelled, failure != nil, history.rollbackRecovery(at: time.rawValue) != nil {
-            record.detail = "a rollback has failed"
-        }
+        updateCancellationDetail()
         if status == .failed, let failure {
             record.diagnosis = RunDiagnosis(of: failure, thrownBy: step, in: history)
         }
@@ -432,14 +430,6 @@ extension RunCore {
         record.pendingCommand = nil
     }
 
-    /// Defers a rewind or a restart until the steps that it interrupted have been compensated.
-    package mutating func postpone(_ command: PendingCommand, reason why: String, at time: Timestamp) {
-        let cause = FailureRecord(type: command.name, message: why)
-        transition(to: .rollingBack, at: time, failure: cause)
-        record.crashWakeCount = 0
-        record.pendingCommand = command
-    }
-
     /// Sets the digest of the run's input. Call this before the run starts, because it resets the history.
     package mutating func setDigest(input: [UInt8]) {
         record.inputDigest = InputDigest.empty.adding(input)
@@ -451,8 +441,7 @@ extension RunCore {
         restore(recovery.applied(to: history.entries))
         rollbackCause = nil
         let stalledDuringRollback = record.status == .stalled && record.failure != nil
-        if recovery.isRollback, record.status == .cancelled { record.isReopenedAfterCancellation = true }
-        if recovery.isRollback || stalledDuringRollback {
+        if stalledDuringRollback {
             transition(to: .rollingBack, at: time, failure: record.failure)
         } else {
             transition(to: .running, at: time)
@@ -484,7 +473,7 @@ extension RunCore {
     }
 
     /// Changes the status. Pass `keepsPosition` if the run continues later from its current waits.
-    private mutating func transition(
+    mutating func transition(
         to status: StoredRunStatus, at time: Timestamp, detail: String = "", failure: FailureRecord? = nil,
         keepsPosition: Bool = false
     ) {

@@ -27,7 +27,7 @@ package enum StoredRunStatus: UInt8, Sendable, CaseIterable {
 package struct RunRecord: Hashable, Sendable {
     /// The newest version of the record's encoding. A record is written in the oldest version that can
     /// represent it.
-    package static let version: UInt8 = 13
+    package static let version: UInt8 = 14
     package static let outputBytesMax = 256 << 10
 
     package var status: StoredRunStatus
@@ -69,6 +69,14 @@ package struct RunRecord: Hashable, Sendable {
     package var diagnosis = RunDiagnosis()
     /// Whether the run had ended as cancelled before its rollback was retried, so that `onCancel` has run.
     package var isReopenedAfterCancellation: Bool = false
+    /// The number of the actor's `OwedRollback` items, including those of earlier runs.
+    package var owedRollbackCount: UInt64 = 0
+    /// The highest ID that an owed rollback has had. No new history entry reuses it.
+    package var lastOwedRollback: UInt64 = 0
+    /// The steps up to this sequence number keep their recorded inputs, whatever the code computes.
+    package var lastAcceptedInput: UInt64 = 0
+    /// Whether the run is stalled because the code computes another input for a recorded step.
+    package var isStalledByInput: Bool = false
 
     package init(
         status: StoredRunStatus, since: UInt64, detail: String = "", failure: FailureRecord? = nil,
@@ -89,7 +97,22 @@ package struct RunRecord: Hashable, Sendable {
 
     /// An empty history for this run.
     package var emptyHistory: WorkflowCore {
-        WorkflowCore(startedAt: startedAt, from: lineage.nextSequence, input: inputDigest)
+        let first: UInt64 = max(lineage.nextSequence, max(lastOwedRollback, lastAcceptedInput) + 1)
+        return WorkflowCore(startedAt: startedAt, from: first, input: inputDigest)
+    }
+
+    /// Whether a failure or a cancellation has made all of the run's compensations due.
+    package var isRollingBackWholeRun: Bool { !status.hasEnded && failure?.isPostponedCommand == false }
+
+    /// Whether the run has ended, even if it is reopened to retry its owed rollbacks.
+    package var hasWorkflowEnded: Bool {
+        guard case .resume(let saved)? = pendingCommand?.action else { return status.hasEnded }
+        return saved.status.hasEnded
+    }
+
+    private var needsVersion14: Bool {
+        lastOwedRollback > 0 || lastAcceptedInput > 0 || isStalledByInput
+            || pendingCommand?.needsFormat8 == true
     }
 
     private var hasErrorDescription: Bool {
@@ -110,6 +133,7 @@ package struct RunRecord: Hashable, Sendable {
         if linkedChildCount > 0 { version = 11 }
         if hasErrorDescription { version = 12 }
         if isReopenedAfterCancellation { version = 13 }
+        if needsVersion14 { version = 14 }
         var writer = ByteWriter(version: version, capacity: 48)
         writer.byte(status.rawValue)
         writer.varint(statusChangedAt)
@@ -144,6 +168,13 @@ package struct RunRecord: Hashable, Sendable {
         if version > 8 { links.write(to: &writer) }
         if version == 10 { diagnosis.write(to: &writer) }
         guard version > 10 else { return writer.bytes }
+        if version > 13 {
+            writer.bool(isReopenedAfterCancellation)
+            writer.varint(owedRollbackCount)
+            writer.varint(lastOwedRollback)
+            writer.varint(lastAcceptedInput)
+            writer.bool(isStalledByInput)
+        }
         writer.optional(diagnosis.isEmpty ? nil : diagnosis) { $1.write(to: &$0) }
         writer.varint(linkedChildCount)
         return writer.bytes
@@ -191,14 +222,26 @@ package struct RunRecord: Hashable, Sendable {
         if version > 8 { record.links = try RunLinks(from: &reader) }
         if version == 10 { record.diagnosis = try RunDiagnosis(from: &reader) }
         record.isReopenedAfterCancellation = version == 13
+        if version > 13 { try record.readVersion14(&reader) }
         if version > 10 { try record.readVersion11(&reader) }
         try reader.finish()
         return record
     }
 
+    private mutating func readVersion14(_ reader: inout ByteReader) throws(WireError) {
+        isReopenedAfterCancellation = try reader.bool()
+        owedRollbackCount = try reader.varint()
+        lastOwedRollback = try reader.varint().validatedCounter("an entry's sequence")
+        lastAcceptedInput = try reader.varint().validatedCounter("an entry's sequence")
+        isStalledByInput = try reader.bool()
+        guard owedRollbackCount <= lastOwedRollback else {
+            throw .invalid("the number of a run's owed rollbacks is out of range")
+        }
+    }
+
     private mutating func readVersion11(_ reader: inout ByteReader) throws(WireError) {
         if try reader.bool() { diagnosis = try RunDiagnosis(from: &reader) }
-        let countMin: Int = hasErrorDescription || isReopenedAfterCancellation ? 0 : 1
+        let countMin: Int = hasErrorDescription || isReopenedAfterCancellation || needsVersion14 ? 0 : 1
         guard let count = Int(exactly: try reader.varint()), count >= countMin, count <= children.count else {
             throw .invalid("the number of a run's linked children is out of range")
         }

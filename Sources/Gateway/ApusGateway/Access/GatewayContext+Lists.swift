@@ -55,7 +55,7 @@ extension GatewayContext {
             guard case .output(let output) = try reply.get(), SteeringOutcome(output) != nil else {
                 throw .badRequest("this request ID was already used for a different request")
             }
-            return output.members(["changed", "detail", "skipped"])
+            return output.members(["changed", "detail", "skipped", "plan"])
         } catch { return Payload(GatewayResponse(error).body).members(["error"]) }
     }
 }

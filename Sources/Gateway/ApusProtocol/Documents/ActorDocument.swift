@@ -59,6 +59,8 @@ package struct RunDocument: WireDocument {
     package var steering: [CommandDocument]?
     /// The recent faults of the actor's code, such as traps.
     package var strikes: [StrikeDocument]?
+    /// The number of rollbacks that the actor owes, including those of earlier runs.
+    package var owedRollbacks: UInt64?
     package init() {}
 
     package var hasEnded: Bool { [.completed, .failed, .cancelled].contains(status) }

@@ -50,6 +50,7 @@ extension JSONOutput {
             member("previous", run.previous)
             member("steering", run.steering)
             member("strikes", run.strikes)
+            member("owedRollbacks", run.owedRollbacks)
         }
     }
 }

@@ -129,6 +129,8 @@ package struct ListMessages: ReadOperation {
         package var priority: UInt8 = 0
         package var delivery: UInt64 = 0
         package var sender: String?
+        /// The rollbacks that an earlier delivery owes, without their inputs and results.
+        package var owes: [ListOwedRollbacks.Rollback]?
         package init() {}
     }
 

@@ -45,6 +45,18 @@ extension Steering {
         define("discard-undelivered", "Delete undelivered messages", repetition: .needsIdentity, since: .v6) {
             _ in .discardUndelivered
         },
+        define(
+            "resolve-rollback", "Record an owed rollback as done by hand", #"{"id":1,"reason":"refunded"}"#,
+            repetition: .needsIdentity, since: .v8
+        ) {
+            let id: UInt64? = try $0.integer("id")
+            let selectsAll: Bool = try $0.flag("all") ?? false
+            guard selectsAll == (id == nil), id != Command.allMessages else {
+                throw ActorError.validation(
+                    "pass either the \"id\" of an owed rollback, or \"all\": true", field: "id")
+            }
+            return .resolveRollback(id)
+        },
         define("read-image", "Read a chunk of a parked actor", #"{"piece":"0"}"#, hasRoute: false) {
             .readImage(piece: try $0.string("piece").flatMap { UInt64($0) } ?? 0)
         },
@@ -68,16 +80,47 @@ extension Steering {
         case .pause: ("pause", [:])
         case .retryNow: ("retry", [:])
         case .cancel(let rollback): ("cancel", ["rollback": rollback.nilIfFalse])
-        case .rewind(let step, let isPreview): ("rewind", ["step": step, "preview": isPreview.nilIfFalse])
+        case .rewind(let step, _): ("rewind", ["step": step, "preview": isPreview.nilIfFalse])
         case .restart(let input): ("restart", ["input": input.map { JSONValue.encoded($0.bytes) }])
         case .unschedule(let name): ("unschedule", ["schedule": name])
         case .resendUndelivered: ("resend-undelivered", [:])
         case .discardUndelivered: ("discard-undelivered", [:])
+        case .resolveRollback(nil): ("resolve-rollback", ["all": true])
+        case .cancelMessage(let id, Command.owedRollbacks): ("resolve-rollback", ["id": id])
         case .cancelMessage(Command.allMessages, let queue): ("purge-queue", ["queue": queue])
         case .cancelMessage(let message, let queue): ("cancel-message", ["queue": queue, "message": message])
         case .redeliver(let queue, let id, let to): ("redeliver", ["queue": queue, "message": id, "to": to])
         case .readImage(let piece): ("read-image", ["piece": "\(piece)"])
         case .restore(let piece, let source): ("restore", ["piece": piece, "source": source])
+        }
+    }
+
+    /// The value that encodes `true` for an option that an older node must not ignore. Such a node rejects a
+    /// string in `preview` or `rollback`, but can perform a command whose flag it does not know.
+    private static let requiredOption: String = "required"
+
+    var optionMembers: JSONMembers {
+        var members: JSONMembers = [
+            "abandon": options.contains(.abandon).nilIfFalse,
+            "acceptInputs": options.contains(.acceptInputs).nilIfFalse,
+        ]
+        if options.contains(.rollback) { members = members + ["rollback": Self.requiredOption] }
+        if case .rewind = command { return members }
+        return options.contains(.preview) ? members + ["preview": Self.requiredOption] : members
+    }
+
+    /// Reads the supported options that are not a part of `command`.
+    private mutating func readOptions(_ arguments: OperationArguments) throws {
+        let names: KeyValuePairs<String, Options> = [
+            "preview": .preview, "rollback": .rollback, "abandon": .abandon, "acceptInputs": .acceptInputs,
+        ]
+        for (name, option) in names where supportedOptions.contains(option) {
+            if arguments.readNames?.contains(name) == true { continue }
+            let isRequired: Bool = try arguments.member(name)?.string == Self.requiredOption
+            if try isRequired || arguments.flag(name) == true { options.insert(option) }
+        }
+        if case .cancelMessage(_, Command.owedRollbacks) = command {
+            givenReason = try Self.reason(arguments)
         }
     }
 
@@ -96,9 +139,13 @@ extension Steering {
             // Reject invalid members even if this command does not use them. An older node that fails to
             // parse any member forwards the command as an ordinary action, without checking its scope.
             _ = try ["reason", "step", "schedule", "queue", "to", "piece", "source"].map(arguments.string)
-            _ = try (["rollback", "preview"].map(arguments.flag), arguments.integer("message"))
+            _ = try arguments.integer("message")
+            for flag in ["rollback", "preview"] where try arguments.member(flag)?.string != requiredOption {
+                _ = try arguments.flag(flag)
+            }
             arguments.readNames = []
             var steering = try Steering(command(arguments), by: arguments.string("by") ?? "")
+            try steering.readOptions(arguments)
             let statuses = try arguments.value("ifStatus", "an array of run statuses") {
                 $0.strings.flatMap { $0.allSatisfy(ActorFilter.statusNames.contains) ? Set($0) : nil }
             }

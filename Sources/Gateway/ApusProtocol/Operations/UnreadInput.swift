@@ -155,9 +155,10 @@ package struct UnreadInput: Sendable {
 
     private func advice(forSwitch name: String) -> String {
         switch name {
-        case "rollback": "only cancel does"
+        case "rollback": "only cancel, restart and rewind do"
         case "includeKept": "only delete does"
-        default: readNames.contains("preview") ? "did you mean \"preview\"?" : "only rewind has a preview"
+        case _ where operation == "delete": "for a preview, use GET /deletion-plan"
+        default: readNames.contains("preview") ? "did you mean \"preview\"?" : "it has no preview"
         }
     }
 }

@@ -43,7 +43,7 @@ extension ActorFilter {
             }
             try Self.set(
                 &attention, name, to: reason?.rawValue,
-                "failedAnswer, approval, deadLetters, backlog, undelivered or setAsideValues")
+                "failedAnswer, approval, deadLetters, backlog, undelivered, owedRollback or setAsideValues")
         case "parent":
             try Self.set(
                 &parent, name, to: ActorAddress(path: value)?.description, "an actor address: kind/key")

@@ -74,7 +74,7 @@ extension ActorsCommand {
 /// Deletes the selected actors or, in a preview, predicts the outcome for each actor.
 private struct ActorDeletion: Sendable {
     enum Outcome: Sendable {
-        case deleted(status: String, detail: String)
+        case deleted(status: String, detail: String, consequences: [String] = [])
         case kept
         /// The actor has been deleted or modified since it was listed.
         case changed
@@ -123,7 +123,20 @@ private struct ActorDeletion: Sendable {
             actor.run?.id == target.run && ActorFilter.statuses(equivalentTo: [listed]).contains(status)
         let skipsHook = ["parked", "quarantined"].contains(status)
         let detail = skipsHook ? "deleted without calling onDestroy" : "deleted"
-        return isSame ? .deleted(status: status, detail: detail) : .changed
+        guard isSame else { return .changed }
+        return .deleted(status: status, detail: detail, consequences: try await consequences(for: target))
+    }
+
+    private func consequences(for target: ActorSelection.Target) async throws(OperatorFailure) -> [String] {
+        guard isPreview else { return [] }
+        var node = node
+        node.waitsForUpgrade = false
+        do throws(OperatorFailure) {
+            let (plan, _) = try await node.read(ReadDeletionPlan(), of: target.address)
+            return plan.consequences
+        } catch .refused(let error) {
+            return ["its rollbacks are unknown: \(error.message)"]
+        }
     }
 
     func delete(_ batch: ArraySlice<ActorSelection.Target>, _ report: inout DeletionReport) async throws {
@@ -158,6 +171,7 @@ private struct DeletionReport {
     let isJSON: Bool
     private var deletedByStatus: [String: Int] = [:]
     private var count = 0
+    private var unreversedCount: Int = 0
     private(set) var deletedTargets: [ActorSelection.Target] = []
     private(set) var rejectedCount = 0
 
@@ -170,10 +184,12 @@ private struct DeletionReport {
         let address = target.address
         let detail: String
         switch outcome {
-        case .deleted(let status, let deletion):
+        case .deleted(let status, let deletion, let consequences):
+            if !consequences.isEmpty { unreversedCount += 1 }
             deletedTargets.append(target)
             deletedByStatus[status, default: 0] += 1
-            detail = isPreview ? "would be \(deletion) (\(status))" : deletion
+            let preview: [String] = ["would be \(deletion) (\(status))"] + consequences
+            detail = isPreview ? preview.joined(separator: "; ") : deletion
         case .kept:
             detail = "skipped: the actor is kept; pass --include-kept to delete it"
         case .changed: detail = "skipped: the actor has changed since it was listed"
@@ -199,6 +215,7 @@ private struct DeletionReport {
         var summary = "\(total) \(isPreview ? "would be deleted" : "deleted")"
         if total > 0 { summary += " (\(statuses.joined(separator: ", ")))" }
         lines.append("\(summary), \(count - total - rejectedCount) skipped, \(rejectedCount) rejected")
+        if unreversedCount > 0 { lines.append("\(unreversedCount) may leave work that is not rolled back") }
         if isPreview, total > 0 { lines.append("nothing was changed; pass --yes to delete") }
         for line in lines {
             if isJSON {

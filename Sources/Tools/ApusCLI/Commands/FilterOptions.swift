@@ -35,7 +35,7 @@ struct FilterOptions: ParsableArguments {
         help: ArgumentHelp(
             """
             Select actors that need attention: failedAnswer, approval, deadLetters, backlog, \
-            undelivered or setAsideValues.
+            undelivered, owedRollback or setAsideValues.
             """,
             valueName: "reason"))
     var attention: String?

@@ -21,8 +21,11 @@ struct ManagementArguments: ParsableArguments {
 
     /// Sends the command to each selected actor in turn, and prints the results. If `previewed` is given, the
     /// command applies only to those runs.
-    func sendCommand(_ command: Steering.Command, previewed: [ActorSelection.Target]? = nil) async throws {
-        var steering = Steering(command, by: Self.operatorName(by))
+    func sendCommand(
+        _ command: Steering.Command, options: Steering.Options = [], reason: String = "",
+        previewed: [ActorSelection.Target]? = nil
+    ) async throws {
+        var steering = Steering(command, options: options, reason: reason, by: Self.operatorName(by))
         if let address = try actors.singleAddress {
             steering.condition.runID = previewed?.first?.run
             return try await common.perform { node in
@@ -37,7 +40,7 @@ struct ManagementArguments: ParsableArguments {
         try await common.perform { node in
             let targets =
                 if let previewed { previewed } else {
-                    try await actors.targets(at: node, defaultStatuses: steering.usualStatuses)
+                    try await actors.targets(at: node, defaultStatuses: steering.usualStatuses(with: filter))
                 }
             for target in targets {
                 try await sendCommand(

@@ -33,7 +33,7 @@ extension QueuesCommand {
             let (list, _) = try await node.read(ListQueues(), of: address)
             let totals = list.queues.first { $0.name == queue } ?? ListQueues.Queue()
             guard yes else {
-                printPreview(of: totals, in: address)
+                try await printPreview(of: totals, in: address, at: node)
                 return
             }
             let command = Steering(.purge(queue: queue), by: ManagementArguments.operatorName(by))
@@ -52,7 +52,9 @@ extension QueuesCommand {
             }
         }
 
-        private func printPreview(of totals: ListQueues.Queue, in address: ActorAddress) {
+        private func printPreview(
+            of totals: ListQueues.Queue, in address: ActorAddress, at node: NodeConnection
+        ) async throws {
             if common.json {
                 Console.print(json: Payload(encoding: totals).bytes)
                 return
@@ -66,7 +68,15 @@ extension QueuesCommand {
             if let oldest = totals.oldestAvailableAt {
                 line += ", the first available at \(Phrases.time(oldest))"
             }
-            Console.print([line, "nothing was changed; pass --yes to delete"])
+            Console.print(line)
+            // Only owed rollbacks add to the totals, and a node that has any supports the preview.
+            let actor: ActorDocument = try node.decode(from: await node.fetchActor(address))
+            if actor.run?.owedRollbacks != nil {
+                let preview = Steering(.purge(queue: queue), options: .preview)
+                let outcome: SteeringOutcome = try node.decode(from: await node.sendCommand(address, preview))
+                Console.print("\(address)  \(Phrases.oneLine(outcome.detail))")
+            }
+            Console.print("nothing was changed; pass --yes to delete")
         }
     }
 }

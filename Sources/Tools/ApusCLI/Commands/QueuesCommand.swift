@@ -41,7 +41,15 @@ struct QueuesCommand: AsyncParsableCommand {
             while let last = after {
                 let (page, bytes) = try await node.read(ListMessages(queue: queue, after: last), of: address)
                 if common.json { Console.print(json: bytes) }
-                for message in page.messages { table.add(message.cells) }
+                for message in page.messages {
+                    table.add(message.cells)
+                    for owed in message.owes ?? [] {
+                        let subject: String = Phrases.oneLine("\"\(owed.operation)\" (ID \(owed.id))")
+                        table.addNote(
+                            "  owes the rollback of \(subject): \(RunText.failureSummary(owed.error))",
+                            .yellow)
+                    }
+                }
                 after = page.more ? page.messages.last?.id : nil
             }
             guard !common.json else { return }
@@ -55,6 +63,7 @@ struct QueuesCommand: AsyncParsableCommand {
             discussion: "A sender that waits for a reply receives queue.message_cancelled.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var confirmation: Confirmation
 
         @Option(help: "The queue that contains the message.")
         var queue: String
@@ -69,7 +78,9 @@ struct QueuesCommand: AsyncParsableCommand {
             }
         }
 
-        func run() async throws { try await target.sendCommand(.cancelMessage(message, queue: queue)) }
+        func run() async throws {
+            try await confirmation.send(.cancelMessage(message, queue: queue), to: target)
+        }
     }
 
     struct Redeliver: AsyncParsableCommand {
@@ -78,6 +89,7 @@ struct QueuesCommand: AsyncParsableCommand {
             discussion: "Without --message, the command moves up to 500 messages of each actor.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var confirmation: Confirmation
 
         @Option(help: "The dead-letter queue.")
         var queue: String
@@ -90,10 +102,14 @@ struct QueuesCommand: AsyncParsableCommand {
                 "The original queue, if several queues share the dead-letter queue.", valueName: "queue"))
         var to: String?
 
+        @Flag(help: "Also redeliver the messages that owe a rollback, which repeats their work.")
+        var abandon: Bool = false
+
         func validate() throws { if message != nil { try target.requireOneActor(for: "--message") } }
 
         func run() async throws {
-            try await target.sendCommand(.redeliver(queue: queue, message: message, to: to))
+            let command = Steering.Command.redeliver(queue: queue, message: message, to: to)
+            try await confirmation.send(command, options: abandon ? .abandon : [], to: target)
         }
     }
 
@@ -136,14 +152,15 @@ struct QueuesCommand: AsyncParsableCommand {
             abstract: "Delete the undelivered messages of a sender.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var confirmation: Confirmation
 
-        func run() async throws { try await target.sendCommand(.discardUndelivered) }
+        func run() async throws { try await confirmation.send(.discardUndelivered, to: target) }
     }
 }
 
 extension ManagementArguments {
     /// Throws unless a single actor is selected, because message IDs are unique only within an actor.
-    fileprivate func requireOneActor(for option: String) throws {
+    func requireOneActor(for option: String) throws {
         guard try actors.singleAddress == nil else { return }
         throw ValidationError("\(option) applies to one actor; name it by its kind and key")
     }

@@ -1,6 +1,5 @@
 import ApusProtocol
 import ArgumentParser
-import Foundation
 
 /// The commands that repeat part or all of a run.
 extension RunsCommand {
@@ -9,47 +8,26 @@ extension RunsCommand {
             abstract: "Rewind runs to an earlier operation and continue from there.",
             discussion: """
                 The operation and all later operations are executed again, with new idempotency keys. \
-                Their earlier effects, on the actor's state and on external services, are not rolled \
-                back: compensate them yourself where necessary. The command first shows what will be \
-                repeated and asks for confirmation.
+                Pass --rollback to reverse their earlier effects first. The command shows its plan and \
+                asks for confirmation.
                 """)
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var confirmation: Confirmation
+        @OptionGroup var repetition: RepeatArguments
 
         @Option(
             help: ArgumentHelp(
                 "The operation's name, or its path as shown by `apus runs show`.", valueName: "operation"))
         var to: String
 
-        @Flag(help: "Show what would be repeated without rewinding.")
-        var preview = false
-
-        @Flag(help: "Do not ask for confirmation.")
-        var yes = false
-
         func validate() throws {
             guard !to.isEmpty else { throw ValidationError("--to must be the name of an operation") }
         }
 
         func run() async throws {
-            var targets: [ActorSelection.Target] = []
-            try await target.common.perform { node in
-                targets = try await target.actors.targets(
-                    at: node, defaultStatuses: Steering(.rewind(step: to)).usualStatuses)
-            }
-            if !yes || preview {
-                try await target.sendCommand(.rewind(step: to, isPreview: true), previewed: targets)
-            }
-            guard !preview else { return }
-            if !yes {
-                guard isatty(STDIN_FILENO) != 0 else {
-                    Console.printError("nothing was changed; pass --yes to rewind without confirmation")
-                    throw ExitCode(1)
-                }
-                Console.print("Rewind? [y/N]")
-                guard readLine()?.lowercased().hasPrefix("y") ?? false else { throw ExitCode(1) }
-            }
-            try await target.sendCommand(.rewind(step: to), previewed: targets)
+            try await confirmation.send(
+                .rewind(step: to), options: repetition.options, to: target, isRequired: true)
         }
     }
 
@@ -57,12 +35,14 @@ extension RunsCommand {
         static let configuration = CommandConfiguration(
             abstract: "Restart runs from the beginning. The old history is kept as the previous run.",
             discussion: """
-                The actor keeps its state. Messages that the run received but did not complete \
-                are redelivered. Only interrupted steps and an interrupted body of `consume` are rolled \
-                back; to roll back the whole run, use `apus runs cancel --rollback`.
+                The actor keeps its state. With --rollback, the run's work is reversed first, and its \
+                messages are delivered again. Without it, completed steps are repeated, and only the \
+                messages that an unfinished run still holds return.
                 """)
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var confirmation: Confirmation
+        @OptionGroup var repetition: RepeatArguments
 
         @Option(help: ArgumentHelp("A new input for the run, as JSON.", valueName: "json"))
         var input: String?
@@ -70,7 +50,8 @@ extension RunsCommand {
         func validate() throws { try RunsCommand.validateJSON(input: input) }
 
         func run() async throws {
-            try await target.sendCommand(.restart(input: input.map { Payload($0) }))
+            let command = Steering.Command.restart(input: input.map { Payload($0) })
+            try await confirmation.send(command, options: repetition.options, to: target)
         }
     }
 
@@ -78,4 +59,14 @@ extension RunsCommand {
         guard let input else { return }
         _ = try Payload.parse(option: input) { "the input is \($0)" }
     }
+}
+
+struct RepeatArguments: ParsableArguments {
+    @Flag(help: "First roll back the work that will be repeated, and deliver its messages again.")
+    var rollback: Bool = false
+
+    @Flag(help: "Repeat work even if its rollback is owed. Without --rollback, wait for no rollback.")
+    var abandon: Bool = false
+
+    var options: Steering.Options { [rollback ? .rollback : [], abandon ? .abandon : []] }
 }

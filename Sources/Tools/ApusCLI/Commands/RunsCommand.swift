@@ -8,7 +8,7 @@ struct RunsCommand: AsyncParsableCommand {
         commandName: "runs", abstract: "Inspect, watch and manage runs.",
         subcommands: [
             Show.self, Watch.self, Await.self, Recover.self, Retry.self, Pause.self, Resume.self, Cancel.self,
-            Rewind.self, Restart.self, Stuck.self, Save.self, Verify.self,
+            Rewind.self, Restart.self, Owed.self, Resolve.self, Stuck.self, Save.self, Verify.self,
         ])
 
     struct Show: NodeCommand {
@@ -29,17 +29,21 @@ struct RunsCommand: AsyncParsableCommand {
 
     struct Recover: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Retry failed, stalled or quarantined runs.",
+            abstract: "Retry failed, stalled or quarantined runs, and owed rollbacks.",
             discussion: """
                 The run continues where it stopped. Steps that ran out of attempts get new attempts, \
-                and completed steps are not repeated. Fix the cause of the failure first. If the rollback \
-                of a failed or cancelled run has failed, only that rollback is retried.
+                and completed steps are not repeated. Fix the cause of the failure first. The command also \
+                retries the owed rollbacks of a run in any status; select those with --attention owedRollback.
                 """)
 
         @OptionGroup var target: ManagementArguments
 
+        @Flag(
+            help: "Continue only the runs that a changed step input has stalled, with their recorded inputs.")
+        var acceptInputs: Bool = false
+
         func run() async throws {
-            try await target.sendCommand(.recover)
+            try await target.sendCommand(.recover, options: acceptInputs ? .acceptInputs : [])
         }
     }
 
@@ -85,12 +89,13 @@ struct RunsCommand: AsyncParsableCommand {
             abstract: "Cancel runs. Their actors and data are kept.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var confirmation: Confirmation
 
         @Flag(help: "Run the steps' rollback handlers first, in reverse order.")
         var rollback = false
 
         func run() async throws {
-            try await target.sendCommand(.cancel(rollback: rollback))
+            try await confirmation.send(.cancel(rollback: rollback), to: target)
         }
     }
 }

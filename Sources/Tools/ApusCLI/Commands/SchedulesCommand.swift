@@ -64,11 +64,12 @@ struct SchedulesCommand: AsyncParsableCommand {
             abstract: "Cancel a schedule of one actor, or of all matching actors.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var confirmation: Confirmation
 
         @Option(help: "The schedule's name, as shown by `apus schedules`.")
         var name: String
 
-        func run() async throws { try await target.sendCommand(.unschedule(name: name)) }
+        func run() async throws { try await confirmation.send(.unschedule(name: name), to: target) }
     }
 }
 

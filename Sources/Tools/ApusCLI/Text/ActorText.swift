@@ -25,6 +25,9 @@ package enum ActorText {
         if let attributes = actor.attributes {
             facts.append(("attributes", Phrases.oneLine("\(attributes)")))
         }
+        if let count = actor.run?.owedRollbacks {
+            facts.append(("owes", "\(count) \(count == 1 ? "rollback" : "rollbacks"); see `apus runs owed`"))
+        }
         if let count = actor.undelivered?["count"]?.integer,
             let last = actor.undelivered?["last"]?.array?.last
         {

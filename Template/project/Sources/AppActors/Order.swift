@@ -6,6 +6,9 @@ struct Order: DurableActor {
     struct Queues: Declarations { let approval = Queue<Bool>() }
     struct Actions: Declarations { let status = Query<String> { $0.state.status } }
 
+    // If a rollback fails, it is retried until it succeeds or an operator resolves it.
+    let options: ActorOptions = ActorOptions(failedRollbacks: .retry)
+
     func run(_ workflow: inout Workflow<Self>) async throws {
         // Waits for minutes or months, across restarts.
         guard try await workflow.next("approval", from: \.approval).body else {
@@ -20,6 +23,11 @@ struct Order: DurableActor {
             return "receipt \(Int.random(in: 1_000...9_999))"
         } commit: { turn, receipt in
             turn.state.status = "paid, \(receipt)"
+        } rollback: { receipt in
+            // Runs if a later operation fails, or after `apus runs restart --rollback`.
+            print("refunding \(receipt)")
+        } rollbackCommit: { turn, _ in
+            turn.state.status = "refunded"
         }
     }
 }

@@ -256,7 +256,8 @@ private struct Scenario {
         let time = now - UInt64(pick(10...90))
         let expires = pick(0...3) > 0
         let removed =
-            expires ? driver.mailbox.expire(queue, before: time) : driver.mailbox.removeRedelivered()
+            expires ? driver.mailbox.expire(queue, before: time) : driver.mailbox.redeliveredMessages
+        if !expires { driver.mailbox.remove(numbers: Set(removed.map(\.number))) }
         let expected = model.messages.filter {
             expires ? $0.queue == queue && $0.availableAt < time : $0.deliveryCount > 1
         }

@@ -86,6 +86,13 @@ struct ExpiryTableTests {
         case "deadLetters": [Scenario(duration: .days(30), begin: send("-1", to: "jobs"))]
         case "schedule": [Scenario(begin: call("remind", "500"))]
         case "undelivered": [Scenario(begin: sendToEndedRun, end: command(.discardUndelivered))]
+        case "owedRollback":
+            [
+                Scenario(path: "locker/owing", begin: command(.cancel(rollback: true))) { node, path in
+                    try node.perform(
+                        .steer(Steering(.resolveRollback(nil), options: [], reason: "paid")), on: path)
+                }
+            ]
         case "upload": [Scenario(duration: .minutes(59), begin: upload)]
         case "approval": [Scenario(begin: call("needApproval", "true"), end: call("needApproval", "false"))]
         case "connection": [Scenario(begin: connect, end: disconnect)]

@@ -55,6 +55,9 @@ struct Locker: DurableActor {
         switch workflow.key.parts[0] {
         case "ended": try await workflow.step("work") {}
         case "condition": try await workflow.wait("open") { $0.isOpen }
+        case "owing":
+            try await workflow.step("charge", {}, rollback: { throw Unretryable("rejected") })
+            _ = try await workflow.next("job", from: \.jobs)
         case "caller":
             _ = try await workflow.request(
                 "ask", 1, to: \.asks, of: \Lockers.locker, "a", deduplicationKey: "k")

@@ -111,8 +111,8 @@ struct InterruptedStepTests {
         #expect(missing == 0)
     }
 
-    @Test("W54 W81: a restart reports that a stalled run cannot compensate its interrupted step")
-    func restartReportsUncompensatedStep() async throws {
+    @Test("W54 W81: a restart of a stalled run awaits the rollback of its interrupted step")
+    func restartOfStalledRunAwaitsRollback() async throws {
         let detail = try await runLive(Self.order) { node -> String in
             try await startCharging(node)
             _ = try await outcome(of: .pause(reason: ""), node)
@@ -122,7 +122,7 @@ struct InterruptedStepTests {
             #expect(try await node.settledStatus() == "stalled")
             return try await outcome(of: .restart(), node)
         }
-        #expect(detail.contains("outcome unknown") && detail.contains("cannot compensate"), "\(detail)")
+        #expect(detail.contains("outcome unknown") && detail.contains("the command waits"), "\(detail)")
     }
 
     @Test("W81: a preview lists the running step and does not interrupt it")

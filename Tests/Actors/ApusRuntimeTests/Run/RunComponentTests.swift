@@ -163,7 +163,7 @@ struct RunComponentTests {
         #expect(host.run.isClosed)
         #expect(try host.command { try $0.resume() } == "the run was resumed")
         #expect(host.run.isWaiting)
-        let rewound = try host.command { try $0.rewind(to: "b", isPreview: false) }
+        let rewound = try host.command { try $0.rewind(to: "b") }
         #expect(rewound.hasPrefix(#"the run was rewound to "b""#))
         _ = try host.command { try $0.cancel(rollback: true) }
         #expect(host.effects.names == ["undo b", "undo a"])

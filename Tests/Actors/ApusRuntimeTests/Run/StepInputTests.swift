@@ -104,6 +104,20 @@ struct StepInputTests {
         #expect(try await change(from: old, to: Self.paying(New())) == "completed")
     }
 
+    @Test("W160: a new field stalls nothing, but hides neither a changed value nor a rename")
+    func newFieldContinues() async throws {
+        struct Old: Codable { var cents: Int = 100 }
+        struct Renamed: Codable { var amount: Int = 120 }
+        struct New: Codable {
+            var cents: Int = 100
+            var currency: String = "EUR"
+        }
+        let old = Self.paying([Old()])
+        #expect(try await change(from: old, to: Self.paying([New()])) == "completed")
+        #expect(try await change(from: old, to: Self.paying([New(cents: 120)])).hasPrefix("stalled"))
+        #expect(try await change(from: old, to: Self.paying([Renamed()])).hasPrefix("stalled"))
+    }
+
     @Test("Adding or removing an input stalls nothing, also during an upgrade", arguments: [false, true])
     func inputCanBeAdded(isRetrying: Bool) async throws {
         let plain: LabActor.Script = { workflow, log in

@@ -139,7 +139,7 @@ struct UnfinishedRollbackTests {
             #expect(log.names == ["charge", "break", "repair", "refund", "charge"])
         } else {
             let detail = try response(to: .cancel(rollback: false), of: node)
-            #expect(detail.hasSuffix(#"not rolled back: "charge""#))
+            #expect(detail.contains(#"stay owed: "charge""#))
             #expect(try response(to: .recover, of: node).contains("will be retried"))
         }
         #expect(try node.json("state", "taken", of: Self.buyer) == (isRepaired ? "1" : "0"))
@@ -186,22 +186,17 @@ struct UnfinishedRollbackTests {
         #expect(try node.json("run", "reason", of: Self.buyer) != reason)
     }
 
-    @Test("W153: a restart waits for room for a dead letter", arguments: [false, true])
-    func restartNeedsRoomForDeadLetter(restartsAgain: Bool) throws {
+    @Test("W153: a restart keeps its message even if the dead-letter queue is full")
+    func restartExceedsDeadLetterLimit() throws {
         let shop = Shop(buyer: Buyer(shape: .consumer, refund: .fails, log: log))
         let node = try SteppedNode(shop) { $0.queueBacklogBytesMax = 1 }
         for order in [#""lamp""#, #""desk""#] {
             try node.send(order, to: "orders", of: Self.buyer)
             try node.command(.restart(input: nil), on: Self.buyer)
         }
-        #expect(try node.status(of: Self.buyer) == "stalled")
-        let error = #expect(throws: ActorError.self) { try response(to: .restart(input: nil), of: node) }
-        #expect(error?.message.contains(#"because queue "orders:failed" is full"#) == true)
-        // The first dead letter expires.
-        try node.run(for: .days(31))
-        try node.command(restartsAgain ? .restart(input: nil) : .recover, on: Self.buyer)
+        #expect(try node.status(of: Self.buyer) == "waiting")
         #expect(log.names == ["charge", "charge"])
-        #expect(try node.bodies(in: "orders:failed", of: Self.buyer) == ["desk"])
+        #expect(try node.bodies(in: "orders:failed", of: Self.buyer) == ["lamp", "desk"])
     }
 
     @Test(
@@ -225,7 +220,9 @@ struct UnfinishedRollbackTests {
         try node.run(for: .hours(1))
         for command in [Steering.Command.cancel(rollback: false), .restart(input: nil)] {
             let detail = try response(to: command, of: node)
-            #expect(detail.contains(/not rolled back: "[^"]*take", "[^"]*charge"$/), "\(detail)")
+            let kept = /not rolled back: "take", "charge"$/
+            let owed = /owed: "[^"]*take" \(ID \d+\), "[^"]*charge" \(ID \d+\)$/
+            #expect(detail.contains(shape == .saga ? kept : owed), "\(detail)")
         }
     }
 

@@ -32,7 +32,7 @@ struct RunCommandTests {
             try completePayStep(&run)
             run.pause("", at: now)
         },
-        Row(testDescription: "stalled", expectedDecisions: "- - do never do do") { run in
+        Row(testDescription: "stalled", expectedDecisions: "- - do undo do do") { run in
             try completePayStep(&run)
             run.stall("", isQuarantined: false, at: now)
         },

@@ -92,17 +92,47 @@ struct Books: DurableActor {
 /// The model of a `Till`, which `DeadLetters` drives.
 struct TillModel {
     private var orders: [Int] = []
+    private var resolvedCount: Int = 0
 
     mutating func send(_ id: Int, beside actor: TestActor) async throws {
         guard actor.deployment.formatVersion == .current else { return }
         if !orders.isEmpty, id.isMultiple(of: 3) {
-            let restart = try await actor.world.send(.POST, "/actors/till/\(actor.key)/restart", "{}")
-            try verify(restart.isSuccess, "a consumer can be restarted", "\(restart)")
+            for body in [#"{"preview":true}"#, #"{"rollback":\#(id.isMultiple(of: 2))}"#] {
+                let restart = try await actor.world.send(.POST, "/actors/till/\(actor.key)/restart", body)
+                try verify(restart.isSuccess, "a consumer can be restarted", "\(restart)")
+            }
         }
+        if !orders.isEmpty, id % 3 == 1 { try await resolveOldest(beside: actor) }
         let response = try await actor.world.send(
             .POST, "/actors/till/\(actor.key)/queues/orders", #"{"body":\#(id)}"#)
         try verify(response.isSuccess, "a consumer accepts messages", "\(response)")
         orders.append(id)
+    }
+
+    private func owed(beside actor: TestActor) async throws -> [Int] {
+        let page = try await actor.world.get("/actors/till/\(actor.key)/owed-rollbacks")
+        return page.body["rollbacks"]?.array?.compactMap { $0["id"]?.integer } ?? []
+    }
+
+    private mutating func resolveOldest(beside actor: TestActor) async throws {
+        guard let id = try await owed(beside: actor).first else { return }
+        let till: String = "/actors/till/\(actor.key)"
+        let retry = try await actor.world.send(.POST, "\(till)/recover", "{}")
+        try verify(retry.isSuccess, "owed rollbacks can be retried", "\(retry)")
+        let response = try await actor.world.send(
+            .POST, "\(till)/resolve-rollback", #"{"id":\#(id),"reason":"shredded"}"#)
+        try verify(response.didChange, "an owed rollback can be resolved", "\(response)")
+        resolvedCount += 1
+    }
+
+    private func checkOwed(beside actor: TestActor) async throws {
+        let letters = try await actor.world.get("/actors/till/\(actor.key)/queues/orders:failed")
+        let failed: [Int] = letters.body["messages"]?.array?.compactMap { $0["body"]?.integer } ?? []
+        let owed: [Int] = try await owed(beside: actor)
+        try verify(
+            owed.count + resolvedCount == failed.count { $0 % 4 == 3 },
+            "a failed rollback is owed until it is resolved", "\(owed), \(resolvedCount) resolved: \(letters)"
+        )
     }
 
     func check(beside actor: TestActor) async throws {
@@ -117,6 +147,7 @@ struct TillModel {
             sold.dropLast().allSatisfy { $0 % 2 == 0 }
             && till.body["state"]?["reserved"]?.integer == sold.count
         try verify(isCompensated, "a failed order is compensated once", "\(till)")
+        try await checkOwed(beside: actor)
         let books = try await actor.world.get("/actors/books/\(actor.key)")
         let counts = ["entries", "payments", "stamps"].map { books.body["state"]?[$0]?.integer }
         try verify(

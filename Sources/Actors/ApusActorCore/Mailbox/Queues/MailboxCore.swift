@@ -288,6 +288,14 @@ package struct MailboxCore: Sendable {
         return moved.sorted { $0.number < $1.number }.map { ($0.number, $0.originalNumber ?? $0.number) }
     }
 
+    /// The messages that wait for another attempt.
+    package var redeliveredMessages: [QueuedMessage] {
+        let entries = queues.values.flatMap {
+            $0.entries(counted: \.redeliveredCount, in: index, where: \.isRedelivered)
+        }
+        return entries.map(\.number).sorted().compactMap { message($0) }
+    }
+
     // MARK: Times
 
     /// Returns a counter that increases whenever a message of a queue becomes available.
@@ -384,17 +392,6 @@ package struct MailboxCore: Sendable {
         guard earliestArrival(in: name) < time else { return [] }
         let expired = queues[name]?.findExpired(before: time, bytesMax: bytesMax, in: index) ?? []
         return remove(expired, from: name).sorted { $0.number < $1.number }
-    }
-
-    /// Removes and returns the messages that were requeued after an earlier delivery.
-    package mutating func removeRedelivered() -> [QueuedMessage] {
-        var removed: [QueuedMessage] = []
-        for name in Array(queues.keys) {
-            let entries = queues[name]?.entries(
-                counted: \.redeliveredCount, in: index, where: \.isRedelivered)
-            removed += remove(entries ?? [], from: name)
-        }
-        return removed.sorted { $0.number < $1.number }
     }
 
     private func nextReady(in names: [String]) -> (entry: QueueEntry, queue: String)? {

@@ -11,6 +11,8 @@ struct ActorRun {
     private var host: any RunHost { run.host }
     private var shared: SharedRunState { run.shared }
     var execution: RunExecution { RunExecution(run: run) }
+    var ledger: RollbackLedger { run.ledger }
+    var plans: RunPlans { run.plans }
     private var settlement: RunSettlement { RunSettlement(run: run) }
 
     // MARK: Status

@@ -21,6 +21,8 @@ struct RunComponents {
     var hooks: RunHooks { RunHooks(host, shared) }
     var conditions: ConditionChecks { ConditionChecks(host, shared) }
     var compensations: CompensationTable { CompensationTable(host, shared) }
+    var ledger: RollbackLedger { RollbackLedger(host, shared) }
+    var plans: RunPlans { RunPlans(host, shared) }
     var awaitedRuns: AwaitedRuns { AwaitedRuns(host, shared) }
 
     // MARK: Operations

@@ -54,6 +54,7 @@ struct RunExecution: ExecutionControl {
         let wouldStallAgain = status == .stalled && hasStalledHere
         if wouldStallAgain || status == .paused { shared.core.deferExecution() }
         if !shared.core.isClosed, !status.hasEnded { run.catchUp.beginIfLate() }
+        run.ledger.adoptEarlierFailures()
         // Write pending migration changes separately, to stay within the record size limit.
         if !host.commit.isEmpty { host.recordStagedChanges() }
         if hasCrashed { startAfterRecordingCrash() }
@@ -201,7 +202,7 @@ struct RunExecution: ExecutionControl {
             stall("the run threw \(type(of: error)); \(run.recorder.explain(divergence))")
             return
         }
-        let released = run.taken.releaseAll(in: run.forks.activeScopes, because: error)
+        let released = run.taken.apply(run.plans.planFailure().messages, because: error)
         let failure = host.turns.failureRecord(of: error)
         let step = (error as? StepFailure)?.step
         if shared.core.history.rollbacks(under: .root).isEmpty {
@@ -269,40 +270,48 @@ struct RunExecution: ExecutionControl {
         }
     }
 
-    /// Performs a rewind or restart that was postponed until the end of the rollback that `cause` began.
+    /// Performs a command that was postponed until the end of the rollback that `cause` began. Stalls the run
+    /// if a failed rollback forbids the command.
     private func perform(_ command: PendingCommand, after cause: FailureRecord) {
-        let iterations: [WorkflowCore.Node] = heldIterations(before: command.action)
-        if let obstacle = obstacle(to: command, releasing: iterations) {
-            run.recorder.stall("the \(command.name) cannot be completed: \(obstacle), and recover the run")
+        if case .resume(let saved) = command.action {
+            endRetry(returningTo: saved)
             return
         }
-        let hook: RecordableTurn = run.hooks.beforeRestart(after: cause)
+        let reset = RunReset(run: run)
         do {
-            let released: RunChange = run.taken.releaseInterrupted(in: iterations)
-            let operations = try RunReset(run: run).apply(command.action)
+            let plan: RunPlan = try reset.plan(.finishPending)
+            guard plan.awaited.isEmpty else {
+                // An earlier release has postponed the command, and has not listed every due rollback.
+                var extended: PendingCommand = command
+                extended.rollbacks.formUnion(plan.awaitedIDs)
+                shared.core.postpone(extended, at: host.now)
+                recordAndReplay(RunChange())
+                return
+            }
+            // Only a restart follows a hook, and a planned restart cannot fail.
+            let hook: RecordableTurn =
+                plan.rewind == nil ? run.hooks.beforeRestart(after: cause) : RecordableTurn()
+            let change: RunChange = try reset.apply(plan, of: command)
             shared.core.scheduleReplay()
-            host.record(hook, also: released.operations + operations, released.onCommit)
+            host.record(hook, also: change.operations, change.onCommit)
             replay()
         } catch {
-            assert(hook.isEmpty, "only a restart follows a hook, and a restart cannot fail")
             let reason = host.turns.publicError(error, of: command.name).message
-            run.recorder.stall("the \(command.name) cannot be completed: \(reason)")
+            run.recorder.stall("the \(command.name) cannot be completed: \(reason)", cause: error)
         }
     }
 
-    /// Returns the iterations that have held messages during their rollback. A rewind requeues those itself.
-    private func heldIterations(before action: PendingCommand.Action) -> [WorkflowCore.Node] {
-        guard case .restart = action else { return [] }
-        return MessageHandlers(in: shared.core.history).unsettledIterations(under: .root)
-    }
-
-    /// Returns why a postponed command would repeat unreversed work or lose a message, with a remedy.
-    private func obstacle(to command: PendingCommand, releasing iterations: [WorkflowCore.Node]) -> String? {
-        let retry: RunRecovery? = shared.core.history.rollbackRecovery(before: command, at: host.now.rawValue)
-        guard let path = retry?.reopenedPaths.first else {
-            return run.taken.obstacleToRelease(of: iterations)
+    /// Returns the run to the status that it had before its owed rollbacks were retried.
+    private func endRetry(returningTo saved: SavedStatus) {
+        shared.core.restoreStatus(saved)
+        guard isStopped else {
+            recordAndReplay(RunChange())
+            return
         }
-        return "the rollback of \"\(path)\" failed; fix the cause"
+        close()
+        let record: RunRecord = shared.core.record
+        host.recordStagedChanges { if record.status.hasEnded { host.report(.ended(record)) } }
+        host.touch()
     }
 
     /// Records the end of the run (W6), together with `change` and the effects of the run's final hooks. Also
@@ -340,6 +349,18 @@ struct RunExecution: ExecutionControl {
     }
 
     func stall(_ reason: String, cause: (any Error)? = nil, isQuarantined: Bool = false) {
+        if host.replayCheck == nil, let command = shared.core.record.pendingCommand,
+            case .resume(let saved) = command.action
+        {
+            // A deploy need not be compatible with finished work, so that must not stall a healthy run.
+            host.logger.error("\(host.address) cannot retry its owed rollbacks: \(reason)")
+            run.interruptions.suspend()
+            let pending = shared.core.history.rollbacks(under: .root).map(
+                Rollbacks(in: shared.core.history).reference)
+            run.ledger.abandon(pending.filter { command.rollbacks.contains($0.id) }, because: reason)
+            endRetry(returningTo: saved)
+            return
+        }
         host.replayCheck?.finish(reason)
         // Without a deploy, a stall is a fault of the workflow, which the replay audit of tests reports.
         if host.isCodeUnchanged {
@@ -347,6 +368,9 @@ struct RunExecution: ExecutionControl {
         }
         run.interruptions.suspend()
         shared.core.stall(reason, isQuarantined: isQuarantined, at: host.now)
+        if case .input? = (cause as? Divergence)?.reason, host.formatVersion >= .v8 {
+            shared.core.markStalledByInput()
+        }
         host.logger.error("the run of \(host.address) is stalled: \(reason)")
         host.report(.stalled(cause: cause))
         host.recordStagedChanges()

@@ -15,30 +15,38 @@ struct RunReset {
         if let input = run.state.input, host.formatVersion >= .v3 { shared.core.setDigest(input: input) }
     }
 
-    /// Plans a rewind without changing the run. Throws if the run cannot be rewound to `step`.
-    func plan(rewindTo step: String, in entries: [HistoryEntry]) throws -> RunRewind {
-        // Rebuild the history from the entries, because the live history also contains unrecorded operations.
-        var history = shared.core.record.emptyHistory
-        history.restore(all: entries)
-        do throws(RewindRejection) {
-            return try history.planRewind(
-                to: step, at: host.now.rawValue, isQueued: host.queues.mailbox.containsMessage)
-        } catch {
-            throw ActorError.notRecoverable(error.description)
+    /// Plans a command without changing the run. Throws if the command must not take effect.
+    func plan(_ command: RunPlan.Command) throws -> RunPlan {
+        let plan: RunPlan = try uncheckedPlan(command)
+        if let refusal = PlanText(plan).refusal { throw refusal }
+        if case .cancel = command { return plan }
+        for letter in plan.messages(.deadLetter) {
+            let queue: String = host.kind.deadLetters.queue(for: letter.message.queue)
+            guard host.queues.deadLetterRejection(by: queue, host) == .oldFormat else { continue }
+            throw ActorError.upgradePending("keeping the message of an interrupted consumer", needs: .v7)
         }
+        return plan
     }
 
-    /// Closes the current execution, and rewinds or restarts the run.
-    func apply(_ action: PendingCommand.Action) throws -> [TurnOperation] {
-        switch action {
-        case .rewind(let step): try rewind(to: step)
-        case .restart(let input): restart(input: input)
-        }
+    func uncheckedPlan(_ command: RunPlan.Command) throws -> RunPlan {
+        var stored: StoredRun = try run.plans.storedRun()
+        if host.formatVersion < .v8 { stored.finishedBranches = run.forks.finishedBranches }
+        return stored.plan(command)
     }
 
-    /// Discards the history from `step` onward, and requeues the messages that it had received.
-    private func rewind(to step: String) throws -> [TurnOperation] {
-        let rewind = try plan(rewindTo: step, in: shared.core.history.entries)
+    /// Closes the current execution, and rewinds or restarts the run. The plan must await no rollback.
+    func apply(_ plan: RunPlan, of command: PendingCommand) throws -> RunChange {
+        run.ledger.adoptEarlierFailures()
+        run.ledger.abandon(plan.abandoned, because: "the \(command.name) did not wait for the rollback")
+        if case .restart(let input) = command.action {
+            let released: RunChange = run.taken.apply(plan.messages)
+            return released + RunChange(operations: restart(input: input))
+        }
+        return RunChange(operations: try plan.rewind.map(rewind) ?? [])
+    }
+
+    /// Discards the history from the target onward, and requeues the messages that it had received.
+    private func rewind(_ rewind: RunRewind) throws -> [TurnOperation] {
         let recovery = recallingRetries(for: recallingDeadLetters(for: rewind.recovery))
         try resumeStreams(for: recovery)
         host.execution.close(isCancelled: true)

@@ -177,7 +177,7 @@ final class WorkflowDriver: RunDriver {
     @concurrent func endScope(_ scope: Node, _ failure: (any Error)?, rollsBack: Bool) async throws {
         if let failure {
             try await failScope(scope, failure)
-            if rollsBack { try await run.rollbacks.compensate(scope, initiator: .workflowCode) }
+            if rollsBack { try await run.rollbacks.compensateAttempt(scope) }
         }
         try await run.scheduler.performImmediately { [self] in
             try run.scopes.endAttempt(scope, failure: failure)

@@ -67,11 +67,3 @@ final class ConditionAudit {
         recorder.host.runUserCode(.turn(condition.name), condition.isMet)
     }
 }
-
-/// The comparison that the audits of a run share.
-enum AuditedJSON {
-    /// Compares JSON values. Ignores the order of array elements, because equal sets can encode differently.
-    static func same(_ one: [UInt8], _ other: [UInt8]) -> Bool {
-        one == other || FanOutItems([one]).order(of: [other]) != nil
-    }
-}

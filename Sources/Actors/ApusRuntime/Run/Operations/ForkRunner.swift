@@ -71,21 +71,16 @@ struct ForkRunner {
     private var catchUp: CatchUp { CatchUp(host, shared) }
     private var waits: RunWaits { RunWaits(host, shared) }
     private var stopGate: StopGate { StopGate(host, shared) }
-    private var handlers: MessageHandlers { MessageHandlers(in: shared.core.history) }
+    private var plans: RunPlans { RunPlans(host, shared) }
     private var taken: TakenMessages { TakenMessages(host, shared) }
     private var awaitedRuns: AwaitedRuns { AwaitedRuns(host, shared) }
 
     var tasks: [Task<Void, Never>] { Array(state.branches.values) }
     var taskCount: Int { state.branches.count }
 
-    /// The scopes that the workflow is currently executing, excluding those in finished branches.
-    var activeScopes: [Node] {
-        let endedBranches = state.activeForks.values.flatMap { scopes(of: $0, ended: true) }
-        let ended = Set(endedBranches.flatMap { shared.core.history.openScopes(in: $0) })
-        let open = shared.core.history.openScopes(in: .root).filter { !ended.contains($0) }
-        // A cancelled consumer holds its messages until it is compensated.
-        let known = Set(open)
-        return open + handlers.unsettledIterations(under: .root).filter { !known.contains($0) }
+    /// The branches that have ended while their forks continue.
+    var finishedBranches: Set<HistoryPath> {
+        Set(state.activeForks.values.flatMap { scopes(of: $0, ended: true) }.map { recorder.path(of: $0) })
     }
 
     /// Returns the scopes of the branches that have ended, or of those that are still running.
@@ -268,8 +263,16 @@ struct ForkRunner {
         }
         let outcome = collect(result, ofBranch: index, at: scope, in: fork)
         let effects = shared.core.finishBranch(index, at: scope, of: node, as: outcome)
+        if case .completed = outcome, !effects.contains(.end) { markProcessed(in: scope) }
         perform(effects, of: fork)
         host.report(.descriptionChanged)
+    }
+
+    /// Stores that a branch has processed its messages, which only the end of its fork would show otherwise.
+    private func markProcessed(in branch: Node) {
+        guard !host.kind.queues.isEmpty, host.formatVersion >= .v8 else { return }
+        let marks: [HistoryEntry] = shared.core.markProcessed(in: branch, at: host.now)
+        if !marks.isEmpty { host.record(marks.map(TurnOperation.init)) }
     }
 
     /// Adds a branch's value to the fork's results. A branch that threw, or a tool's branch that makes the
@@ -341,9 +344,13 @@ struct ForkRunner {
 
     /// Returns the messages of running branches to their queues, and records their steps as interrupted.
     private func interruptUnfinishedBranches(of fork: Execution) -> [TurnOperation] {
-        let unfinished = scopes(of: fork, ended: false).flatMap { shared.core.history.openScopes(in: $0) }
-        let requeued = taken.requeue(from: unfinished.filter { !handlers.hasUnreversedWork($0) })
-        if !unfinished.isEmpty { steps.leases.revokeUnopened(under: fork.node, as: .cancelled) }
+        let unfinished = scopes(of: fork, ended: false)
+        var requeued: [TurnOperation] = []
+        if !unfinished.isEmpty {
+            let plan: RunPlan = plans.planEnd(of: fork.node, cancelling: unfinished)
+            requeued = taken.apply(plan.messages(.returned)).operations
+            steps.leases.revokeUnopened(under: fork.node, as: .cancelled)
+        }
         let interrupted = shared.core.interruptSteps(under: fork.node, at: host.now, isFinal: true)
         let unused = shared.core.removeUnusedRollbacks(under: fork.node)
         return requeued + interrupted.map(TurnOperation.init) + unused.map(TurnOperation.deleteEntry)
@@ -357,11 +364,8 @@ struct ForkRunner {
             fork.call.failAtEpochEnd()
             return
         }
-        let interrupted = shared.core.history.rollbacksOfOpenSteps(under: node)
-        // The messages of a cancelled consumer will be handled again.
-        let due = interrupted.union(handlers.pendingRollbacks(under: node))
-        let holdsMessages = !handlers.unsettledIterations(under: node).isEmpty
-        fork.call.resume(.success((results, node, due, holdsMessages)))
+        let plan: RunPlan = plans.planEnd(of: node)
+        fork.call.resume(.success((results, node, plan.awaitedIDs, !plan.messages.isEmpty)))
     }
 
     /// Cancels the tasks of a fork's branches, and makes their operations throw (W45).

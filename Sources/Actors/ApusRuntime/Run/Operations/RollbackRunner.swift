@@ -24,11 +24,11 @@ struct RollbackRunner {
     private var scheduler: RunScheduler { RunScheduler(host, shared) }
     private var table: CompensationTable { CompensationTable(host, shared) }
 
-    /// Compensates a scope in reverse order (W51). A compensation that fails is logged, and the
+    /// Compensates a scope in reverse order (W51). A compensation that fails becomes owed, and the
     /// remaining ones still run (W52).
     /// - Parameters:
     ///   - selection: the sequence numbers of the compensations to run; nil for all.
-    ///   - initiator: for `.workflowCode`, a replay-only scope throws `RunClosed` instead.
+    ///   - initiator: for `.workflowCode`, a replay-only scope compensates nothing.
     @concurrent func compensate(
         _ scope: Node, among selection: Set<UInt64>? = nil, initiator: Initiator
     ) async throws {
@@ -44,6 +44,15 @@ struct RollbackRunner {
                     "\(host.address) failed to roll back \"\(failure.step)\": \(failure.message)")
             }
         }
+    }
+
+    /// Compensates an `attempt` scope that has failed.
+    @concurrent func compensateAttempt(_ scope: Node) async throws {
+        try await scheduler.performImmediately {
+            try recorder.requireOpen(scope)
+            if !shared.core.history.isReplayOnly(scope) { table.markDue(under: scope) }
+        }
+        try await compensate(scope, initiator: .workflowCode)
     }
 
     /// Runs the newest pending compensation on the shard, and waits for its outcome.
@@ -65,8 +74,10 @@ struct RollbackRunner {
         under scope: Node, among selection: Set<UInt64>?, initiator: Initiator
     ) throws -> Bool {
         guard shared.core.history.lastRollback(under: scope, among: selection) != nil else { return false }
-        if initiator == .workflowCode, shared.core.history.isReplayOnly(scope) { throw RunClosed() }
-        return true
+        guard initiator == .workflowCode, shared.core.history.isReplayOnly(scope) else { return true }
+        // The replay for a rollback must also register the compensations that follow this scope.
+        guard shared.core.rollbackCause != nil else { throw RunClosed() }
+        return false
     }
 
     /// Runs the newest pending compensation, whose outcome resumes `continuation`.
@@ -75,20 +86,30 @@ struct RollbackRunner {
         under scope: Node, among selection: Set<UInt64>?, resuming continuation: StepContinuation
     ) throws {
         guard recorder.isOpen(scope),
-            let node = shared.core.history.lastRollback(under: scope, among: selection)
+            let node = shared.core.history.lastRollback(under: scope, among: selection),
+            let operation = shared.core.history.parent(of: node)
         else {
             throw RunClosed()
+        }
+        func turns() -> RollbackTurns {
+            let call = OpenOperation(continuation, of: host)
+            return RollbackTurns(
+                host: host, shared: shared, node: node, operation: operation, scope: scope, call: call)
+        }
+        let calls: [Rollbacks.Call] = Rollbacks(in: shared.core.history).calls(of: node)
+        guard calls.isEmpty else {
+            turns().finish(after: calls)
+            return
         }
         guard let handler = table[node] else {
             replayOrStall(forMissingHandlerAt: node)
             throw RunClosed()
         }
         switch handler {
-        case .turn(let name, let rollback):
-            reverse(name, by: rollback, at: node, in: scope, resuming: OpenOperation(continuation, of: host))
-        case .step(let name, var limit, let body):
-            limit?.group.isCompensation = true
-            let request = StepRequest(compensating: name, in: scope, limit: limit, body)
+        case .turn(let name, let rollback, let argument):
+            turns().reverse(name, by: rollback, as: describe(operation) { argument })
+        case .step(let handler):
+            let request: StepRequest = request(for: handler, reversing: operation, in: scope)
             let recorded = shared.core.history.recordedOperation(at: node)
             steps.replayOrOpen(request, at: node, recorded: recorded, resuming: continuation)
         }
@@ -106,93 +127,42 @@ struct RollbackRunner {
         }
     }
 
-    // MARK: Turns
-
-    /// The outcome of a call, a send or a turn.
-    private enum Effect {
-        case happened(result: [UInt8])
-        case none
-        case inFlight(target: String)
-    }
-
-    private func effect(of operation: Node) -> Effect {
-        switch shared.core.history.recordedOperation(at: operation) {
-        case .turn(.completed(let value)): return .happened(result: value)
-        case .send: return .happened(result: [])
-        case .call(let sent, _, .waiting): return .inFlight(target: sent.target)
-        case .call(_, _, .answered(let reply)):
-            guard case .success(.output(let output))? = try? ReplyRecord.decode(reply) else { return .none }
-            return .happened(result: output.bytes)
-        default: return .none
-        }
-    }
-
-    /// Advances the compensation at `node` and resumes `call`. If it is still pending, the caller tries
-    /// again.
-    private func reverse(
-        _ name: String, by rollback: TurnCompensation, at node: Node, in scope: Node,
-        resuming call: OpenOperation<OperationResult>
-    ) {
-        guard let operation = shared.core.history.parent(of: node) else {
-            call.failAtEpochEnd()
-            return
-        }
-        let proceed = { call.resume(.success(.fresh(()))) }
-        switch effect(of: operation) {
-        case .none: host.record(table.remove(of: operation), then: proceed)
-        case .inFlight(let target):
-            table.awaitOutcome(
-                of: operation,
-                PendingWait(goal: .answer(target: target), node: scope, trigger: .signal(proceed), call: call)
-            )
-        case .happened(let result):
-            do {
-                try runTurn(name, rollback, result: result, at: node, then: proceed)
-            } catch {
-                turnFailed(with: error, at: node, reversing: operation, resuming: call)
+    private func request(
+        for handler: CompensationTable.StepHandler, reversing step: Node, in scope: Node
+    ) -> StepRequest {
+        let reversed: ReversedOperation = describe(step, computedInput: handler.rollback.computedInput)
+        var commit: StepRollback.Commit?
+        // Only a completed step has committed anything.
+        if case .step(.completed(let value), _, _, _)? = shared.core.history.recordedOperation(at: step) {
+            if let reverse = handler.rollback.commit {
+                commit = { _, now in try reversed.duringTurn { try reverse(.recorded(value), now) } }
+            } else if handler.hasCommit {
+                warnOfRemainingCommit(of: handler.name)
             }
         }
+        var limit: StepLimit? = handler.limit
+        limit?.group.isCompensation = true
+        return StepRequest(compensating: handler.name, in: scope, limit: limit, commit: commit) {
+            try await reversed.duringEffect(handler.body)
+        }
     }
 
-    private func runTurn(
-        _ name: String, _ rollback: TurnCompensation, result: [UInt8], at node: Node,
-        then: @escaping () -> Void
-    ) throws {
-        let now = host.now
-        let trace = recorder.traces.trace(at: node)
-        let (_, turn) = try host.turns.perform(
-            .turn("\(name) (rollback)"), in: trace, mayExceedOutboxLimit: true
-        ) {
-            ((), try rollback.body(result, now))
-        }
-        host.record(turn, also: [addEntry(.completed(value: Payload.null.bytes), at: node)], then)
-        if !turn.posts.isEmpty { OutboxGate(host, shared).refresh() }
+    private func warnOfRemainingCommit(of step: String) {
+        recorder.warnOnce(
+            about: "commit of \(step)",
+            """
+            step "\(step)" is rolled back, but the changes of its `commit:` remain, and are applied twice if \
+            the step runs again; reverse them in `rollbackCommit:`, or pass an empty closure to keep them
+            """)
     }
 
-    /// Records the failure of a compensation, or stalls the run if a deploy can fix the error.
-    private func turnFailed(
-        with error: any Error, at node: Node, reversing operation: Node,
-        resuming call: OpenOperation<OperationResult>
-    ) {
-        // `RunClosed` means that the recorded result is undecodable, which stalls the run.
-        if error is RunClosed {
-            call.failAtEpochEnd()
-            return
-        }
-        if let reason = RunTurns.stallReason(for: error) {
-            let closed = recorder.stall(reason, cause: error)
-            call.resume(.failure(closed))
-            return
-        }
-        let failure = host.turns.failureRecord(of: error)
-        let thrown = recorder.error(at: operation, failure: failure)
-        let hook = RunHooks(host, shared).onFailure(of: .rollback(of: thrown.step), failure)
-        let entry = addEntry(.failed(failure, timedOut: false), at: node)
-        host.record(hook, also: [entry]) { call.resume(.failure(thrown)) }
-    }
-
-    private func addEntry(_ outcome: StepState, at node: Node) -> TurnOperation {
-        recorder.addEntry(
-            .rollback(outcome, attempts: 1, log: AttemptLog(), startedAt: host.now.rawValue), at: node)
+    private func describe(
+        _ operation: Node, computedInput: @escaping @Sendable () throws -> [UInt8]?
+    ) -> ReversedOperation {
+        let recorded: HistoryOperation? = shared.core.history.recordedOperation(at: operation)
+        return ReversedOperation(
+            path: recorder.path(of: operation).description,
+            idempotencyKey: recorded?.kind == .step ? steps.attempt(1, at: operation).idempotencyKey : nil,
+            recordedInput: recorded?.recordedInput, computedInput: computedInput)
     }
 }

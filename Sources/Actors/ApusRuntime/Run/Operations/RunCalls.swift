@@ -28,7 +28,7 @@ struct RunCalls {
             try recorder.requireOpen(scope)
             try ActorError.checkSize(post.body.count, "the message", limit: post.bodyBytesMax)
         }
-        compensations.register(rollback, named: name, in: scope)
+        compensations.register(rollback, named: name, argument: post.body, in: scope)
         let (node, recorded) = try recorder.visit(name, kind: .send, in: scope)
         guard recorded == nil else {
             call.succeed()
@@ -37,8 +37,9 @@ struct RunCalls {
         var post = post
         post.trace = recorder.traces.trace(at: node)
         self.post(host.message(post), at: node, resuming: call) { sent, operation in
+            let sent = rollback == nil ? sent : recording(post.queue, post.body, in: sent)
             let entry = recorder.addEntry(.send(sent), at: node)
-            let compensation = compensations.add(rollback, named: name, to: node)
+            let compensation = compensations.add(rollback, named: name, argument: post.body, to: node)
             host.record([operation, entry] + compensation, then: call.succeed)
         }
     }
@@ -64,7 +65,7 @@ struct RunCalls {
         resuming call: OpenOperation<[UInt8]?>
     ) throws {
         recorder.review?.call(name, in: scope, to: outgoing.target, hasTimeout: timeout != nil)
-        compensations.register(outgoing.rollback, named: name, in: scope)
+        compensations.register(outgoing.rollback, named: name, argument: outgoing.input, in: scope)
         let (node, recorded) = try recorder.visit(name, kind: .call, in: scope)
         let needsRun = outgoing.needsRun
         switch recorded {
@@ -84,13 +85,23 @@ struct RunCalls {
         default:
             let message = try makeMessage(for: outgoing, at: node, in: scope)
             post(message, at: node, resuming: call) { sent, operation in
+                let sent =
+                    outgoing.rollback == nil ? sent : recording(outgoing.action, outgoing.input, in: sent)
                 let deadline = timeout.map { (host.now + $0).rawValue }
                 let entry = recorder.addEntry(.call(sent, deadline: deadline, .waiting), at: node)
-                let compensation = compensations.add(outgoing.rollback, named: name, to: node)
+                let compensation = compensations.add(
+                    outgoing.rollback, named: name, argument: outgoing.input, to: node)
                 host.record([operation, entry] + compensation)
                 awaitResponse(to: sent, needsRun: needsRun, until: deadline, at: node, resuming: call)
             }
         }
+    }
+
+    /// Adds the argument of a compensated operation, which its rollback can read.
+    private func recording(_ name: String, _ argument: [UInt8], in sent: SentMessage) -> SentMessage {
+        var sent: SentMessage = sent
+        if host.formatVersion >= .v8 { sent.request = SentMessage.Request(name: name, argument: argument) }
+        return sent
     }
 
     /// Replaces a wait that its target may no longer have. The new wait keeps the recorded target.

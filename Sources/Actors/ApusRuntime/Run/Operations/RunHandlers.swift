@@ -76,6 +76,12 @@ struct RunHandlers {
     private func releaseMessages(
         of scope: Node, because error: any Error, resuming call: OpenOperation<Void>
     ) throws {
+        try recorder.requireOpen(scope)
+        // A replay for a rollback continues with the later iterations. The command releases the messages.
+        if shared.core.history.isReplayOnly(scope), shared.core.rollbackCause != nil {
+            call.succeed()
+            return
+        }
         let iteration = try iteration(of: scope)
         // Another attempt would repeat an effect that was not reversed.
         let isReversed = !MessageHandlers(in: shared.core.history).hasFailedRollback(under: scope)

@@ -105,7 +105,9 @@ struct ScopeRunner {
         guard !shared.core.history.isReplayOnly(scope) else { throw RunClosed() }
         // Save the iteration's initial state and time, which are needed to replay it for its compensations.
         // The first iteration gets its state from the code.
-        if iteration > 0, shared.core.history.lastRollback(under: loop) != nil,
+        let mayCompensate: Bool =
+            shared.core.record.owedRollbackCount > 0 || shared.core.history.lastRollback(under: loop) != nil
+        if iteration > 0, mayCompensate,
             let start = shared.core.history.startOfIteration(of: loop)
         {
             stage(start, at: scope)
@@ -155,7 +157,9 @@ struct ScopeRunner {
     /// Ends an iteration or an `attempt` whose code has thrown, and releases the messages that it took (W34).
     func fail(_ scope: Node, with error: any Error, resuming call: OpenOperation<Void>) throws {
         try recorder.leave(scope)
-        try taken.requireRoomForFailure(of: scope)
+        // During a replay for a rollback, the command's plan decides on the messages.
+        let isRollingBack: Bool = shared.core.rollbackCause != nil
+        if !isRollingBack { try taken.requireRoomForFailure(of: scope) }
         if let loop = shared.core.history.loop(of: scope) {
             switch shared.core.history.recordedOperation(at: loop) {
             // Record a loop that fails in its first iteration, so that a replay does not treat it as new.
@@ -167,7 +171,11 @@ struct ScopeRunner {
             default: break
             }
         }
-        taken.release(takenIn: scope, because: error, then: call.succeed)
+        if isRollingBack {
+            call.succeed()
+        } else {
+            taken.release(takenIn: scope, because: error, then: call.succeed)
+        }
     }
 
     /// Ends an `attempt` scope, and records its outcome unless it is being replayed.
@@ -177,6 +185,8 @@ struct ScopeRunner {
             recorder.leaveRecordedScope(scope)
             return
         }
+        // A replay for a rollback has skipped the scope's compensations, so the scope has not ended.
+        if failure != nil, shared.core.rollbackCause != nil { throw RunClosed() }
         stage(.attempt(failure.map(FailureRecord.init(describing:))), at: scope)
     }
 

@@ -11,15 +11,25 @@ struct CompensationTable {
 
     /// The code that reverses an operation.
     enum Handler {
-        /// Runs as a step, under the limit of the step that it reverses.
-        case step(name: String, limit: StepLimit?, body: @Sendable () async throws -> Void)
-        case turn(name: String, TurnCompensation)
+        case step(StepHandler)
+        /// `argument` is the JSON that the code now passes to the call or send.
+        case turn(name: String, TurnCompensation, argument: [UInt8]?)
+    }
+
+    /// A compensation that runs as a step, under the limit of the step that it reverses.
+    struct StepHandler {
+        let name: String
+        let limit: StepLimit?
+        let hasCommit: Bool
+        let rollback: StepRollback
+        /// Calls the rollback's effect with the step's result.
+        let body: @Sendable () async throws -> Void
     }
 
     struct State {
         /// The code of each compensation, by its node in the history.
         fileprivate var handlers: [Node: Handler] = [:]
-        /// The wait of each rollback that needs the outcome of a call, by the node of that call.
+        /// The wait of each rollback turn, by the node of the call that it awaits, or else by its own node.
         fileprivate var outcomeWaits: [Node: RunCore.Ticket] = [:]
         /// Whether some closures are not registered, because a race ended before a losing branch had
         /// replayed.
@@ -51,10 +61,12 @@ struct CompensationTable {
     }
 
     /// Adds and registers the compensation of a new call, send or turn, if it has one.
-    func add(_ rollback: TurnCompensation?, named name: String, to operation: Node) -> [TurnOperation] {
+    func add(
+        _ rollback: TurnCompensation?, named name: String, argument: [UInt8]? = nil, to operation: Node
+    ) -> [TurnOperation] {
         guard let rollback else { return [] }
         let changes = add(to: operation)
-        register(.turn(name: name, rollback), for: operation)
+        register(.turn(name: name, rollback, argument: argument), for: operation)
         return changes
     }
 
@@ -67,11 +79,41 @@ struct CompensationTable {
 
     /// Registers the compensation of a recorded call, send or turn. Call this before visiting the operation,
     /// because a replay for a rollback stops at a call that is in flight.
-    func register(_ rollback: TurnCompensation?, named name: String, in scope: Node) {
+    func register(_ rollback: TurnCompensation?, named name: String, argument: [UInt8]? = nil, in scope: Node)
+    {
         guard let rollback, recorder.isOpen(scope),
             let operation = shared.core.history.node(named: name, in: scope)
         else { return }
-        register(.turn(name: name, rollback), for: operation)
+        register(.turn(name: name, rollback, argument: argument), for: operation)
+        if let argument { reportIfChanged(argument, of: name, at: operation) }
+    }
+
+    /// Reports an argument that differs from the recorded one, because a rollback may have captured it.
+    private func reportIfChanged(_ argument: [UInt8], of name: String, at operation: Node) {
+        guard let recorded = shared.core.history.recordedOperation(at: operation)?.recordedInput,
+            !AuditedJSON.same(recorded, argument), shared.core.history.lastRollback(under: operation) != nil
+        else { return }
+        let reason =
+            "\"\(name)\" changes its argument, so its rollback may reverse another value than was sent"
+        let advice = "read the recorded argument with `ReversedOperation.current.input(as:)`"
+        if let check = host.replayCheck {
+            check.report(DeployFinding(reason, .undecided(name), advice: advice))
+        } else {
+            let values = "recorded: \(AuditedJSON.excerpt(recorded)), now: \(AuditedJSON.excerpt(argument))"
+            recorder.warnOnce(about: "argument of \(name)", "\(reason) (\(values)); \(advice)")
+        }
+    }
+
+    /// Records that the pending compensations of a failed scope are due. The scope has no entry until they
+    /// have ended, so a command could not tell otherwise.
+    func markDue(under scope: Node) {
+        var entries: [HistoryEntry] = []
+        for node in shared.core.history.rollbacks(under: scope)
+        where shared.core.history.recordedOperation(at: node) == .unstartedRollback {
+            let entry = shared.core.setRollback(node, to: .retrying(at: host.now.rawValue), at: host.now)
+            if let entry { entries.append(entry) }
+        }
+        if !entries.isEmpty { host.record(entries.map(TurnOperation.init)) }
     }
 
     /// Returns the pending compensations in a scope whose closures this execution has not registered.
@@ -95,6 +137,13 @@ struct CompensationTable {
     func callEnded(at call: Node) {
         let ticket = shared.compensations.outcomeWaits.removeValue(forKey: call)
         if let ticket { waits.signal(ticket) }
+    }
+
+    /// Makes the waiting rollback turns examine their history entries again.
+    func signalAll() {
+        let tickets: [RunCore.Ticket] = shared.compensations.outcomeWaits.values.sorted()
+        shared.compensations.outcomeWaits = [:]
+        for ticket in tickets { waits.signal(ticket) }
     }
 
     // MARK: Removing
@@ -138,11 +187,4 @@ struct CompensationTable {
 
     /// Releases all compensation closures, which may retain the actor.
     func removeAll() { shared.compensations = State() }
-}
-
-extension HistoryOperation {
-    /// A compensation without attempts, which is due as soon as a rollback reaches it.
-    fileprivate static var unstartedRollback: HistoryOperation {
-        .rollback(.retrying(at: 0), attempts: 0, log: AttemptLog(), startedAt: 0)
-    }
 }

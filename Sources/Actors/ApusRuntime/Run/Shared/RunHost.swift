@@ -105,6 +105,8 @@ enum RunEvent {
     case ended(RunRecord)
     /// A hook needs a newer format, so this activation must be discarded.
     case hookAwaitsUpgrade(ActorError)
+    /// Data that the next record depends on cannot be read, so this activation must be discarded.
+    case readFailed
     /// The workflow kept calling operations after it was closed, and is now left suspended. `isFirstCall` is
     /// true for the first abandoned call.
     case codeAbandoned(isFirstCall: Bool)

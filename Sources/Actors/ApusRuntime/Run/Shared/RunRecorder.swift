@@ -2,6 +2,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
+import Logging
 
 /// An operation's access to the history: it finds the recorded outcome, records a new one, or stalls the run.
 ///
@@ -61,7 +62,7 @@ struct RunRecorder {
     @discardableResult
     func stall(_ divergence: Divergence) -> RunClosed {
         host.replayCheck?.finish(divergence.mismatch, advice: divergence.advice)
-        return stall(explain(divergence))
+        return stall(explain(divergence), cause: divergence)
     }
 
     /// Stalls the run until the cluster has upgraded to the format version that `feature` needs.
@@ -76,6 +77,15 @@ struct RunRecorder {
         let path = path(of: node)
         return stall(
             "the history records a timeout at \"\(path)\", but the code waits there without a timeout")
+    }
+
+    /// Logs a probable mistake in the workflow, once for each kind and subject.
+    func warnOnce(about subject: String, _ message: String) {
+        let isFirst: Bool = host.kind.stateCoding.markReported(
+            path: "\(subject) in \(host.address.kind.name)")
+        if isFirst {
+            host.logger.log(level: host.settings.workflowWarningLevel, "\(host.address): \(message)")
+        }
     }
 
     func explain(_ divergence: Divergence) -> String {

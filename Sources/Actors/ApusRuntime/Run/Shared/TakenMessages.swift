@@ -110,10 +110,12 @@ struct TakenMessages {
         }
     }
 
-    /// Stalls the run if the dead-letter queue of a scope's messages cannot keep them.
+    /// Stalls the run if the dead-letter queue of a scope's messages is full.
     func requireRoomForDeadLetters(of scope: Node, mayRedeliver: Bool) throws(RunClosed) {
-        guard let obstacle = obstacleToDeadLetters(of: scope, mayRedeliver: mayRedeliver) else { return }
-        throw recorder.stall("\(obstacle), and recover the run")
+        let message = handlers.unsettledMessages(in: scope).first {
+            !mayRedeliver || retryRules(for: $0) == nil
+        }
+        if let message { try requireRoom(forDeadLetter: message) }
     }
 
     /// Like `requireRoomForDeadLetters`, for the messages of `next` and `batch`. They have no default
@@ -122,27 +124,19 @@ struct TakenMessages {
         if host.formatVersion >= .v7 { try requireRoomForDeadLetters(of: scope, mayRedeliver: true) }
     }
 
-    /// Returns why `releaseInterrupted` would lose a message, with a remedy, or nil if it would lose none.
-    func obstacleToRelease(of scopes: [Node]) -> String? {
-        for scope in scopes where handlers.hasUnreversedWork(scope) {
-            if let obstacle = obstacleToDeadLetters(of: scope, mayRedeliver: false) { return obstacle }
-        }
-        return nil
-    }
-
-    /// Expires old dead letters. Returns a cause and a remedy if a scope's messages still cannot be kept.
-    private func obstacleToDeadLetters(of scope: Node, mayRedeliver: Bool) -> String? {
-        let message = handlers.unsettledMessages(in: scope).first {
-            !mayRedeliver || retryRules(for: $0) == nil
-        }
-        guard let message else { return nil }
+    /// Expires old dead letters, and stalls the run if the dead-letter queue of a message is still full.
+    private func requireRoom(forDeadLetter message: TakenMessage) throws(RunClosed) {
         let queue = host.kind.deadLetters.queue(for: message.queue)
         var progress = queues.expire(in: [queue], host)
         while progress == .unfinished, queues.deadLetterRejection(by: queue, host) != nil {
             progress = queues.expire(in: [queue], host)
         }
-        guard let rejection = queues.deadLetterRejection(by: queue, host) else { return nil }
-        return "a dead letter cannot be kept, because \(rejection.cause(in: queue)); \(rejection.remedy)"
+        guard let rejection = queues.deadLetterRejection(by: queue, host) else { return }
+        throw recorder.stall(
+            """
+            a dead letter cannot be kept, because \(rejection.cause(in: queue)); \(rejection.remedy), and \
+            recover the run
+            """)
     }
 
     /// Returns the rules of a message's queue, or nil if the message has no attempts left.
@@ -160,53 +154,61 @@ struct TakenMessages {
         return recorder.addEntry(.completion(message: message.number), at: place.node)
     }
 
-    /// Returns the messages of cancelled scopes to their queues, without counting a delivery (W42).
-    func requeue(from scopes: [Node]) -> [TurnOperation] {
-        let taken = scopes.flatMap { shared.core.history.takenMessages(in: $0) }
+    /// Gives messages the fates that a plan has chosen. A returned message has not used an attempt (W42).
+    /// - Parameter error: The response to the senders of new dead letters.
+    func apply(_ messages: [PlannedMessage], because error: any Error = Self.interruption) -> RunChange {
         var operations: [TurnOperation] = []
-        for (node, index, message) in taken {
-            let release = markReleased(message, at: node, index: index)
-            guard let release else { continue }
-            operations += [release, reinsert(message)]
-            if index == 0 { warnIfApplied(message, at: node) }
+        var letters: [TakenMessage] = []
+        for planned in messages {
+            switch (planned.fate, planned.place) {
+            case (.returned, _):
+                operations += remove(planned)
+                operations.append(reinsert(planned.message))
+            case (.deadLetter, .held), (.deadLetter, .queued):
+                operations += remove(planned)
+                letters.append(planned.message)
+            case (.deadLetter, _), (.returnedAfterRollback, _), (.consumed, _), (.deleted, _): continue
+            }
         }
-        return operations
+        // The run may read its own dead-letter queue.
+        if !letters.isEmpty { offers.messageArrived() }
+        return RunChange(operations: operations) + discard(letters, because: error)
     }
 
-    /// Requeues the messages of the handlers that a fork has cancelled and compensated. If a compensation has
-    /// failed, they become dead letters instead.
+    static let interruption: Unretryable = Unretryable(
+        "the handler was interrupted, and its work was not rolled back")
+
+    /// Takes a message from the scope or the queue that has it.
+    private func remove(_ planned: PlannedMessage) -> [TurnOperation] {
+        switch planned.place {
+        case .held(let next, let index):
+            guard let node = shared.core.history.node(at: next) else { return [] }
+            if planned.fate == .returned, index == 0 { warnIfApplied(planned.message, at: node) }
+            let release = markReleased(planned.message, at: node, index: index)
+            return release.map { [$0] } ?? []
+        case .queued: return [delete(planned.message.number)]
+        case .deadLetter(let number): return [delete(number)]
+        case .history: return []
+        }
+    }
+
+    private func delete(_ number: UInt64) -> TurnOperation {
+        queues.remove(numbers: [number])
+        return .deleteMessage(number)
+    }
+
+    /// Releases the messages of the handlers that a fork has cancelled, after their rollbacks.
     func releaseCompensated(under fork: Node) throws(RunClosed) {
         try recorder.requireOpen(fork)
         guard !shared.core.history.isReplayOnly(fork) else { return }
-        for iteration in handlers.unsettledIterations(under: fork) {
-            if handlers.hasUnreversedWork(iteration) {
-                try requireRoomForDeadLetters(of: iteration, mayRedeliver: false)
-            }
-            host.record(releaseInterrupted(in: [iteration]))
-        }
-    }
-
-    /// Requeues the messages of interrupted scopes. Those of a handler with unreversed work become dead
-    /// letters instead, so check `obstacleToRelease` first.
-    func releaseInterrupted(in scopes: [Node]) -> RunChange {
-        let error = Unretryable("the handler was interrupted, and its work was not rolled back")
-        let unreversed: [Node] = scopes.filter(handlers.hasUnreversedWork)
-        for scope in unreversed {
-            guard let message = handlers.unsettledMessages(in: scope).first else { continue }
-            host.logger.warning(
-                """
-                the work for message \(message.number) in queue "\(message.queue)" of \(host.address) was \
-                not rolled back, so another delivery repeats it
-                """)
-            offers.messageArrived()
-        }
-        // Release them together, because the first dead letter may fill its queue.
-        let change: RunChange = release(unreversed, because: error, mayRedeliver: false, keepsAll: true)
-        return change + RunChange(operations: requeue(from: scopes))
+        let plan: RunPlan = RunPlans(host, shared).planEnd(of: fork)
+        for letter in plan.messages(.deadLetter) { try requireRoom(forDeadLetter: letter.message) }
+        host.record(apply(plan.messages))
     }
 
     private func warnIfApplied(_ message: TakenMessage, at node: Node) {
-        guard handlers.hasEffects(after: node) else { return }
+        let isReversed: Bool = shared.core.record.pendingCommand?.options.rollsBack == true
+        guard !isReversed, handlers.hasEffects(after: node) else { return }
         host.logger.warning(
             """
             message \(message.number) returns to queue "\(message.queue)" of \(host.address), although the \
@@ -227,7 +229,7 @@ struct TakenMessages {
         then: @escaping () -> Void = {}
     ) {
         let change =
-            release([scope], because: error, mayRedeliver: mayRedeliver, keepsAll: true)
+            release(scope, because: error, mayRedeliver: mayRedeliver)
             + RunChange(onCommit: then)
         guard !change.operations.isEmpty else {
             then()
@@ -238,40 +240,12 @@ struct TakenMessages {
         offers.messageArrived()
     }
 
-    /// Fails all uncompleted and requeued messages when the run ends with an error.
-    func releaseAll(in activeScopes: [Node], because error: any Error) -> RunChange {
-        // Release the messages of all active scopes, because a command can end the run inside a loop or
-        // branch.
-        var held: [RunChange] = []
-        for scope in activeScopes {
-            // Outside a loop, a message is part of the run's own input, and stays in its history.
-            let isInLoop = recorder.path(of: scope).components.contains { component in
-                guard case .iteration = component else { return false }
-                return true
-            }
-            held.append(release([scope], because: error, mayRedeliver: false, keepsAll: isInLoop))
-        }
-        let requeued = queues.removeRedelivered().map(TakenMessage.init)
-        let operations = held.flatMap(\.operations) + requeued.map { .deleteMessage($0.number) }
-        let released = RunChange(operations: operations) { [held] in
-            for change in held { change.onCommit() }
-        }
-        let discarded = discard(requeued, because: error)
-        return released + discarded
-    }
-
-    /// Requeues the scopes' uncompleted messages if they may be delivered again, and discards the others.
-    /// - Parameter keepsAll: Whether to include the messages of queues without replies, retries or
-    /// `deadLetter`.
-    private func release(
-        _ scopes: [Node], because error: any Error, mayRedeliver: Bool, keepsAll: Bool
-    ) -> RunChange {
+    /// Requeues a scope's uncompleted messages if they may be delivered again, and discards the others.
+    private func release(_ scope: Node, because error: any Error, mayRedeliver: Bool) -> RunChange {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
-        let taken = scopes.flatMap { shared.core.history.takenMessages(in: $0) }
-        for (node, index, message) in taken {
-            let isKept = keepsAll && host.formatVersion >= .v7
-            guard isKept || queues.requiresCompletion(message, host) else { continue }
+        for (node, index, message) in shared.core.history.takenMessages(in: scope) {
+            guard host.formatVersion >= .v7 || queues.requiresCompletion(message, host) else { continue }
             let settled = markReleased(message, at: node, index: index)
             guard let settled else { continue }
             operations.append(settled)

@@ -14,6 +14,8 @@ package enum AttentionReason: String, CaseIterable, Sendable {
     case undelivered
     /// A queue contains more messages than its capacity.
     case backlog
+    /// A rollback has failed or was abandoned, and is not resolved. The item needs format version 8.
+    case owedRollback
 
     /// The reasons that a chat reports.
     package static let chatReasons: [Self] = [.failedAnswer, .approval]
@@ -24,6 +26,7 @@ package enum AttentionReason: String, CaseIterable, Sendable {
     /// The oldest format version in which a search accepts this reason.
     package var firstVersion: FormatVersion {
         switch self {
+        case .owedRollback: .v8
         case .backlog: .v7
         case .undelivered: .v6
         default: .v4

@@ -67,6 +67,8 @@ package enum ItemSpace: UInt8, CaseIterable, Sendable {
     case attention = 29
     /// The counters and the delivery order of a paged mailbox (`MailboxHeader`, `QueueEntry`).
     case queueIndex = 21
+    /// The rollbacks that the actor owes (`OwedRollback`); identifier: the rollback's sequence number.
+    case owedRollback = 37
 
     /// Whether the items in this space belong to the partition rather than to an actor. See
     /// `TurnOperation.ofPartition`.

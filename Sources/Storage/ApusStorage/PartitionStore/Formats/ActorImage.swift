@@ -31,7 +31,7 @@ package struct ActorImage: Hashable, Sendable {
     /// The item spaces that an image includes, in order. Messages are last, so that a message that arrives
     /// while the image is read in chunks does not shift the other items.
     package static let spaces: [ItemSpace] = [
-        .page, .history, .actionTurn, .schedule, .retention, .attention, .message,
+        .page, .history, .actionTurn, .schedule, .retention, .attention, .owedRollback, .message,
     ]
     /// The ID of the item that exempts the actor from its kind's retention policy. Images include no other
     /// `.retention` item.

@@ -32,6 +32,9 @@ struct RemoteSteps {
     /// Queues an unfinished step that the code has reached, or reconnects it to the job that a worker runs.
     /// Fails the step without a retry if its input cannot be encoded.
     func open(_ step: StepExecution, as remoteJob: RemoteJob) {
+        if let origin = keptOrigin(of: step) {
+            StepInputs(context: context).reportIfChanged(remoteJob, from: origin, of: step)
+        }
         do {
             let json = try keptOrigin(of: step)?.input ?? host.runUserCode(.value, remoteJob.encodeInput)
             step.jobInput = JobInput(json)

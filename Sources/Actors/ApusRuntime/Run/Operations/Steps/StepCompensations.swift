@@ -35,18 +35,31 @@ struct StepCompensations {
     /// Stores the closure that compensates a step, if the history contains a compensation for that step.
     /// `result` is nil if the step has failed or has not finished.
     func register(_ request: StepRequest, at step: WorkflowCore.Node, result: OperationResult?) {
-        guard let body = request.rollback else { return }
-        let handler: CompensationTable.Handler
+        guard let rollback = request.rollback else { return }
+        let body: @Sendable () async throws -> Void
         // If the compensation needs a result that could not be stored, it first repeats the step.
         if result == nil, !request.rollsBackFailure, let attempt = attemptToFetchResult(of: step) {
-            handler = .step(name: request.name, limit: request.limit) {
+            body = {
                 let value = try await request.fetchUnstoredResult(as: attempt)
-                try await body(.fresh(value))
+                try await rollback.effect(.fresh(value))
             }
         } else {
-            handler = .step(name: request.name, limit: request.limit) { try await body(result) }
+            body = { try await rollback.effect(result) }
         }
-        table.register(handler, for: step)
+        let handler = CompensationTable.StepHandler(
+            name: request.name, limit: request.limit, hasCommit: request.commit != nil, rollback: rollback,
+            body: body)
+        table.register(.step(handler), for: step)
+    }
+
+    /// Records a compensation whose effect has succeeded, together with its commit turn.
+    func finish(_ compensation: StepExecution, with turn: RecordableTurn) {
+        let calls = RollbackCalls(host, shared)
+        let entry = steps.end(compensation, as: calls.state(after: turn, at: compensation.node))
+        guard let entry else { return }
+        calls.record(turn, with: TurnOperation(entry), at: compensation.node) { [call = compensation.call] in
+            call.resume(.success(.fresh(())))
+        }
     }
 
     /// Returns the next attempt of a step that failed only because its result could not be stored.

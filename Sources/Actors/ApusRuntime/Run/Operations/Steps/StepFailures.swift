@@ -44,6 +44,11 @@ struct StepFailures {
         host.report(.attemptFailed)
         permits.release(step, pause: delay)
         emitter.end(step, .failed)
+        var isFinal: Bool = isFinal
+        if isFinal, step.request.isRollback, host.options.failedRollbacks == .retry {
+            isFinal = false
+            RollbackLedger(host, shared).owe([step.node], because: failure)
+        }
         let decision = shared.core.fail(
             step.ticket, with: failure, isTimeout: isTimeout, isFinal: isFinal, after: delay,
             traceback: traceback, chance: host.random, at: host.now)
@@ -120,6 +125,7 @@ struct StepFailures {
             at: step.node, failure: failure, timedOut: timedOut, attempts: progress.attempts,
             failures: progress.log.failures)
         let hook = hooks.onFailure(of: subject, failure)
+        if step.request.isRollback { RollbackLedger(host, shared).owe([step.node], because: failure) }
         host.record(hook, also: [recorder.put(entry, at: step.node)] + compensation) {
             step.call.resume(.failure(error))
         }
@@ -145,6 +151,11 @@ struct StepFailures {
     ) {
         // `RunClosed` means that the stored result is undecodable. The resulting stall ends the step.
         if error is RunClosed { return }
+        guard !step.request.isRollback else {
+            // The next attempt of a compensation repeats its effect with the same idempotency key.
+            attemptFailed(step, with: host.turns.failureRecord(of: error), isFinal: true)
+            return
+        }
         let reason = RunTurns.stallReason(for: error, failsIfOversized: step.request.failsIfOversized)
         guard let reason else {
             fail(

@@ -2,7 +2,7 @@ import Apus
 import ApusBase
 import ApusWorkflowCore
 
-/// Compares the inputs of local steps with their history (W160).
+/// Compares the inputs of steps with their history (W160).
 struct StepInputs {
     let context: StepContext
 
@@ -14,6 +14,18 @@ struct StepInputs {
     func json(of request: StepRequest) -> [UInt8]? {
         guard let input = request.input, host.formatVersion >= .v7 else { return nil }
         return input.json
+    }
+
+    /// Logs that a remote step keeps the input of its first job, although the code computes another one.
+    func reportIfChanged(_ job: RemoteJob, from origin: JobOrigin, of step: StepExecution) {
+        let hash: UInt64? = try? host.runUserCode(.value) { job.hashInput(try job.encodeInput()) }
+        guard hash != origin.inputHash else { return }
+        recorder.warnOnce(
+            about: "input of \(step.request.name)",
+            """
+            step "\(step.request.name)" has a changed input, but keeps the input of its first job; rewind to \
+            the step to use the new input
+            """)
     }
 
     /// Stalls the run if a step has recorded another input. Call this before visiting the step, because a
@@ -30,7 +42,16 @@ struct StepInputs {
         do {
             let isSame: Bool = try host.runUserCode(.value) { try input.matches(recorded) }
             if isSame { return }
-            reason = .input
+            if let sequence = shared.core.history.sequence(of: node),
+                sequence <= shared.core.record.lastAcceptedInput
+            {
+                input.accept(recorded)
+                return
+            }
+            let computed: [UInt8] = input.json ?? []
+            reason = .input(
+                recorded: AuditedJSON.excerpt(recorded, differingFrom: computed),
+                computed: AuditedJSON.excerpt(computed, differingFrom: recorded))
         } catch {
             reason = .undecodableInput(PayloadCoding.explain(error))
         }

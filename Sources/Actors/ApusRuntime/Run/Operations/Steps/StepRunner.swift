@@ -414,7 +414,7 @@ struct StepRunner {
             permits.release(step)
             let isPlainStep =
                 step.request.commit == nil && step.request.rollback == nil && !step.request.isEphemeral
-            guard isPlainStep else {
+            guard isPlainStep, !step.request.isRollback else {
                 finish(step, encodedResult: value.bytes, result: .fresh(value.value))
                 return
             }
@@ -448,6 +448,10 @@ struct StepRunner {
                 failures.commitFailed(step, with: error, encodedResult: bytes, result: result)
                 return
             }
+        }
+        guard !step.request.isRollback else {
+            compensations.finish(step, with: turn)
+            return
         }
         let entry = end(step, as: .completed(value: bytes))
         guard let entry else { return }

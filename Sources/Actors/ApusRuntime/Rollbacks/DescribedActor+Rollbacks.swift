@@ -1,0 +1,88 @@
+import ApusBase
+import ApusProtocol
+import ApusStorage
+import ApusWorkflowCore
+
+extension DescribedActor {
+    func owedItems() throws -> OwedItems {
+        if let actor = liveActor { return actor.run.ledger.items }
+        return OwedItems(storage: storage, count: try runRecord()?.owedRollbackCount ?? 0)
+    }
+
+    /// Returns the first owed rollbacks of each message, by the message's first number.
+    func owedRollbacks(of messages: Set<UInt64>) throws -> [UInt64: [ListOwedRollbacks.Rollback]] {
+        var found: [UInt64: [ListOwedRollbacks.Rollback]] = [:]
+        try owedItems().forEach { owed in
+            for number in messages.intersection(owed.work.messages)
+            where found[number, default: []].count < PlanText.listedMax {
+                found[number, default: []].append(ListOwedRollbacks.Rollback(summaryOf: owed))
+            }
+            return .more
+        }
+        return found
+    }
+
+    /// The response to `delete`. Unreadable data must not prevent a deletion.
+    var deletionDetail: String {
+        let outcome: String =
+            liveActor?.instance is ParkedInstance ? ParkedInstance.deletionDetail : "deleted"
+        let consequences: [String] = (try? consequencesOfDeletion()) ?? ["its rollbacks could not be read"]
+        return outcome + PlanText.joined(consequences)
+    }
+
+    /// Describes the plan of the actor's deletion.
+    func consequencesOfDeletion() throws -> [String] {
+        guard let record = try runRecord() else { return [] }
+        var history: WorkflowCore = record.emptyHistory
+        // The work of a completed run is meant to remain.
+        if record.status != .completed {
+            if let live = liveActor?.run.history, live.entryCount > 0 || !record.status.hasEnded {
+                history = live
+            } else {
+                history.restore(all: try store.history(of: id, in: partition.id, record.lineage))
+            }
+        }
+        var run = StoredRun(record, history, at: now.rawValue, isFailure: ReplyRecord.isFailure)
+        run.owed = try owedItems().work()
+        return PlanText(run.plan(.delete)).deletionClauses
+    }
+}
+
+extension ListOwedRollbacks: ActorReader {
+    private static let countMax: Int = 1_000
+    private static let bytesMax: Int = 1 << 20
+
+    func read(_ actor: DescribedActor) throws -> Output {
+        var page = Output()
+        var byteCount: Int = 0
+        try actor.owedItems().forEach(after: after) { owed in
+            page.more = page.rollbacks.count >= Self.countMax || byteCount >= Self.bytesMax
+            if page.more { return .stop }
+            var document = Rollback(summaryOf: owed)
+            document.input = owed.input.map(JSONValue.encoded)
+            document.result = owed.result.map(JSONValue.encoded)
+            page.rollbacks.append(document)
+            byteCount += owed.encoded().count
+            return .more
+        }
+        return page
+    }
+}
+
+extension ReadDeletionPlan: ActorReader {
+    func read(_ actor: DescribedActor) throws -> Output {
+        try Output { $0.consequences = try actor.consequencesOfDeletion() }
+    }
+}
+
+extension ListOwedRollbacks.Rollback {
+    fileprivate init(summaryOf owed: OwedRollback) {
+        self.init()
+        id = owed.id
+        operation = owed.work.rollback.operation.description
+        idempotencyKey = owed.idempotencyKey
+        to = owed.target
+        error = owed.failure.document()
+        failedAt = owed.failedAt.instant
+    }
+}

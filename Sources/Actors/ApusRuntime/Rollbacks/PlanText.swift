@@ -1,0 +1,110 @@
+import ApusProtocol
+import ApusWorkflowCore
+
+/// Describes a plan. A preview and a response use the same text.
+struct PlanText {
+    /// The number of operations or messages that one clause names.
+    static let listedMax: Int = 10
+
+    private let plan: RunPlan
+
+    init(_ plan: RunPlan) { self.plan = plan }
+
+    var totals: PlanTotals {
+        var totals = PlanTotals()
+        totals.rolledBack = plan.awaited.count
+        totals.unreversed = plan.unreversed.count
+        totals.repeated = plan.repeatedEffects.count
+        totals.owed = plan.owed.count + plan.abandoned.count
+        totals.redelivered = plan.messages(.returned, .returnedAfterRollback).count
+        totals.deadLetters = plan.messages(.deadLetter).count
+        totals.notRedelivered = plan.messages(.consumed).count
+        totals.deleted = plan.messages(.deleted).count
+        return totals
+    }
+
+    /// The clauses that follow the outcome of a cancellation, a restart or a rewind.
+    var consequences: String {
+        let clauses: [String?] = [
+            Self.clause("these operations are rolled back first", plan.awaited.map(\.operation)),
+            Self.clause("these external effects will be repeated", plan.repeatedEffects),
+            Self.clause("these turns keep their changes and will run again", plan.repeatedTurns),
+            redeliveries(.returned, ""), redeliveries(.returnedAfterRollback, " if the rollback succeeds"),
+            messages(.deadLetter, "these messages are kept as dead letters"),
+            messages(.consumed, "these messages will not return"),
+            Self.clause("these rollbacks become owed", plan.abandoned), owed, unreversed,
+        ]
+        return Self.joined(clauses)
+    }
+
+    /// The clauses that follow the outcome of a command on queued messages.
+    var queueConsequences: String {
+        Self.joined([
+            Self.clause("these external effects will be repeated", plan.repeatedEffects),
+            messages(.deadLetter, "these messages owe rollbacks, and are not moved without --abandon"), owed,
+        ])
+    }
+
+    var deletionClauses: [String] {
+        [Self.clause("these owed rollbacks are lost", plan.owed + plan.abandoned), unreversed].compactMap {
+            $0
+        }
+    }
+
+    var refusal: ActorError? {
+        switch plan.refusal {
+        case nil: nil
+        case .rewind(let rejection): ActorError(.notRecoverable, rejection.description)
+        case .owed(let rollbacks):
+            ActorError(
+                .rollbackOwed,
+                """
+                the command would repeat work whose rollback is owed: \(Self.list(rollbacks)); retry the \
+                rollback with `recover`, record it as done by hand with `resolve`, or pass --abandon to \
+                repeat the work anyway
+                """)
+        }
+    }
+
+    private var owed: String? { Self.clause("these rollbacks stay owed", plan.owed) }
+
+    private var unreversed: String? {
+        Self.clause("these operations are not rolled back", plan.unreversed.map(\.operation))
+    }
+
+    private func redeliveries(_ fate: PlannedMessage.Fate, _ condition: String) -> String? {
+        let count: Int = plan.messages(fate).count
+        guard count > 0 else { return nil }
+        return "\(count) \(count == 1 ? "message" : "messages") will be redelivered\(condition)"
+    }
+
+    private func messages(_ fate: PlannedMessage.Fate, _ title: String) -> String? {
+        let names: [String] = plan.messages(fate).map { "\($0.message.number) in \"\($0.message.queue)\"" }
+        return names.isEmpty ? nil : "\(title): \(Self.abridged(names))"
+    }
+
+    // MARK: Lists
+
+    static func joined(_ clauses: [String?]) -> String {
+        clauses.compactMap { $0 }.map { "; " + $0 }.joined()
+    }
+
+    static func clause(_ title: String, _ paths: [HistoryPath]) -> String? {
+        paths.isEmpty ? nil : "\(title): \(list(paths))"
+    }
+
+    static func clause(_ title: String, _ rollbacks: [RollbackReference]) -> String? {
+        rollbacks.isEmpty ? nil : "\(title): \(list(rollbacks))"
+    }
+
+    static func list(_ paths: [HistoryPath]) -> String { abridged(paths.map { "\"\($0)\"" }) }
+
+    static func list(_ rollbacks: [RollbackReference]) -> String {
+        abridged(rollbacks.map { "\"\($0.operation)\" (ID \($0.id))" })
+    }
+
+    private static func abridged(_ names: [String]) -> String {
+        let first: String = names.prefix(listedMax).joined(separator: ", ")
+        return names.count > listedMax ? "\(first) and \(names.count - listedMax) more" : first
+    }
+}

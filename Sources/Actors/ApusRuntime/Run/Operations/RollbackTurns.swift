@@ -1,0 +1,159 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+import Logging
+
+/// Advances a rollback that consists of a turn and the calls of that turn (W152, W156).
+///
+/// Each method makes one transition and resumes `call`. If the rollback is still pending, the caller comes
+/// back to it.
+struct RollbackTurns {
+    typealias Node = WorkflowCore.Node
+
+    let host: any RunHost
+    let shared: SharedRunState
+    let node: Node
+    /// The operation that the rollback reverses.
+    let operation: Node
+    /// The scope that is being rolled back.
+    let scope: Node
+    let call: OpenOperation<OperationResult>
+
+    private var recorder: RunRecorder { RunRecorder(host, shared) }
+    private var table: CompensationTable { CompensationTable(host, shared) }
+    private var ledger: RollbackLedger { RollbackLedger(host, shared) }
+    private var calls: RollbackCalls { RollbackCalls(host, shared) }
+
+    private var progress: (state: StepState, attempts: UInt64, log: AttemptLog, startedAt: UInt64) {
+        guard
+            case .rollback(let state, let attempts, let log, let startedAt)? =
+                shared.core.history.recordedOperation(at: node)
+        else {
+            // `RollbackRunner` takes the node from the history's index of pending rollbacks.
+            preconditionFailure("a pending rollback has an entry")
+        }
+        return (state, attempts, log, startedAt)
+    }
+
+    /// The time of the next attempt, if it is in the future.
+    private var retryTime: UInt64? {
+        guard case .retrying(let time, _) = progress.state, time > host.now.rawValue else { return nil }
+        return time
+    }
+
+    private func proceed() { call.resume(.success(.fresh(()))) }
+
+    /// Runs the turn once the outcome of the operation is known.
+    func reverse(_ name: String, by rollback: TurnCompensation, as reversed: ReversedOperation) {
+        let recorded: HistoryOperation? = shared.core.history.recordedOperation(at: operation)
+        if case .call(let sent, _, .waiting)? = recorded {
+            awaitResponse(to: sent, at: operation)
+        } else if let retryTime {
+            awaitRetry(at: retryTime)
+        } else if let result = recorded?.kind == .send ? [] : recorded?.recordedResult {
+            runTurn(name) { now in try reversed.duringTurn { try rollback.body(result, now) } }
+        } else {
+            // The operation has had no effect.
+            ledger.settle(at: node)
+            host.record(table.remove(of: operation), then: proceed)
+        }
+    }
+
+    /// Ends a rollback whose turn has committed. A retry repeats only the rejected calls.
+    func finish(after sent: [Rollbacks.Call]) {
+        if let waiting = sent.last(where: { $0.state == .waiting }) {
+            awaitResponse(to: waiting.sent, at: waiting.node)
+            return
+        }
+        guard let rejection = sent.lazy.compactMap(Self.rejection).first else {
+            ledger.settle(at: node)
+            host.record(set(.completed(value: Payload.null.bytes)), then: proceed)
+            return
+        }
+        if progress.state == .started {
+            fail(with: rejection)
+        } else if let retryTime {
+            awaitRetry(at: retryTime)
+        } else {
+            let rejected: [Rollbacks.Call] = sent.filter { Self.rejection(of: $0) != nil }
+            host.record(
+                [addAttempt(.started)] + rejected.flatMap { calls.resend($0, of: node) }, then: proceed)
+        }
+    }
+
+    private static func rejection(of call: Rollbacks.Call) -> FailureRecord? {
+        guard case .answered(let reply) = call.state,
+            case .failure(let error)? = try? ReplyRecord.decode(reply)
+        else { return nil }
+        var failure = FailureRecord(describing: error)
+        failure.message =
+            "\(call.sent.target) rejected \"\(call.sent.request?.name ?? "")\": \(failure.message)"
+        return failure
+    }
+
+    private func awaitResponse(to sent: SentMessage, at pendingCall: Node) {
+        let wait = PendingWait(
+            goal: .answer(target: sent.target), node: scope, trigger: .signal(proceed), call: call)
+        table.awaitOutcome(of: pendingCall, wait)
+    }
+
+    private func awaitRetry(at time: UInt64) {
+        let wait = PendingWait(
+            goal: .event(description: "the next attempt to roll back \"\(recorder.path(of: operation))\""),
+            node: scope, trigger: .signal(proceed), deadline: .at(time, expire: proceed), call: call)
+        table.awaitOutcome(of: node, wait)
+    }
+
+    private func runTurn(_ name: String, _ body: (Timestamp) throws -> TurnEffects) {
+        let now = host.now
+        do {
+            let (_, turn) = try host.turns.perform(
+                .turn("\(name) (rollback)"), in: recorder.traces.trace(at: node), mayExceedOutboxLimit: true
+            ) { ((), try body(now)) }
+            calls.record(turn, with: addAttempt(calls.state(after: turn, at: node)), at: node, then: proceed)
+        } catch is RunClosed {
+            // The recorded result is undecodable, which stalls the run.
+            call.failAtEpochEnd()
+        } catch {
+            if let reason = RunTurns.stallReason(for: error) {
+                let closed = recorder.stall(reason, cause: error)
+                call.resume(.failure(closed))
+                return
+            }
+            let failure: FailureRecord = host.turns.failureRecord(of: error)
+            // `fail` stores the entry.
+            _ = addAttempt(.started)
+            fail(with: failure)
+        }
+    }
+
+    /// Makes the rollback owed, and ends it or schedules its next attempt.
+    private func fail(with failure: FailureRecord) {
+        guard host.options.failedRollbacks == .owe else {
+            ledger.owe([node], because: failure)
+            let delay: Duration = RetryPolicy.default.delay(after: progress.attempts, chance: host.random())
+            let subject: String = "the rollback of \"\(recorder.path(of: operation))\" of \(host.address)"
+            host.report(.retrying("\(subject) failed; retrying in \(delay): \(failure.summary)", [:]))
+            host.record(set(.retrying(at: (host.now + delay).rawValue), noting: failure), then: proceed)
+            return
+        }
+        let thrown = recorder.error(at: operation, failure: failure)
+        let hook = RunHooks(host, shared).onFailure(of: .rollback(of: thrown.step), failure)
+        ledger.owe([node], because: failure)
+        let entry: [TurnOperation] = set(.failed(failure, timedOut: false), noting: failure)
+        host.record(hook, also: entry) { call.resume(.failure(thrown)) }
+    }
+
+    private func addAttempt(_ state: StepState) -> TurnOperation {
+        let (_, attempts, log, startedAt) = progress
+        let start: UInt64 = attempts == 0 ? host.now.rawValue : startedAt
+        return recorder.addEntry(
+            .rollback(state, attempts: attempts + 1, log: log, startedAt: start), at: node)
+    }
+
+    private func set(_ state: StepState, noting failure: FailureRecord? = nil) -> [TurnOperation] {
+        let entry = shared.core.setRollback(node, to: state, noting: failure, at: host.now)
+        return entry.map { [TurnOperation($0)] } ?? []
+    }
+}

@@ -1,0 +1,84 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+
+/// Records the turn of a rollback, and sends its calls so that the rollback can await their responses (W156).
+struct RollbackCalls {
+    typealias Node = WorkflowCore.Node
+
+    let host: any RunHost
+    private let shared: SharedRunState
+
+    init(_ host: any RunHost, _ shared: SharedRunState) {
+        self.host = host
+        self.shared = shared
+    }
+
+    private var recorder: RunRecorder { RunRecorder(host, shared) }
+
+    /// Returns the state of a rollback after its turn: completed, or started if it awaits calls.
+    func state(after turn: RecordableTurn, at rollback: Node) -> StepState {
+        awaitsCalls(of: turn, at: rollback) ? .started : .completed(value: Payload.null.bytes)
+    }
+
+    /// Records a turn together with `entry`, which stores the result of `state(after:at:)`.
+    func record(
+        _ turn: RecordableTurn, with entry: TurnOperation, at rollback: Node, then: @escaping () -> Void
+    ) {
+        var operations: [TurnOperation] = [entry]
+        var remainder: RecordableTurn = turn
+        if awaitsCalls(of: turn, at: rollback) {
+            // Post the other messages here too, so that they keep their order.
+            remainder.posts = []
+            for (number, post) in turn.posts.enumerated() {
+                guard post.callsAction else {
+                    operations.append(host.post(host.message(post)).operation)
+                    continue
+                }
+                let request = SentMessage.Request(name: post.queue, argument: post.body)
+                let call: Node = shared.core.addCall(number, to: rollback)
+                operations += send(request, to: post.target, at: call, of: rollback)
+            }
+        } else {
+            RollbackLedger(host, shared).settle(at: rollback)
+        }
+        host.record(remainder, also: operations, then)
+        if !turn.posts.isEmpty { OutboxGate(host, shared).refresh() }
+    }
+
+    /// Sends a rejected call again. The caller must write the operations in the next record.
+    func resend(_ call: Rollbacks.Call, of rollback: Node) -> [TurnOperation] {
+        guard let request = call.sent.request, let target = ActorAddress(path: call.sent.target) else {
+            return []
+        }
+        return send(request, to: target, at: call.node, of: rollback)
+    }
+
+    private func awaitsCalls(of turn: RecordableTurn, at rollback: Node) -> Bool {
+        guard host.formatVersion >= .v8, !turn.destroysActor, turn.posts.contains(where: \.callsAction) else {
+            return false
+        }
+        return recorder.path(of: rollback).components.count < HistoryPath.depthMax
+    }
+
+    private func send(
+        _ request: SentMessage.Request, to target: ActorAddress, at call: Node, of rollback: Node
+    ) -> [TurnOperation] {
+        let content = ActorMessage.Content.call(action: request.name, input: request.argument)
+        var message: ActorMessage = host.message(content, to: target, in: recorder.traces.trace(at: rollback))
+        let (run, digest, _) = shared.core.identity(ofStep: rollback, inRun: shared.name)
+        message.workHash = StableNames.seed(
+            run: digest.qualifying(run), path: recorder.path(of: call), count: XXH64.hash(request.argument))
+        let posted = host.post(message)
+        var sent: SentMessage = posted.message
+        sent.request = request
+        return [posted.operation, recorder.addEntry(.call(sent, deadline: nil, .waiting), at: call)]
+    }
+}
+
+extension OutgoingPost {
+    /// Whether this calls a declared action, instead of creating or destroying its target.
+    fileprivate var callsAction: Bool { isCall && !queue.hasPrefix("apus:") }
+}

@@ -1,0 +1,183 @@
+import ApusBase
+import ApusProtocol
+import ApusStorage
+import ApusWorkflowCore
+import Logging
+
+/// Stores the rollbacks that an actor owes (W155). Each change joins the actor's next record, which must
+/// also have the rollback's history entry.
+///
+/// Before format version 8, only the history shows a failed rollback.
+struct RollbackLedger {
+    typealias Node = WorkflowCore.Node
+
+    struct State {
+        /// The changes that the state store may lack, by ID.
+        fileprivate var changes: [UInt64: OwedItems.Change] = [:]
+    }
+
+    let host: any RunHost
+    private let shared: SharedRunState
+
+    init(_ host: any RunHost, _ shared: SharedRunState) {
+        self.host = host
+        self.shared = shared
+    }
+
+    private var rollbacks: Rollbacks { Rollbacks(in: shared.core.history) }
+
+    var items: OwedItems {
+        OwedItems(
+            storage: host.storage, count: shared.core.record.owedRollbackCount, changes: shared.ledger.changes
+        )
+    }
+
+    /// Stores the rollbacks at `nodes` as owed, or replaces their errors.
+    func owe(_ nodes: [Node], because failure: FailureRecord) {
+        guard host.formatVersion >= .v8 else { return }
+        for (node, work) in zip(nodes, rollbacks.work(of: nodes)) {
+            let owed: OwedRollback = describe(node, as: work, failure: failure)
+            if !contains(owed.id) {
+                if shared.core.record.owedRollbackCount == 0 {
+                    host.addToCommit([.put(.attention, id: Self.attentionID, AttentionReason.itemValue)])
+                }
+                shared.core.countOwedRollback(owed.id)
+            }
+            write(.put(owed.encoded()), as: owed.id)
+        }
+    }
+
+    /// Fails pending rollbacks without another attempt, so that they become owed.
+    func abandon(_ references: [RollbackReference], because reason: String) {
+        let nodes: [Node] = references.compactMap(rollbacks.node).filter(rollbacks.isPending)
+        let failure = FailureRecord(type: "Abandoned", message: reason)
+        // A rollback that is already owed keeps its own error.
+        owe(nodes.filter { !contains(rollbacks.reference(to: $0).id) }, because: failure)
+        for node in nodes { set(node, to: .failed(failure, timedOut: false)) }
+    }
+
+    /// Makes the failed rollbacks among `references` pending again. They stay owed until they succeed.
+    func reopen(_ references: [RollbackReference]) {
+        for node in references.compactMap(rollbacks.node) {
+            guard
+                case .rollback(.failed, let attempts, _, _)? = shared.core.history.recordedOperation(at: node)
+            else { continue }
+            set(node, to: .retrying(at: host.now.rawValue, interruptions: attempts))
+        }
+    }
+
+    /// Records that an operator has reversed an operation by other means.
+    func resolve(_ reference: RollbackReference, noting decision: String) {
+        settle(reference.id)
+        guard let node = rollbacks.node(of: reference) else { return }
+        let note = FailureRecord(type: "Resolved", message: decision)
+        set(node, to: .completed(value: Payload.null.bytes), noting: note)
+    }
+
+    /// Removes a rollback that has succeeded, if it is owed.
+    func settle(at node: Node) {
+        if let id = shared.core.history.sequence(of: node) { settle(id) }
+    }
+
+    /// Stores the rollbacks that failed before format version 8, while the history still has them.
+    func adoptEarlierFailures() {
+        guard host.formatVersion >= .v8, host.replayCheck == nil else { return }
+        for node in rollbacks.failed {
+            guard let entry = shared.core.history.entry(at: node), !contains(entry.sequence),
+                case .rollback(.failed(let failure, _), _, _, _) = entry.operation
+            else { continue }
+            owe([node], because: failure)
+        }
+    }
+
+    /// Leaves a trace of the owed rollbacks, which are deleted with their actor.
+    func logDestruction() {
+        do {
+            try items.forEach { owed in
+                let key: String = owed.idempotencyKey.map { " (idempotency key \($0))" } ?? ""
+                let operation: HistoryPath = owed.work.rollback.operation
+                host.logger.error(
+                    "\(host.address) was destroyed while it owed the rollback of \"\(operation)\"\(key)")
+                return .more
+            }
+        } catch {
+            host.logger.error("\(host.address) was destroyed with unreadable owed rollbacks: \(error)")
+        }
+    }
+
+    private static let attentionID: [UInt8] = AttentionReason.owedRollback.itemID
+
+    private func settle(_ id: UInt64) {
+        guard contains(id) else { return }
+        shared.core.countSettledRollback()
+        write(.deleted, as: id)
+        if shared.core.record.owedRollbackCount == 0 {
+            host.addToCommit([.delete(.attention, id: Self.attentionID)])
+        }
+    }
+
+    private func set(_ node: Node, to state: StepState, noting note: FailureRecord? = nil) {
+        let entry = shared.core.setRollback(node, to: state, noting: note, at: host.now)
+        if let entry { host.addToCommit([TurnOperation(entry)]) }
+    }
+
+    private func contains(_ id: UInt64) -> Bool {
+        guard id <= shared.core.record.lastOwedRollback else { return false }
+        do {
+            return try items.contains(id)
+        } catch {
+            // The discarded activation writes nothing more, so the result has no effect.
+            host.report(.readFailed)
+            return false
+        }
+    }
+
+    private func write(_ change: OwedItems.Change, as id: UInt64) {
+        let itemID: [UInt8] = TurnOperation.itemID(id)
+        switch change {
+        case .put(let value): host.addToCommit([.put(.owedRollback, id: itemID, value)])
+        case .deleted: host.addToCommit([.delete(.owedRollback, id: itemID)])
+        }
+        shared.ledger.changes[id] = change
+        host.afterRecordsAreApplied {
+            // The change can still be pending, or have a successor, so look before releasing it.
+            guard shared.ledger.changes[id] == change, (try? items.storedState(of: id)) == change else {
+                return
+            }
+            shared.ledger.changes[id] = nil
+        }
+    }
+
+    private func describe(_ node: Node, as work: OwedWork, failure: FailureRecord) -> OwedRollback {
+        var owed = OwedRollback(work, failure: failure, at: host.now.rawValue)
+        guard let parent = shared.core.history.parent(of: node),
+            let entry = shared.core.history.entry(at: parent)
+        else { return owed }
+        owed.input = entry.operation.recordedInput
+        owed.result = entry.operation.recordedResult
+        switch entry.operation {
+        case .step:
+            let lineage: RunLineage = shared.core.record.lineage
+            let seed: [UInt8] = lineage.stepKeySeed(runName: host.runName(lineage), sequence: entry.sequence)
+            owed.idempotencyKey = entry.idempotencyKey(run: seed)
+        case .call(let sent, _, _), .send(let sent): owed.target = sent.target
+        default: break
+        }
+        return owed
+    }
+}
+
+extension HistoryOperation {
+    /// The JSON that a step, a turn or a call has returned.
+    var recordedResult: [UInt8]? {
+        switch self {
+        case .step(.completed(let value), _, _, _), .step(.uncommitted(let value, _), _, _, _),
+            .turn(.completed(let value)):
+            return value
+        case .call(_, _, .answered(let reply)):
+            guard case .success(.output(let output))? = try? ReplyRecord.decode(reply) else { return nil }
+            return output.bytes
+        default: return nil
+        }
+    }
+}

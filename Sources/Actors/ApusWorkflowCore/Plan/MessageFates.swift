@@ -1,0 +1,179 @@
+/// Decides what a command does with the messages that a run has taken (W153, W154).
+struct MessageFates {
+    typealias Node = WorkflowCore.Node
+
+    /// A message, the `next` operation that took it, and its index in that operation's batch.
+    private struct Delivery {
+        let message: TakenMessage
+        let next: Node
+        let index: Int
+        let scope: Node
+    }
+
+    let run: StoredRun
+
+    private var history: WorkflowCore { run.history }
+    private var handlers: MessageHandlers { MessageHandlers(in: history) }
+
+    func atEndOfRun() -> [PlannedMessage] {
+        let held: [PlannedMessage] = heldByRun().map { delivery in
+            let isInLoop: Bool = history.ancestors(of: delivery.next).contains { history.loop(of: $0) != nil }
+            return plan(delivery, run.keepsAsDeadLetter(delivery.message, isInLoop) ? .deadLetter : .consumed)
+        }
+        return held + run.retries().map { PlannedMessage(message: $0, place: .queued, fate: .deadLetter) }
+    }
+
+    func atEnd(of fork: Node, cancelling branches: [Node], after rollbacks: RunPlan) -> [PlannedMessage] {
+        let scopes = branches.flatMap(history.openScopes) + handlers.unsettledIterations(under: fork)
+        return interrupt(unsettled(in: scopes), after: rollbacks)
+    }
+
+    func atRestart(rollsBack: Bool, after rollbacks: RunPlan) -> [PlannedMessage] {
+        let held: [Delivery] = heldAtRestart()
+        var planned: [PlannedMessage] = interrupt(held, after: rollbacks)
+        let heldNumbers = Set(held.map(\.message.firstNumber))
+        let reversed: Set<Node> = rollsBack ? reversedScopes() : []
+        let decisions = RollbackDecisions(rollbacks)
+        for delivery in lastDeliveries() where !heldNumbers.contains(delivery.message.firstNumber) {
+            let place: PlannedMessage.Place = run.place(delivery.message.firstNumber)
+            if place == .queued { continue }
+            let fate: PlannedMessage.Fate
+            if handlers.handler(in: delivery.scope) != nil {
+                // Of a consumer's messages, only the one that the end of the run interrupted can return.
+                let isLast: Bool = history.finishedIterations(around: delivery.next).isEmpty
+                guard isLast, case .deadLetter = place else { continue }
+                fate = rollsBack ? interruptionFate(in: delivery.scope, decisions) : .deadLetter
+            } else if rollsBack, isRepeated(delivery, at: place, reversed: reversed) {
+                fate = .returned
+            } else {
+                fate = place == .history ? .consumed : .deadLetter
+            }
+            var message: TakenMessage = delivery.message
+            // The sender of a settled message has received its response.
+            if isSettled(delivery) { message.requester = nil }
+            planned.append(PlannedMessage(message: message, place: place, fate: fate))
+        }
+        return planned
+    }
+
+    // MARK: Held messages
+
+    private func plan(_ delivery: Delivery, _ fate: PlannedMessage.Fate) -> PlannedMessage {
+        let place = PlannedMessage.Place.held(next: history.path(of: delivery.next), index: delivery.index)
+        return PlannedMessage(message: delivery.message, place: place, fate: fate)
+    }
+
+    private func isSettled(_ delivery: Delivery) -> Bool {
+        history.items[Int(delivery.next.index)].children[.iteration(UInt64(delivery.index))] != nil
+    }
+
+    private func unsettled(in scopes: [Node]) -> [Delivery] {
+        var seen: Set<Node> = []
+        var deliveries: [Delivery] = []
+        for scope in scopes where !seen.contains(scope) {
+            seen.insert(scope)
+            deliveries += history.takenMessages(in: scope).map {
+                Delivery(message: $0.message, next: $0.next, index: $0.index, scope: scope)
+            }
+        }
+        return deliveries.filter { !isSettled($0) }
+    }
+
+    /// Returns the messages of the unfinished scopes, and of the handlers that await their rollbacks.
+    private func heldByRun() -> [Delivery] {
+        let scopes = history.openScopes(in: .root) + handlers.unsettledIterations(under: .root)
+        let position = StoredPosition(run.record, history)
+        return unsettled(in: scopes).filter { delivery in
+            guard history.processedMark(of: delivery.next) == nil else { return false }
+            let path: HistoryPath = history.path(of: delivery.scope)
+            return !position.hasFinished(path) && run.finishedBranches.isDisjoint(with: path.prefixes)
+        }
+    }
+
+    private func heldAtRestart() -> [Delivery] {
+        if run.record.hasWorkflowEnded { return [] }
+        // A failure, a cancellation or a plain restart has already decided on all but the handlers' messages.
+        var isDecided: Bool = run.record.isRollingBackWholeRun
+        if let command = run.record.pendingCommand, case .restart = command.action, !command.options.rollsBack
+        {
+            isDecided = true
+        }
+        return isDecided ? unsettled(in: handlers.unsettledIterations(under: .root)) : heldByRun()
+    }
+
+    // MARK: Interrupted scopes
+
+    private struct RollbackDecisions {
+        let awaited: Set<UInt64>
+        let abandoned: Set<UInt64>
+
+        init(_ plan: RunPlan) {
+            awaited = plan.awaitedIDs
+            abandoned = Set(plan.abandoned.map(\.id))
+        }
+    }
+
+    private func interrupt(_ deliveries: [Delivery], after rollbacks: RunPlan) -> [PlannedMessage] {
+        let decisions = RollbackDecisions(rollbacks)
+        var fates: [Node: PlannedMessage.Fate] = [:]
+        return deliveries.map { delivery in
+            let fate = fates[delivery.scope] ?? interruptionFate(in: delivery.scope, decisions)
+            fates[delivery.scope] = fate
+            return plan(delivery, fate)
+        }
+    }
+
+    /// A handler's messages return only when all of its work is reversed.
+    private func interruptionFate(in scope: Node, _ decisions: RollbackDecisions) -> PlannedMessage.Fate {
+        guard let handler = handlers.handler(in: scope) else { return .returned }
+        var fate: PlannedMessage.Fate = .returned
+        for entry in history.entries(under: history.path(of: handler)) {
+            if decisions.awaited.contains(entry.sequence) {
+                fate = .returnedAfterRollback
+            } else if decisions.abandoned.contains(entry.sequence) {
+                return .deadLetter
+            } else if case .rollback(.failed, _, _, _) = entry.operation {
+                return .deadLetter
+            }
+        }
+        return fate
+    }
+
+    // MARK: Earlier messages
+
+    /// Returns the last delivery of each message in the history, in the order of the messages.
+    private func lastDeliveries() -> [Delivery] {
+        var last: [UInt64: Delivery] = [:]
+        for entry in history.entries {
+            guard case .next(_, let taken?) = entry.operation, let next = history.node(at: entry.path),
+                let scope = history.parent(of: next)
+            else { continue }
+            for (index, message) in taken.enumerated() {
+                last[message.firstNumber] = Delivery(message: message, next: next, index: index, scope: scope)
+            }
+        }
+        return last.values.sorted { $0.message.number < $1.message.number }
+    }
+
+    /// Returns the operations that a rollback of the whole run reverses, and the scopes that contain them.
+    private func reversedScopes() -> Set<Node> {
+        let uncaught = Rollbacks(in: history).all.filter { !history.isCaught($0.index, besides: []) }
+        return Set(uncaught.flatMap(history.ancestors))
+    }
+
+    /// Whether a message belongs to the work that a restart with a rollback repeats.
+    private func isRepeated(_ delivery: Delivery, at place: PlannedMessage.Place, reversed: Set<Node>) -> Bool
+    {
+        let commitName: String = MessageHandlers.commitName(of: history.path(of: delivery.next).name)
+        if let commit = history.node(named: commitName, in: delivery.scope),
+            case .turn(.completed)? = history.recordedOperation(at: commit)
+        {
+            return history.rollback(of: commit) != nil
+        }
+        if let iteration = history.finishedIterations(around: delivery.next).first {
+            return reversed.contains(iteration)
+        }
+        let isAnswered: Bool = isSettled(delivery) && place == .history
+        return !isAnswered || reversed.contains(delivery.scope)
+    }
+}

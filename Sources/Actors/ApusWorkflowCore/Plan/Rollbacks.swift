@@ -1,0 +1,168 @@
+/// Answers questions about the rollbacks in a history.
+///
+/// A rollback is *pending* from the record of its operation until it has an outcome. It is *due* once its
+/// scope has failed or was interrupted.
+package struct Rollbacks {
+    package typealias Node = WorkflowCore.Node
+    /// A call that the turn of a rollback has made.
+    package typealias Call = (node: Node, sent: SentMessage, state: CallState)
+
+    private let history: WorkflowCore
+
+    package init(in history: WorkflowCore) { self.history = history }
+
+    /// All rollbacks, oldest first.
+    var all: [Node] { nodes { _ in true } }
+
+    package var failed: [Node] {
+        nodes { state in
+            guard case .failed = state else { return false }
+            return true
+        }
+    }
+
+    /// The pending rollbacks that have had an attempt.
+    package var begun: [Node] {
+        history.rollbacks(under: .root).filter { node in
+            guard case .rollback(_, let attempts, _, _)? = history.recordedOperation(at: node) else {
+                return false
+            }
+            return attempts > 0
+        }
+    }
+
+    private func nodes(where matches: (StepState) -> Bool) -> [Node] {
+        var found: [(sequence: UInt64, node: Node)] = []
+        for index in history.items.indices {
+            guard case .rollback(let state, _, _, _)? = history.items[index].entry?.operation, matches(state)
+            else { continue }
+            let node = history.node(Int32(index))
+            found.append((id(of: node), node))
+        }
+        return found.sorted { $0.sequence < $1.sequence }.map(\.node)
+    }
+
+    func id(of node: Node) -> UInt64 { history.sequence(of: node) ?? 0 }
+
+    package func reference(to node: Node) -> RollbackReference {
+        let operation = HistoryPath(history.path(of: node).components.dropLast())
+        return RollbackReference(id: id(of: node), operation: operation)
+    }
+
+    /// Returns nil if the history no longer has the rollback.
+    package func node(of reference: RollbackReference) -> Node? {
+        guard let node = history.node(at: reference.operation).flatMap(history.rollback) else { return nil }
+        return id(of: node) == reference.id ? node : nil
+    }
+
+    package func isPending(_ node: Node) -> Bool { history.dueRollbacks[id(of: node)] != nil }
+
+    /// Whether a pending rollback is due because a part of the run below `scope` has ended.
+    func isDue(_ node: Node, under scope: Node = .root) -> Bool {
+        if history.recordedOperation(at: node) != .unstartedRollback { return true }
+        var isInterruptible: Bool = history.belongsToUnfinishedStep(node.index)
+        for ancestor in history.ancestors(of: node).prefix(while: { $0 != scope }) {
+            let isHandler: Bool = history.isHandler(ancestor.index)
+            if isHandler { isInterruptible = true }
+            switch history.recordedOperation(at: ancestor) {
+            case .attempt(.some) where isHandler: return true
+            case .join where isInterruptible, .race where isInterruptible: return true
+            default: continue
+            }
+        }
+        return false
+    }
+
+    /// Whether a pending rollback becomes due if `scope` is interrupted: its step has no outcome, or its
+    /// message will be handled again.
+    func isDue(_ node: Node, ifInterrupting scope: Node) -> Bool {
+        history.belongsToUnfinishedStep(node.index) || isInHandler(node, under: scope)
+    }
+
+    func isInHandler(_ node: Node, under scope: Node = .root) -> Bool {
+        history.ancestors(of: node).prefix { $0 != scope }.contains { history.isHandler($0.index) }
+    }
+
+    /// Whether a replay can reach a rollback. It needs the initial state of each enclosing iteration.
+    package func canReplay(_ node: Node) -> Bool {
+        history.finishedIterations(around: node).allSatisfy { iteration in
+            let item = history.items[Int(iteration.index)]
+            if item.entry != nil || item.component == .iteration(0) { return true }
+            guard case .loop(_, let state, nil)? = history.items[Int(item.parent)].entry?.operation else {
+                return false
+            }
+            return state.isEmpty
+        }
+    }
+
+    /// Returns the calls of a rollback in their order. If there are any, its turn has committed.
+    package func calls(of node: Node) -> [Call] {
+        let children = history.items[Int(node.index)].children.values.map(history.node)
+        return children.sorted { id(of: $0) < id(of: $1) }.compactMap { child in
+            guard case .call(let sent, _, let state)? = history.recordedOperation(at: child) else {
+                return nil
+            }
+            return (child, sent, state)
+        }
+    }
+
+    /// Finds the messages for which the operation of each rollback ran.
+    package func work(of nodes: [Node]) -> [OwedWork] {
+        var messagesByScope: [Node: [UInt64]] = [:]
+        return nodes.map { node in
+            var messages: [UInt64] = []
+            var child: Node = node
+            for scope in history.ancestors(of: node) {
+                defer { child = scope }
+                // Skip a fork, which can have thousands of branches, and takes no message itself.
+                if history.branch(of: child) == child { continue }
+                let taken: [UInt64] = messagesByScope[scope] ?? history.firstNumbers(takenIn: scope)
+                messagesByScope[scope] = taken
+                messages += taken
+                if !taken.isEmpty, history.loop(of: scope) != nil {
+                    return OwedWork(reference(to: node), messages: messages, isPerMessage: true)
+                }
+            }
+            return OwedWork(reference(to: node), messages: messages, isPerMessage: false)
+        }
+    }
+}
+
+extension WorkflowCore {
+    /// Returns the finished loop iterations that contain a node, innermost first.
+    func finishedIterations(around node: Node) -> [Node] {
+        ancestors(of: node).filter { scope in
+            let item = items[Int(scope.index)]
+            guard case .iteration(let number) = item.component,
+                case .loop(let current, _, let result)? = items[Int(item.parent)].entry?.operation
+            else { return false }
+            return number < current || result != nil
+        }
+    }
+
+    /// Identifies the messages that a scope has taken, even if it has handled them.
+    func firstNumbers(takenIn scope: Node) -> [UInt64] {
+        var numbers: [UInt64] = []
+        for child in items[Int(scope.index)].children.values {
+            guard case .next(_, let taken?)? = items[Int(child)].entry?.operation else { continue }
+            numbers += taken.map(\.firstNumber)
+        }
+        return numbers.sorted()
+    }
+}
+
+extension HistoryOperation {
+    /// A pending rollback without attempts and without a due time.
+    package static var unstartedRollback: HistoryOperation {
+        .rollback(.retrying(at: 0), attempts: 0, log: AttemptLog(), startedAt: 0)
+    }
+
+    /// The recorded input of a step, or the recorded argument of a call or a send.
+    package var recordedInput: [UInt8]? {
+        switch self {
+        case .step(_, _, let log, _): log.input ?? log.origin?.input
+        case .call(let sent, _, _), .send(let sent): sent.request?.argument
+        default: nil
+        }
+    }
+}

@@ -1,0 +1,134 @@
+/// The options of a command that repeats work.
+package struct RepeatOptions: Hashable, Sendable {
+    /// Whether to reverse the work first, and to deliver its messages again.
+    package let rollsBack: Bool
+    /// Whether to repeat work whose rollback is owed. Without `rollsBack`, the command awaits no rollback.
+    package let abandons: Bool
+
+    package init(rollsBack: Bool = false, abandons: Bool = false) {
+        self.rollsBack = rollsBack
+        self.abandons = abandons
+    }
+}
+
+/// The consequences of a command for a run's work and messages (W154).
+///
+/// A plan depends only on stored data, and not on whether the run is awake, hibernated, paused or stalled.
+/// `docs/reference/commands.md` lists its rules.
+package struct RunPlan: Sendable {
+    package enum Command: Sendable {
+        /// Ends the run. A failure of its code has the plan of a cancellation with a rollback.
+        case cancel(rollback: Bool)
+        case restart(RepeatOptions)
+        case rewind(to: String, RepeatOptions)
+        /// Completes the run's `PendingCommand`, whose rollbacks have ended.
+        case finishPending
+        case redeliver([TakenMessage], abandons: Bool)
+        case purge([TakenMessage])
+        case delete
+        /// Ends a join, a race or a deadline, and cancels these branches.
+        case endFork(WorkflowCore.Node, cancelling: [WorkflowCore.Node])
+    }
+
+    package enum Refusal: Sendable {
+        case rewind(RewindRejection)
+        /// The command would repeat the operations of these owed rollbacks.
+        case owed([RollbackReference])
+    }
+
+    /// The reason why the command must not take effect, if there is one.
+    package var refusal: Refusal?
+    /// The rollbacks that run before the command takes effect. Those that have failed are retried.
+    package var awaited: [RollbackReference] = []
+    /// The due rollbacks that are not awaited, and therefore become owed.
+    package var abandoned: [RollbackReference] = []
+    /// The owed rollbacks that the command does not retry.
+    package var owed: [RollbackReference] = []
+    /// The rollbacks that are not due, and whose operations the command leaves in effect.
+    package var unreversed: [RollbackReference] = []
+    /// The steps, calls and sends that run again without having been reversed.
+    package var repeatedEffects: [HistoryPath] = []
+    /// The turns that run again, and keep their earlier changes.
+    package var repeatedTurns: [HistoryPath] = []
+    package var messages: [PlannedMessage] = []
+    /// The changes that a rewind makes to the history.
+    package var rewind: RunRewind?
+
+    package var awaitedIDs: Set<UInt64> { Set(awaited.map(\.id)) }
+
+    package func messages(_ fates: PlannedMessage.Fate...) -> [PlannedMessage] {
+        messages.filter { fates.contains($0.fate) }
+    }
+}
+
+/// A message, and what a command does with it.
+package struct PlannedMessage: Sendable {
+    package enum Fate: Sendable {
+        case returned
+        /// The message returns if the rollbacks of its handler succeed, and otherwise becomes a dead letter.
+        case returnedAfterRollback
+        /// The message becomes or remains a dead letter.
+        case deadLetter
+        /// The message is not delivered again.
+        case consumed
+        case deleted
+    }
+
+    /// Where the message is before the command.
+    package enum Place: Hashable, Sendable {
+        /// The run has taken the message in this `next` operation, and has not settled it.
+        case held(next: HistoryPath, index: Int)
+        /// The message waits for a delivery.
+        case queued
+        /// A dead-letter queue has the message under this number.
+        case deadLetter(UInt64)
+        /// Only the history has the message.
+        case history
+    }
+
+    package let message: TakenMessage
+    package let place: Place
+    package let fate: Fate
+}
+
+/// The stored data from which a `RunPlan` is derived.
+package struct StoredRun {
+    package let record: RunRecord
+    package let history: WorkflowCore
+    /// The time of the command, in microseconds since 1970.
+    package let time: UInt64
+    /// Whether the recorded response to a call is an error.
+    package let isFailure: ([UInt8]) -> Bool
+    /// The stored owed rollbacks. A failed rollback in the history is owed even if it is not listed.
+    package var owed: [OwedWork] = []
+    /// Finished branches that the history does not mark, as before format version 8.
+    package var finishedBranches: Set<HistoryPath> = []
+    /// Returns the queued messages that wait for another attempt.
+    package var retries: () -> [TakenMessage] = { [] }
+    /// Whether a queue has the message with this number.
+    package var isQueued: (UInt64) -> Bool = { _ in false }
+    /// Finds a message in the queues by its first number.
+    package var place: (UInt64) -> PlannedMessage.Place = { _ in .history }
+    /// Whether a message becomes a dead letter if its run ends while holding it.
+    package var keepsAsDeadLetter: (TakenMessage, _ isInLoop: Bool) -> Bool = { $1 }
+
+    package init(
+        _ record: RunRecord, _ history: WorkflowCore, at time: UInt64, isFailure: @escaping ([UInt8]) -> Bool
+    ) {
+        self.record = record
+        self.history = history
+        self.time = time
+        self.isFailure = isFailure
+    }
+
+    /// All owed rollbacks, oldest first.
+    package var allOwed: [OwedWork] {
+        let rollbacks = Rollbacks(in: history)
+        let stored = Set(owed.map(\.rollback.id))
+        let unlisted = rollbacks.failed.filter { !stored.contains(rollbacks.id(of: $0)) }
+        return (owed + rollbacks.work(of: unlisted)).sorted { $0.rollback.id < $1.rollback.id }
+    }
+
+    /// Decides what a command does, without changing anything.
+    package func plan(_ command: RunPlan.Command) -> RunPlan { RunPlanner(run: self).plan(command) }
+}

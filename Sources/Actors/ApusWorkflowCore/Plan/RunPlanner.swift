@@ -1,0 +1,224 @@
+/// Decides which rollbacks a command awaits, and which work it repeats or leaves in effect (W154).
+struct RunPlanner {
+    private typealias Node = WorkflowCore.Node
+
+    /// A restart or a rewind is planned when it is requested, and again after its rollbacks.
+    private enum Phase { case requested, afterRollbacks }
+
+    let run: StoredRun
+
+    private var history: WorkflowCore { run.history }
+    private var rollbacks: Rollbacks { Rollbacks(in: history) }
+    private var fates: MessageFates { MessageFates(run: run) }
+    private var pending: [Node] { history.rollbacks(under: .root) }
+
+    func plan(_ command: RunPlan.Command) -> RunPlan {
+        switch command {
+        case .cancel(let rollback):
+            var plan = end(rollback: rollback)
+            plan.messages = fates.atEndOfRun()
+            return plan
+        case .delete: return end(rollback: false)
+        case .restart(let options): return restart(options, .requested)
+        case .rewind(let target, let options): return rewind(to: target, options, .requested)
+        case .finishPending: return finishPending()
+        case .redeliver(let letters, let abandons): return redeliver(letters, abandons: abandons)
+        case .purge(let messages):
+            return RunPlan(
+                owed: owed(for: messages).map(\.rollback),
+                messages: messages.map { PlannedMessage(message: $0, place: .queued, fate: .deleted) })
+        case .endFork(let fork, let branches):
+            let due = history.rollbacks(under: fork).filter {
+                rollbacks.isDue($0, ifInterrupting: fork) || rollbacks.isDue($0, under: fork)
+            }
+            var plan = RunPlan(awaited: due.map(rollbacks.reference))
+            plan.messages = fates.atEnd(of: fork, cancelling: branches, after: plan)
+            return plan
+        }
+    }
+
+    /// Whether a pending rollback was due before the command.
+    private func isDue(_ node: Node) -> Bool {
+        if run.record.isRollingBackWholeRun || rollbacks.isDue(node) { return true }
+        return run.record.pendingCommand?.rollbacks.contains(rollbacks.id(of: node)) == true
+    }
+
+    /// Whether there is anything to reverse. A call that returned an error has had no effect.
+    private func mayHaveEffect(_ rollback: Node) -> Bool {
+        let operation = history.parent(of: rollback).flatMap(history.recordedOperation)
+        guard case .call(_, _, .answered(let reply))? = operation else { return true }
+        return !run.isFailure(reply)
+    }
+
+    /// Returns the owed rollbacks that a plan neither awaits nor abandons.
+    private func remainingOwed(after plan: RunPlan) -> [OwedWork] {
+        let listed = Set(plan.awaited + plan.abandoned)
+        return run.allOwed.filter { !listed.contains($0.rollback) }
+    }
+
+    // MARK: Ending
+
+    private func end(rollback: Bool) -> RunPlan {
+        var plan = RunPlan()
+        for node in pending where mayHaveEffect(node) {
+            let reference = rollbacks.reference(to: node)
+            if rollback {
+                plan.awaited.append(reference)
+            } else if isDue(node) || rollbacks.isInHandler(node) {
+                // A handler's message becomes a dead letter, whose redelivery would repeat the work.
+                plan.abandoned.append(reference)
+            } else {
+                plan.unreversed.append(reference)
+            }
+        }
+        plan.owed = remainingOwed(after: plan).map(\.rollback)
+        return plan
+    }
+
+    // MARK: Repeating
+
+    private func finishPending() -> RunPlan {
+        guard let command = run.record.pendingCommand else { return RunPlan() }
+        switch command.action {
+        case .restart: return restart(command.options, .afterRollbacks)
+        case .rewind(let target): return rewind(to: target, command.options, .afterRollbacks)
+        case .resume: return RunPlan()
+        }
+    }
+
+    /// Sorts the rollbacks whose history entries a restart or a rewind discards.
+    private func discard(_ nodes: [Node], _ options: RepeatOptions, _ phase: Phase) -> RunPlan {
+        var plan = RunPlan()
+        let interrupts: Bool = phase == .requested && !run.record.hasWorkflowEnded
+        for node in nodes where mayHaveEffect(node) {
+            let reference = rollbacks.reference(to: node)
+            guard rollbacks.isPending(node) else {
+                let isRetried: Bool = options.rollsBack && phase == .requested && rollbacks.canReplay(node)
+                if isRetried { plan.awaited.append(reference) }
+                continue
+            }
+            let isInterrupted: Bool = interrupts && rollbacks.isDue(node, ifInterrupting: .root)
+            if options.rollsBack {
+                plan.awaited.append(reference)
+            } else if !isInterrupted, !isDue(node) {
+                plan.unreversed.append(reference)
+            } else if options.abandons {
+                plan.abandoned.append(reference)
+            } else {
+                plan.awaited.append(reference)
+            }
+        }
+        return plan
+    }
+
+    private func restart(_ options: RepeatOptions, _ phase: Phase) -> RunPlan {
+        // A restart does not repeat the earlier messages of a consumer.
+        let failed = rollbacks.failed.filter {
+            !rollbacks.isInHandler($0) || history.finishedIterations(around: $0).isEmpty
+        }
+        var plan = discard(failed + pending, options, phase)
+        plan.messages = fates.atRestart(rollsBack: options.rollsBack, after: plan)
+        let returning = Set(plan.messages(.returned, .returnedAfterRollback).map(\.message.firstNumber))
+        listRepeats(of: entriesRepeatedByRestart(returning: returning), in: &plan)
+        listOwed(in: &plan, options) { work in
+            !work.isPerMessage
+                || work.messages.contains { returning.contains($0) || run.place($0) == .queued }
+        }
+        return plan
+    }
+
+    /// Returns all entries except those of the loop iterations whose messages do not return.
+    private func entriesRepeatedByRestart(returning: Set<UInt64>) -> [HistoryEntry] {
+        var entries: [HistoryEntry] = []
+        var unvisited: [Node] = [.root]
+        while let node = unvisited.popLast() {
+            let taken: [UInt64] = history.loop(of: node) == nil ? [] : history.firstNumbers(takenIn: node)
+            if !taken.isEmpty, returning.isDisjoint(with: taken) { continue }
+            if let entry = history.entry(at: node) { entries.append(entry) }
+            unvisited += history.items[Int(node.index)].children.values.map(history.node)
+        }
+        return entries
+    }
+
+    private func rewind(to target: String, _ options: RepeatOptions, _ phase: Phase) -> RunPlan {
+        let rewind: RunRewind
+        do {
+            rewind = try history.planRewind(to: target, at: run.time, isQueued: run.isQueued)
+        } catch {
+            return RunPlan(refusal: .rewind(error))
+        }
+        let deleted: Set<UInt64> = rewind.recovery.deletedSequences
+        // The rewind replaces a retry of owed rollbacks, so it also takes over those before its target.
+        let retried = Set(run.owed.map(\.rollback.id)).intersection(
+            run.record.pendingCommand?.rollbacks ?? [])
+        let affected = (rollbacks.failed + pending).filter {
+            deleted.contains(rollbacks.id(of: $0)) || retried.contains(rollbacks.id(of: $0))
+        }
+        var plan = discard(affected, options, phase)
+        plan.rewind = rewind
+        plan.messages = rewind.messagesToRequeue.map {
+            PlannedMessage(message: $0, place: run.place($0.firstNumber), fate: .returned)
+        }
+        let entries = history.entries.filter { deleted.contains($0.sequence) }
+        listRepeats(of: entries, in: &plan)
+        let returning = Set(rewind.messagesToRequeue.map(\.firstNumber))
+        let discarded = Set(rewind.recovery.discardedPaths(in: history.entries))
+        listOwed(in: &plan, options) { work in
+            if deleted.contains(work.rollback.id) { return true }
+            if work.isPerMessage { return !returning.isDisjoint(with: work.messages) }
+            return work.rollback.operation.prefixes.contains(where: discarded.contains)
+        }
+        return plan
+    }
+
+    /// Lists the operations among `entries` that have had an effect which is not reversed.
+    private func listRepeats(of entries: [HistoryEntry], in plan: inout RunPlan) {
+        var reversed = Set(plan.awaited.map(\.operation))
+        for entry in entries {
+            guard case .rollback(.completed, _, _, _) = entry.operation else { continue }
+            reversed.insert(HistoryPath(entry.path.components.dropLast()))
+        }
+        for entry in entries.sorted(by: { $0.sequence < $1.sequence }) {
+            if entry.isAttachment || reversed.contains(entry.path) { continue }
+            switch entry.operation {
+            case .step(_, attempts: 1..., _, _), .call, .send: plan.repeatedEffects.append(entry.path)
+            case .turn(.completed): plan.repeatedTurns.append(entry.path)
+            default: continue
+            }
+        }
+    }
+
+    /// Lists the owed rollbacks, and refuses to repeat their work.
+    private func listOwed(in plan: inout RunPlan, _ options: RepeatOptions, isRepeated: (OwedWork) -> Bool) {
+        let owed: [OwedWork] = remainingOwed(after: plan)
+        plan.owed = owed.map(\.rollback)
+        guard !options.abandons else { return }
+        let repeated: [OwedWork] = owed.filter(isRepeated)
+        if !repeated.isEmpty { plan.refusal = .owed(repeated.map(\.rollback)) }
+    }
+
+    // MARK: Dead letters
+
+    private func owed(for messages: [TakenMessage]) -> [OwedWork] {
+        let numbers = Set(messages.map(\.firstNumber))
+        return run.allOwed.filter { !numbers.isDisjoint(with: $0.messages) }
+    }
+
+    private func redeliver(_ letters: [TakenMessage], abandons: Bool) -> RunPlan {
+        let owed: [OwedWork] = owed(for: letters)
+        let kept: Set<UInt64> = abandons ? [] : Set(owed.flatMap(\.messages))
+        var plan = RunPlan(owed: owed.map(\.rollback))
+        if abandons { plan.repeatedEffects = plan.owed.map(\.operation) }
+        plan.messages = letters.map { letter in
+            let fate: PlannedMessage.Fate = kept.contains(letter.firstNumber) ? .deadLetter : .returned
+            return PlannedMessage(message: letter, place: .deadLetter(letter.number), fate: fate)
+        }
+        if plan.messages(.returned).isEmpty, !owed.isEmpty { plan.refusal = .owed(plan.owed) }
+        return plan
+    }
+}
+
+extension HistoryPath {
+    /// The paths of the enclosing scopes, followed by this path.
+    var prefixes: [HistoryPath] { components.indices.map { HistoryPath(Array(components[...$0])) } }
+}

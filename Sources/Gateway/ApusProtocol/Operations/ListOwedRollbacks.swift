@@ -1,0 +1,46 @@
+import ApusBase
+
+package struct ListOwedRollbacks: ReadOperation {
+    package static let definition: OperationDefinition = .init(
+        "owed-rollbacks", "GET /owed-rollbacks", "List the owed rollbacks", example: #"{"after":0}"#,
+        since: .v8
+    ) { .read(Self(after: try $0.integer("after") ?? 0)) }
+
+    package struct Output: WireDocument {
+        package var rollbacks: [Rollback] = []
+        package var more: Bool = false
+        package init() {}
+    }
+
+    package struct Rollback: WireDocument {
+        package var id: UInt64 = 0
+        /// The path of the operation that is not reversed. The next four properties describe that operation.
+        package var operation: String = ""
+        package var input: JSONValue?
+        package var result: JSONValue?
+        package var idempotencyKey: String?
+        package var to: String?
+        package var error: FailureDocument = FailureDocument()
+        package var failedAt: Instant = .zero
+        package init() {}
+    }
+
+    package let after: UInt64
+
+    package init(after: UInt64 = 0) { self.after = after }
+}
+
+/// The preview of `delete`.
+package struct ReadDeletionPlan: ReadOperation {
+    package static let definition: OperationDefinition = .init(
+        "deletion-plan", "GET /deletion-plan", "Describe the work that a deletion would leave unreversed",
+        since: .v8
+    ) { _ in .read(Self()) }
+
+    package struct Output: WireDocument {
+        package var consequences: [String] = []
+        package init() {}
+    }
+
+    package init() {}
+}

@@ -1,0 +1,104 @@
+import ApusBase
+import ApusProtocol
+import ArgumentParser
+
+/// The commands for owed rollbacks.
+extension RunsCommand {
+    struct Owed: NodeCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "List owed rollbacks, with their operations' inputs, results and idempotency keys.",
+            discussion:
+                "Without an actor, the command lists the owed rollbacks of all actors, or of one kind.")
+
+        @OptionGroup var common: CommonOptions
+
+        @Argument(help: "The kind of the actors.")
+        var kind: String?
+
+        @Argument(help: "The parts of one actor's key.")
+        var key: [String] = []
+
+        func run(on node: NodeConnection) async throws {
+            var count: Int = 0
+            for address in try await addresses(at: node) {
+                var after: UInt64? = 0
+                while let last = after {
+                    let (page, bytes) = try await node.read(ListOwedRollbacks(after: last), of: address)
+                    count += page.rollbacks.count
+                    after = page.more ? page.rollbacks.last?.id : nil
+                    guard common.json else {
+                        for rollback in page.rollbacks { Console.print(rollback.lines(of: address)) }
+                        continue
+                    }
+                    for rollback in Payload(bytes)["rollbacks"]?.elements ?? [] {
+                        Console.print(
+                            json: Payload.object(address.members + ["rollback": rollback.verbatim]).bytes)
+                    }
+                }
+            }
+            guard !common.json else { return }
+            let advice = "retry with `apus runs recover`, or reverse by hand and run `apus runs resolve`"
+            Console.print(count == 0 ? "no rollbacks are owed" : "\(count) owed; \(advice)")
+        }
+
+        private func addresses(at node: NodeConnection) async throws -> [ActorAddress] {
+            if let kind, !key.isEmpty || kind.contains("/") {
+                return [try AddressArguments.parse(["--", kind] + key).address]
+            }
+            var filter = ActorFilter()
+            filter.attention = AttentionReason.owedRollback.rawValue
+            if let kind { filter.kinds = [kind] }
+            var addresses: [ActorAddress] = []
+            try await node.forEachActor(filter, defaultStatuses: []) { address, _ in addresses.append(address)
+            }
+            return addresses
+        }
+    }
+
+    struct Resolve: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Record owed rollbacks as done by hand.",
+            discussion: """
+                The operation then counts as reversed, and a run that waits for the rollback continues. The \
+                rollback's code does not run, so correct the actor's state yourself.
+                """)
+
+        @OptionGroup var target: ManagementArguments
+        @OptionGroup var confirmation: Confirmation
+
+        @Option(help: "The rollback's ID, as shown by `apus runs owed`.")
+        var id: UInt64?
+
+        @Flag(help: "Resolve all rollbacks that are owed or being retried.")
+        var all: Bool = false
+
+        @Option(help: "How the operation was reversed, or why it need not be.")
+        var reason: String
+
+        func validate() throws {
+            guard all == (id == nil), id != Steering.Command.allMessages else {
+                throw ValidationError("pass either --id with the ID of an owed rollback, or --all")
+            }
+            if id != nil { try target.requireOneActor(for: "--id") }
+        }
+
+        func run() async throws {
+            try await confirmation.send(.resolveRollback(id), reason: reason, to: target)
+        }
+    }
+}
+
+extension ListOwedRollbacks.Rollback {
+    fileprivate func lines(of address: ActorAddress) -> [String] {
+        let facts: KeyValuePairs<String, String?> = [
+            "error": RunText.failureSummary(error), "failed": Phrases.time(failedAt), "to": to,
+            "input": input.map { Phrases.preview($0, 200) },
+            "result": result.map { Phrases.preview($0, 200) },
+            "step key": idempotencyKey,
+        ]
+        let details: [String] = facts.compactMap { title, value in
+            value.map { ActorText.line(title, Phrases.oneLine($0), .automatic) }
+        }
+        return ["\(address)  ID \(id)  \(Phrases.oneLine(operation))"] + details
+    }
+}

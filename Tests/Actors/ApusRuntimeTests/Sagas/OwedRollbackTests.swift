@@ -1,0 +1,194 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import ApusRuntime
+import Testing
+
+@Suite("Owed rollbacks, and rollbacks that mirror their operations")
+struct OwedRollbackTests {
+    private func owing(
+        _ script: @escaping Payer.Script, _ mode: ActorOptions.FailedRollbacks = .owe,
+        format: FormatVersion = .current
+    ) throws -> Billing {
+        try Billing(script, options: ActorOptions(failedRollbacks: mode), format: format) { state in
+            state.shipping = .rejecting
+            state.refunding = .rejecting
+        }
+    }
+
+    private func order(_ count: Int, from billing: Billing) throws {
+        for number in 0..<count { try billing.node.send("\"\(number)\"", to: "orders", of: Billing.payer) }
+    }
+
+    @Test("W155: an owed rollback outlasts its history, and holds back its dead letter until it is resolved")
+    func owedRollbackOutlastsHistory() throws {
+        let billing = try owing(Billing.consumer)
+        billing.repair()
+        try order(25, from: billing)
+        try billing.send(.restart())
+        billing.node.restart()
+        let owed = try #require(try billing.owed.first)
+        let key: String = billing.service.state.charges[0].key
+        let facts = [owed["input"], owed["result"], owed["idempotencyKey"], owed["error"]?["message"]]
+        #expect(facts.map { $0?.string } == ["lamp", key, key, "rejected"])
+        let letter = try billing.read(ListMessages(queue: "orders:failed"))["messages"]?.elements?.first
+        #expect(letter?["owes"]?.elements?.map { $0["id"] } == [owed["id"]])
+        #expect(try billing.send(.recover).contains("cannot reach"))
+        #expect(try billing.send(.purge(queue: "orders:failed"), .preview).contains("stay owed"))
+        #expect(try billing.read(ReadDeletionPlan()).text.contains("are lost"))
+        #expect(try billing.sendIfAllowed(.redeliver(queue: "orders")) == nil)
+        #expect(throws: ActorError.self) { try billing.send(.resolveRollback(nil), reason: " ") }
+
+        try billing.send(.resolveRollback(owed["id"]?.integer), reason: "ticket 7")
+        #expect(
+            try billing.node.json("run", "steering", of: Billing.payer)?.contains("by ada: ticket 7") == true)
+        try billing.send(.redeliver(queue: "orders"))
+        #expect(try billing.owed.isEmpty && billing.refunds.count == 27)
+    }
+
+    @Test("A consumer retries the rollbacks of its retained messages, and redelivers only those")
+    func consumerRetriesEarlierMessages() throws {
+        let billing = try owing(Billing.consumer)
+        try order(39, from: billing)
+        #expect(try billing.owed.count == 40)
+        billing.repair()
+        #expect(try billing.send(.recover).contains(/will be retried; a replay cannot reach/))
+        #expect(billing.refunds == (0..<40).map { $0 >= 20 })
+        #expect(try billing.send(.redeliver(queue: "orders")).hasPrefix("20 messages were moved"))
+        #expect(try billing.state("credit") == 4_000)
+    }
+
+    @Test(
+        "A retry returns a completed run to its status, even if it cannot replay", arguments: [false, true])
+    func retryKeepsStatus(isIncompatible: Bool) throws {
+        let billing = try owing { workflow, service in
+            _ = try await workflow.attempt("try", rollback: true) { try await $0.buy(service) }
+        }
+        billing.repair()
+        billing.service.change { $0.isIncompatible = isIncompatible }
+        try billing.send(.recover)
+        #expect(try billing.status == "completed")
+        #expect(try billing.owed.count == (isIncompatible ? 1 : 0))
+        #expect(billing.refunds == [!isIncompatible])
+    }
+
+    @Test(
+        "With `.retry`, nothing continues until the rollback succeeds or is resolved",
+        arguments: [false, true])
+    func retrySettingBlocksRun(isResolved: Bool) throws {
+        let billing = try owing(Billing.consumer, .retry)
+        try order(1, from: billing)
+        try billing.node.run(for: .minutes(10))
+        #expect(try billing.refunds == [false] && billing.owed.count == 1)
+        billing.repair()
+        try billing.send(isResolved ? .resolveRollback(nil) : .recover, reason: "by hand")
+        #expect(try billing.refunds == [!isResolved, false] && billing.owed.isEmpty)
+    }
+
+    @Test("A rollback that fails before format version 8 blocks a restart, and is stored after the upgrade")
+    func earlierFailureIsAdopted() throws {
+        let billing = try owing(Billing.attempt, format: .v7)
+        #expect(try billing.sendIfAllowed(.restart()) == nil)
+        let error = #expect(throws: ActorError.self) { try billing.send(.restart(), .rollback) }
+        #expect(error?.is(.upgradePending) == true)
+        billing.node.store.formatVersion = .current
+        billing.node.restart()
+        try order(1, from: billing)
+        #expect(try billing.owed.count == 1)
+    }
+
+    /// Credits the price to two wallets, and reverses both in one turn.
+    private static let transfer: Payer.Script = { workflow, service in
+        let price: Int = service.state.price
+        try await workflow.call("first", \Payers.payer, "b") { $0.add(100) }
+        try await workflow.call("credit", \Payers.payer, "c") {
+            $0.add(price)
+        } rollback: { turn, _ in
+            let cents: Int = try ReversedOperation.current.input()
+            turn.state.deliveries += 1
+            turn.call(\Payers.payer, "b") { $0.add(-1) }
+            turn.call(\Payers.payer, "c") { $0.add(-cents) }
+        }
+        try await workflow.idle()
+    }
+
+    @Test(
+        "W156: a rejected call makes its rollback owed, and a retry repeats only that call",
+        arguments: [ActorOptions.FailedRollbacks.owe, .retry], 1...8)
+    func rejectedCallIsOwed(mode: ActorOptions.FailedRollbacks, crashRecord: Int) throws {
+        let billing = try owing(Self.transfer, mode)
+        try billing.node.perform(.action("add", input: Payload("-30")), on: "payer/c")
+        billing.node.restart(crashingAfter: crashRecord)
+        try billing.send(.cancel(rollback: true))
+        try billing.node.run(for: .minutes(5))
+        #expect(try billing.status == (mode == .owe ? "cancelled" : "rollingBack"))
+        #expect(try billing.owed.map { $0["input"]?.integer } == [100])
+        try billing.node.perform(.action("add", input: Payload("30")), on: "payer/c")
+        try billing.send(.recover)
+        #expect(try billing.status == "cancelled" && billing.owed.isEmpty)
+        let values = try [
+            billing.state("deliveries"), billing.state("credit", of: "payer/b"),
+            billing.state("credit", of: "payer/c"),
+        ]
+        #expect(values == [1, 99, 0])
+    }
+
+    @Test("A rollback reads the recorded argument after a deploy, and the log reports the change")
+    func rollbackReadsRecordedArgument() throws {
+        let billing = try Billing(Self.transfer)
+        billing.service.change { $0.price = 80 }
+        try billing.send(.cancel(rollback: true))
+        #expect(try billing.state("credit", of: "payer/c") == 0)
+        #expect(billing.node.logLines(with: "recorded: 100, now: 80").count == 1)
+    }
+
+    @Test("A rollback's commit is applied once, and one that throws is owed", arguments: 1...5)
+    func rollbackCommitIsAppliedOnce(crashRecord: Int) throws {
+        let billing = try owing { workflow, service in
+            try await workflow.step("charge") {
+            } commit: { turn in
+                turn.state.credit += 100
+            } rollbackCommit: { turn in
+                turn.state.credit -= 100
+                try service.refund(nil)
+            }
+            throw Unretryable("lost")
+        }
+        #expect(try billing.state("credit") == 100 && billing.owed.count == 1)
+        billing.repair()
+        billing.node.restart(crashingAfter: crashRecord)
+        try billing.send(.recover)
+        #expect(try billing.state("credit") == 0 && billing.owed.isEmpty)
+        #expect(billing.node.logLines(with: "rollbackCommit") == [])
+    }
+
+    @Test("A commit that its rollback leaves behind is reported")
+    func remainingCommitIsReported() throws {
+        let billing = try Billing({ workflow, _ in
+            try await workflow.step("charge", {}, commit: { $0.state.credit += 100 }, rollback: {})
+            throw Unretryable("lost")
+        })
+        #expect(billing.node.logLines(with: "rollbackCommit").count == 1)
+    }
+
+    @Test("W160: a stall shows both inputs, and an accepted step continues with the recorded one")
+    func recordedInputIsAccepted() throws {
+        let script: Payer.Script = { workflow, service in
+            try await workflow.step("price", input: service.state.price) { price in
+                try service.ship("")
+                return price
+            } commit: { turn, price in
+                turn.state.credit = price
+            }
+        }
+        let billing = try Billing(script) { $0.shipping = .busy }
+        #expect(try billing.send(.recover, .acceptInputs).contains("not known to be stalled"))
+        billing.repair()
+        billing.service.change { $0.price = 120 }
+        try billing.node.run(for: .hours(2))
+        let reason: String? = try billing.node.json("run", "reason", of: Billing.payer)
+        #expect(reason?.contains("recorded: 100, now: 120") == true)
+        try billing.send(.recover, .acceptInputs)
+        #expect(try billing.status == "completed" && billing.state("credit") == 100)
+    }
+}
