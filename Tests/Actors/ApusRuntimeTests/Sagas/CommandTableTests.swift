@@ -223,7 +223,7 @@ struct CommandTableTests {
 
     @Test("W154: each command gives a message its documented fate", arguments: try rows(ofTable: "Message"))
     func messagesFollowTable(row: Row) throws {
-        let scenario: Scenario = try #require(scenario(ofMessage: row.testDescription))
+        let scenario: Scenario = try #require(self.scenario(ofMessage: row.testDescription))
         for (command, documented) in row.cells {
             var plans: Set<[String]> = []
             for mode in Mode.allCases {

@@ -114,7 +114,7 @@ struct OwedRollbackTests {
 
     @Test(
         "W156: a rejected call makes its rollback owed, and a retry repeats only that call",
-        arguments: [ActorOptions.FailedRollbacks.owe, .retry], 1...8)
+        arguments: [ActorOptions.FailedRollbacks.owe, .retry], 1...16)
     func rejectedCallIsOwed(mode: ActorOptions.FailedRollbacks, crashRecord: Int) throws {
         let billing = try owing(Self.transfer, mode)
         try billing.node.perform(.action("add", input: Payload("-30")), on: "payer/c")
@@ -174,7 +174,7 @@ struct OwedRollbackTests {
     @Test("W160: a stall shows both inputs, and an accepted step continues with the recorded one")
     func recordedInputIsAccepted() throws {
         let script: Payer.Script = { workflow, service in
-            try await workflow.step("price", input: service.state.price) { price in
+            _ = try await workflow.step("price", input: service.state.price) { price in
                 try service.ship("")
                 return price
             } commit: { turn, price in

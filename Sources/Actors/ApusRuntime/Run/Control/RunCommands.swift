@@ -142,8 +142,8 @@ struct RunCommands {
             return .recorded
         }
         // Do not replay, because that would interrupt running attempts in other branches.
-        host.record(RunChange(operations: operations) + request.recordCommand(detail))
         run.compensations.signalAll()
+        host.record(RunChange(operations: operations) + request.recordCommand(detail))
         return .recorded
     }
 

@@ -186,8 +186,9 @@ struct RunCalls {
         let resume = waits.endWaitForResponse(at: call.node)
         host.touch()
         let entry = recorder.addEntry(.call(sent, deadline: deadline, .answered(reply)), at: call.node)
-        host.record([entry, extraOperation()]) { resume?(reply) }
+        // The record must not show the run as waiting, or nothing would wake it after a crash.
         compensations.callEnded(at: call.node)
+        host.record([entry, extraOperation()]) { resume?(reply) }
         return true
     }
 }
