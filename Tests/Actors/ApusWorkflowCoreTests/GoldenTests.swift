@@ -64,7 +64,7 @@ struct GoldenTests {
         ), (.checkpoint, [12]), (.attempt(nil), [13, 0]),
         (.attempt(failure), [13, 1, 1, 0x45, 2, 0x6E, 0x6F]),
         (.iteration(startedAt: 300, state: [0x5B, 0x5D]), [14, 0xAC, 2, 2, 0x5B, 0x5D]),
-        (.version(300), [15, 0xAC, 2]),
+        (.version(300), [15, 0xAC, 2]), (.processed, [18]),
         (.wait(deadline: nil, .waiting), [17, 0, 0]), (.wait(deadline: nil, .met), [17, 0, 1]),
         (.wait(deadline: 300, .timedOut), [17, 1, 0xAC, 2, 2]),
         (
@@ -84,6 +84,7 @@ struct GoldenTests {
             case .version: 7
             case .items: 12
             case .wait: 14
+            case .processed: 16
             }
         let digest = [UInt8](repeating: 0, count: version > 8 ? 8 : 0)
         return [version] + headerBytes.dropFirst() + digest

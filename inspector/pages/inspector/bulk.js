@@ -74,7 +74,7 @@ export function openBulk(name, selected) {
   const dialog = openDialog(close => [
     h("h2", match.total === undefined ? `${verb} runs` : `${verb} ${several(match.total, "run")}`),
     phase === "asking" ? question(name, match, typed, preview) : report(progress, match.total ?? 0, close),
-    phase === "asking" && plan.text && h("p.preview", plan.text),
+    phase === "asking" && plan.text && h("p.preview.plan", plan.text),
     match.error && h("p.error", { role: "alert" }, match.error),
     h("p.buttons",
       h("button", { type: "button", onclick: close }, phase === "working" ? "Stop" : "Close"),

@@ -106,7 +106,7 @@ export async function openCommand(actor, name, values, known) {
         typed.message !== undefined && `, message ${typed.message}`),
       h("p", command.says),
       fieldsOf(command, typed, set, names, draft && { ...draft, hidden: decision }, edit),
-      plan.text && !error && h("p.preview", { role: "status" }, plan.text),
+      plan.text && !error && h("p.preview.plan", { role: "status" }, plan.text),
       preview && h("p.preview", `Preview: ${preview}.`),
       error && h("p.error", { role: "alert" }, error),
       answer && [h("h3", "Result"), json(answer.value ?? null)],

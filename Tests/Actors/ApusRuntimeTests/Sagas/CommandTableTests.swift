@@ -1,6 +1,7 @@
 import Apus
 import ApusProtocol
 import Foundation
+import TestTiers
 import Testing
 
 @Suite("The tables of the effects of commands")
@@ -20,6 +21,8 @@ struct CommandTableTests {
         var refunding: PaymentService.Health = .up
         var queue: String = "orders"
     }
+
+    private static let modes: [Mode] = TestTier.choose(quick: [.hibernated], system: Mode.allCases)
 
     static func rows(ofTable title: String) throws -> [Row] {
         let page = URL(filePath: #filePath).appending(path: "../../../../../docs/reference/commands.md")
@@ -141,7 +144,7 @@ struct CommandTableTests {
         for (index, scenario) in scenarios.enumerated() {
             for (command, documented) in row.cells {
                 var plans: Set<[String]> = []
-                for mode in Mode.allCases {
+                for mode in Self.modes {
                     let billing: Billing = try start(scenario, mode)
                     let preview: String? = try perform(command, on: billing)
                     let effect: String = preview == nil ? "rejected" : try effectOnFirstCharge(billing)
@@ -226,7 +229,7 @@ struct CommandTableTests {
         let scenario: Scenario = try #require(self.scenario(ofMessage: row.testDescription))
         for (command, documented) in row.cells {
             var plans: Set<[String]> = []
-            for mode in Mode.allCases {
+            for mode in Self.modes {
                 let billing: Billing = try start(scenario, mode)
                 let preview: String? = try perform(command, on: billing)
                 let letters = try billing.read(ListMessages(queue: scenario.queue + ":failed"))["messages"]

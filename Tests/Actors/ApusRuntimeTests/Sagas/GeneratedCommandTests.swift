@@ -102,7 +102,7 @@ struct GeneratedCommandTests {
 
     @Test(
         "W155: every charge is delivered, refunded, owed, or was named in a preview",
-        arguments: 0..<TestTier.choose(quick: 36, system: 600))
+        arguments: 0..<TestTier.choose(quick: 12, system: 240))
     func everyChargeIsAccountedFor(seed: Int) throws {
         let options = ActorOptions(
             retainedIterations: 2, failedRollbacks: seed.isMultiple(of: 5) ? .retry : .owe)

@@ -40,7 +40,7 @@ enum ManualPrograms {
             let status = Query<String> { $0.state.status }
         }
 
-        let options = ActorOptions(creation: .explicit)
+        let options = ActorOptions(creation: .explicit, failedRollbacks: .retry)
         let payments: any Payments
 
         // The body must match the tutorial.
@@ -69,6 +69,8 @@ enum ManualPrograms {
                 turn.state.status = "paid, \(receipt)"
             } rollback: { [payments] _ in
                 try await payments.refund(order: id)
+            } rollbackCommit: { turn, _ in
+                turn.state.status = "refunded"
             }
 
             // The actor hibernates while it waits.

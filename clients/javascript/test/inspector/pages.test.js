@@ -327,6 +327,7 @@ test("a problem offers Restart after a rollback, and the timeline marks Recover 
     ["Restart", "checkout", "waiting"], ["Recover", "orderProcessor", "completed"],
   ]) {
     await page.press(`${command} (1)…`)
+    if (command === "Restart") await page.shows("1 message redelivered")
     await page.press(`${command} 1`, "dialog")
     await page.shows(`${command} 1 of 1: 1 changed`)
     await until(`${kind} is ${status}`,
@@ -344,6 +345,27 @@ test("a problem offers Restart after a rollback, and the timeline marks Recover 
   await page.evaluate("location.hash = '#/'")
   await page.shows("Step attempts")
   assert.ok(await bars() >= barsBefore, "the charts keep their history")
+  await page.isSound()
+  await page.close()
+})
+
+test("an owed rollback is shown with its input, and is resolved with a reason", async () => {
+  await nodes.hinder({ path: "/v1/charges", status: 402 })
+  await nodes.hinder({ path: "/inventory/release", status: 403 })
+  await ask(`${actor("checkout/owing")}/queues/orders`, "POST", { body: { id: "order-77" } })
+  const page = await open("#/")
+  await page.shows("1 actor with an owed rollback")
+  await nodes.release()
+  await page.evaluate("location.hash = '#/actors/checkout/owing?view=state'")
+  await page.shows(/Owed rollbacks[^]*reserve-inventory[^]*order-77/i)
+  await page.press("Resolve…")
+  await page.shows("would be resolved")
+  await page.click("dialog input[name=reason]")
+  await page.call("Input.insertText", { text: "released by hand" })
+  await page.press("Resolve", "dialog")
+  await page.shows(/was resolved.*released by hand/)
+  assert.equal((await ask(actor("checkout/owing"))).run.owedRollbacks, undefined)
+  await ask(actor("checkout/owing"), "DELETE")
   await page.isSound()
   await page.close()
 })
