@@ -12,7 +12,7 @@ extension DescribedActor {
     /// Returns the first owed rollbacks of each message, by the message's first number.
     func owedRollbacks(of messages: Set<UInt64>) throws -> [UInt64: [ListOwedRollbacks.Rollback]] {
         var found: [UInt64: [ListOwedRollbacks.Rollback]] = [:]
-        try owedItems().forEach { owed in
+        try owedItems().scan { owed in
             for number in messages.intersection(owed.work.messages)
             where found[number, default: []].count < PlanText.listedMax {
                 found[number, default: []].append(ListOwedRollbacks.Rollback(summaryOf: owed))
@@ -55,7 +55,7 @@ extension ListOwedRollbacks: ActorReader {
     func read(_ actor: DescribedActor) throws -> Output {
         var page = Output()
         var byteCount: Int = 0
-        try actor.owedItems().forEach(after: after) { owed in
+        try actor.owedItems().scan(after: after) { owed in
             page.more = page.rollbacks.count >= Self.countMax || byteCount >= Self.bytesMax
             if page.more { return .stop }
             var document = Rollback(summaryOf: owed)

@@ -28,7 +28,7 @@ struct OwedItems {
 
     func work() throws -> [OwedWork] {
         var work: [OwedWork] = []
-        try forEach { owed in
+        try scan { owed in
             work.append(owed.work)
             return .more
         }
@@ -36,7 +36,7 @@ struct OwedItems {
     }
 
     /// Visits the rollbacks in the order of their IDs.
-    func forEach(after start: UInt64 = 0, _ visit: (OwedRollback) throws -> ScanStep) throws {
+    func scan(after start: UInt64 = 0, _ visit: (OwedRollback) throws -> ScanStep) throws {
         guard count > 0 else { return }
         var changedIDs: ArraySlice<UInt64> = changes.keys.filter { $0 > start }.sorted()[...]
         var last: UInt64 = start

@@ -58,7 +58,7 @@ struct CommandTableTests {
         return billing
     }
 
-    /// Previews and performs a command, and lets the run continue. Returns the preview, or nil if rejected.
+    /// Previews and performs a command, and continues the run. Returns the preview, or nil if rejected.
     private func perform(_ line: String, on billing: Billing) throws -> String? {
         var options: Steering.Options = line.hasSuffix("--abandon") ? .abandon : []
         let rollsBack: Bool = line.hasSuffix("--rollback")

@@ -93,7 +93,7 @@ struct RollbackLedger {
     /// Leaves a trace of the owed rollbacks, which are deleted with their actor.
     func logDestruction() {
         do {
-            try items.forEach { owed in
+            try items.scan { owed in
                 let key: String = owed.idempotencyKey.map { " (idempotency key \($0))" } ?? ""
                 let operation: HistoryPath = owed.work.rollback.operation
                 host.logger.error(
