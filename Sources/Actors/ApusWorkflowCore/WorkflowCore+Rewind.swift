@@ -158,11 +158,13 @@ extension WorkflowCore {
 
     /// Finds a step that would remain in the history although it was compensated for an uncaught failure.
     /// Even a failed or interrupted compensation may have had its effect.
-    private func compensatedStep(besides deleted: Set<UInt64>) -> HistoryPath? {
+    /// - Parameter owed: The rollbacks that count as begun, even if they were abandoned before an attempt.
+    func compensatedStep(besides deleted: Set<UInt64>, owed: Set<UInt64> = []) -> HistoryPath? {
         for (index, item) in items.enumerated() {
             guard let entry = item.entry, !deleted.contains(entry.sequence),
                 case .rollback(_, let attempts, _, _) = entry.operation,
-                attempts > 0 || !entry.operation.isOpen, !isCaught(Int32(index), besides: deleted)
+                attempts > 0 || !entry.operation.isOpen || owed.contains(entry.sequence),
+                !isCaught(Int32(index), besides: deleted)
             else { continue }
             return HistoryPath(entry.path.components.dropLast())
         }

@@ -148,9 +148,12 @@ struct RunPlanner {
             return RunPlan(refusal: .rewind(error))
         }
         let deleted: Set<UInt64> = rewind.recovery.deletedSequences
+        let owed = Set(run.owed.map(\.rollback.id))
+        if let step = history.compensatedStep(besides: deleted, owed: owed) {
+            return RunPlan(refusal: .rewind(.undone(step)))
+        }
         // The rewind replaces a retry of owed rollbacks, so it also takes over those before its target.
-        let retried = Set(run.owed.map(\.rollback.id)).intersection(
-            run.record.pendingCommand?.rollbacks ?? [])
+        let retried = owed.intersection(run.record.pendingCommand?.rollbacks ?? [])
         let affected = (rollbacks.failed + pending).filter {
             deleted.contains(rollbacks.id(of: $0)) || retried.contains(rollbacks.id(of: $0))
         }
