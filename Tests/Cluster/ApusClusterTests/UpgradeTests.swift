@@ -73,9 +73,9 @@ struct UpgradeTests {
 
         await cluster.members[3]?.abandon()
         try await cluster.start(3)
-        try await cluster.waitForMap("version 7") { $0.formatVersion == .v7 }
-        #expect(cluster.markedVersions == [.v7, .v7, .v7])
-        #expect(cluster.hosts.values.allSatisfy { $0.store.formatVersion == .v7 })
+        try await cluster.waitForMap("the newest version") { $0.formatVersion == .current }
+        #expect(cluster.markedVersions == [.current, .current, .current])
+        #expect(cluster.hosts.values.allSatisfy { $0.store.formatVersion == .current })
         await cluster.stop()
     }
 
