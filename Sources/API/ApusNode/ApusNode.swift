@@ -117,7 +117,8 @@ public enum ApusNode {
         let node = try await MemberNode.start(
             registry, configuration: configuration, cluster: cluster, logger: logger, announce: printLine
         ) { failure in
-            printError("stopping after a fatal error: \(failure)")
+            printError(
+                failure.isRemoval ? "stopping: \(failure)" : "stopping after a fatal error: \(failure)")
             _exit(failure.exitCode)
         }
         let stop: () async throws -> Void = {

@@ -147,6 +147,9 @@ package final class MemberNode: Sendable {
         let isStopped = phase.withLock { phase in
             if case .stopped = phase { return true }
             phase = .member(member)
+            backup?.observeAvailability { [control = member.control] in
+                await control.epochsOfAvailablePartitions()
+            }
             backup?.start { [maps = member.control.maps] in
                 let map = maps.map
                 return (map?.access, map?.settings.document, map?.version.rawValue)

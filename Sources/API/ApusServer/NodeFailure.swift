@@ -29,6 +29,10 @@ package enum NodeFailure: Error, Sendable, CustomStringConvertible {
         }
     }
 
+    package var isRemoval: Bool {
+        if case .member(let failure) = self { failure.isRemoval } else { false }
+    }
+
     package var exitCode: Int32 {
         switch self {
         // EX_IOERR: an operator must check the disk.

@@ -291,9 +291,17 @@ package final class ActorHost: ActorService {
         for shard in shards { shard.executor.stop() }
     }
 
-    /// Stops gracefully: waits for running steps (`HostSettings.stepStopTimeout`), records the status of
-    /// every run, waits for the last commits, and closes the store. No accepted work is lost (A7).
+    /// Stops gracefully, and closes the store. No accepted work is lost (A7).
     package func stop() async throws {
+        await drain()
+        defer { abandon() }
+        shards[0].settings.exits?.close()
+        try store.close()
+    }
+
+    /// Waits for running steps (`HostSettings.stepStopTimeout`), records the status of every run, and waits
+    /// for the last commits.
+    package func drain() async {
         isStopRequested.store(true, ordering: .relaxed)
         await endSteps(within: stepStopTimeout)
         for shard in shards { await shard.executor.run { shard.gracefulStop.recordRunStatuses(of: shard) } }
@@ -302,13 +310,15 @@ package final class ActorHost: ActorService {
                 shard.executor.post { shard.whenAllCommitted { _ in continuation.resume() } }
             }
         }
-        defer { for shard in shards { shard.executor.stop() } }
-        shards[0].settings.exits?.close()
-        try store.close()
     }
 
-    /// Ships the last records to the continuous backup. Call it only after `abandon`.
-    package func finishBackup() { store.finishBackup() }
+    /// Ends a member's graceful stop, and ships the last records to the continuous backup. The member closes
+    /// the store.
+    package func finish() {
+        abandon()
+        shards[0].settings.exits?.close()
+        store.finishBackup()
+    }
 }
 
 extension ActorHost {

@@ -1,5 +1,7 @@
 import ApusBase
+import ApusReplicationCore
 import ApusStorage
+import Logging
 
 extension ClusterMember {
     /// Sets aside those state stores of this node's replaced stores (R32) that have commits that their owner
@@ -16,10 +18,28 @@ extension ClusterMember {
                 }
                 switch await replicas.ownerHasRecord(lastRecord, of: copy.partition) {
                 case nil: pending.append(copy)
-                case false?: try replicas.store.oldCopies.setAside(copy)
+                case false?: try await keepMissingRecords(of: copy)
                 case true?: break
                 }
             }
         }
+    }
+
+    /// Saves only the uncertain tail of a copy if the owner provably has the copy's commits (R270).
+    private func keepMissingRecords(of copy: FormerCopy) async throws {
+        var shared: LogPosition?
+        if let lastCommit = copy.lastCommit, control.maps.formatVersion >= .v8 {
+            for mark in [lastCommit] + copy.tailMarks {
+                let isShared: Bool? = await replicas.ownerHasRecord(mark, of: copy.partition)
+                guard isShared == true else { break }
+                shared = mark.position
+            }
+        }
+        guard let shared else {
+            try replicas.store.oldCopies.setAside(copy)
+            return
+        }
+        let warning: String? = try copy.saveTail(after: shared, in: replicas.store.oldCopies)
+        if let warning { replicas.logger.warning("\(warning)") }
     }
 }

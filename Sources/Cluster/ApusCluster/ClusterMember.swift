@@ -113,14 +113,14 @@ package protocol PartitionHost: Sendable {
     func retryMessages(to partition: PartitionID)
     /// Drains a partition for a planned change of owner, or cancels the handover.
     func handOver(_ partition: PartitionID, _ epoch: Epoch, _ request: HandoverRequest)
-    /// Completes the work in progress and closes the store.
-    func stop() async throws
-    /// The extra time that `stop` may take because running steps have requested a longer grace period.
+    /// Completes the work in progress, and waits for its commits.
+    func drain() async
+    /// The extra time that `drain` may take because running steps have requested a longer grace period.
     var stopDelay: Duration { get }
     /// Discards all in-memory state, as a crash would.
     func abandon()
-    /// Ships the last records to the continuous backup after `abandon`, within a time limit.
-    func finishBackup()
+    /// Ends a graceful stop, even if `drain` has not returned. The store stays open.
+    func finish()
 }
 
 extension ActorHost: PartitionHost {
@@ -199,7 +199,7 @@ package final class ClusterMember: Sendable {
                 onFailure(failure)
             }
             router.setOnRejected { reason in
-                logger.critical("stopping this node: \(reason)")
+                logger.log(level: reason.isRemoval ? .notice : .critical, "stopping this node: \(reason)")
                 failure.notify(reason)
             }
             let control = try Self.makeControlDriver(
@@ -296,21 +296,24 @@ package final class ClusterMember: Sendable {
 
     // MARK: Shutdown
 
-    /// Stops gracefully: completes the requests in progress within the stop timeout, announces the shutdown,
-    /// and closes the mesh.
+    /// Stops gracefully, in the same way with or without a majority: waits up to the stop timeout for the
+    /// work in progress, announces the shutdown, and records the commit positions (R300).
     package func stop() async {
         _ = await control.beginLeaving()
-        let isStopped = await host.tryStop(within: stopTimeout)
-        if !isStopped {
-            host.abandon()
-            // A continuous backup ships only the partitions that the node still owns.
-            host.finishBackup()
-        }
+        await host.drain(within: stopTimeout)
+        // This precedes the announcement, because a backup ships only the partitions that the node owns.
+        host.finish()
         await announceShutdown()
         await gossip.stop(announcingShutdown: true)
         await stopDrivers()
-        // Closing waits for the disk without a time limit, so it must not delay the failover.
-        if !isStopped { try? store.close() }
+        // These writes wait for the disk without a time limit, so they must not delay the failover.
+        do {
+            if let commits = await replicas.finalCommits { try store.base.saveFinalCommits(commits) }
+        } catch {
+            replicas.logger.warning("cannot record the commit positions of this stop: \(error)")
+        }
+        // The store reports its failures through `onFailure`.
+        try? store.close()
     }
 
     /// Stops without notifying other nodes. Tests use it to simulate a crash.
@@ -336,28 +339,22 @@ package final class ClusterMember: Sendable {
 }
 
 extension PartitionHost {
-    /// Stops the host, and returns whether it finished within `limit` plus `stopDelay`.
-    fileprivate func tryStop(within limit: Duration) async -> Bool {
-        await withCheckedContinuation { continuation in
-            let once = OneShotContinuation(continuation)
-            Task {
-                try? await stop()
-                once.resume(true)
-            }
-            Task {
-                try? await Task.sleep(for: limit)
-                try? await Task.sleep(for: stopDelay)
-                once.resume(false)
-            }
+    /// Drains the host for at most `limit` plus `stopDelay`. Without its followers, it cannot finish.
+    fileprivate func drain(within limit: Duration) async {
+        let (ended, continuation) = AsyncStream<Void>.makeStream()
+        Task {
+            await drain()
+            continuation.finish()
         }
+        let timer = Task {
+            try await Task.sleep(for: limit)
+            try await Task.sleep(for: stopDelay)
+            continuation.finish()
+        }
+        // A separate task waits, because cancelling the caller must not cut the work short.
+        await Task { for await _ in ended {} }.value
+        timer.cancel()
     }
-}
-
-/// Resumes a continuation with the first value that it receives, and ignores later values.
-private final class OneShotContinuation: Sendable {
-    private let continuation: Mutex<CheckedContinuation<Bool, Never>?>
-    init(_ continuation: CheckedContinuation<Bool, Never>) { self.continuation = Mutex(continuation) }
-    func resume(_ value: Bool) { continuation.withLock { $0.take() }?.resume(returning: value) }
 }
 
 /// Reports only the first of several failures.

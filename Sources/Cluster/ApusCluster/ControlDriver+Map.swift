@@ -63,6 +63,20 @@ extension ControlDriver {
         connect(node.id, (address.map { [$0] } ?? []) + known.filter { $0 != address })
     }
 
+    /// Returns the epochs of the partitions that nothing prevents from being served: each has an owner and
+    /// enough in-sync replicas, and this node reaches all of them.
+    package func epochsOfAvailablePartitions() -> [Int: Epoch] {
+        guard let map = client.map, map.bootstrap == nil, timeWithoutMajority() == nil else { return [:] }
+        var epochs: [Int: Epoch] = [:]
+        for (number, state) in map.partitions.enumerated() where state.owner != nil {
+            let areMembersUp: Bool = state.inSync.allSatisfy { member in
+                map.isLive(member) && (member.node == localNode || connectedNodes.contains(member.node))
+            }
+            if areMembersUp, state.inSync.count >= map.inSyncMin { epochs[number] = state.epoch }
+        }
+        return epochs
+    }
+
     // MARK: The leader's decisions
 
     private var evidence: [NodeID: Evidence] {
@@ -90,7 +104,7 @@ extension ControlDriver {
             case .handOver(let voter): transferLeadership(to: voter)
             case .spare(let nodes):
                 let names = nodes.map { "\($0.rawValue)" }.joined(separator: ", ")
-                setup.logger.error(
+                setup.logger.warning(
                     """
                     not declaring \(names) down because too many nodes are unreachable; check this node's \
                     network connection

@@ -149,11 +149,16 @@ package actor ControlDriver {
         for token in voterChanges.keys.sorted() { voterChanges.removeValue(forKey: token)?(false) }
     }
 
+    private var wasRemoved: Bool {
+        guard let map = client.map else { return false }
+        return map[localNode] == nil && localNode <= map.highestRemovedNode
+    }
+
     func fail(_ failure: MemberFailure) {
         guard !hasEnded else { return }
         end()
         if isLeaving, case .refused = failure { return }
-        setup.logger.critical("stopping this node: \(failure)")
+        setup.logger.log(level: failure.isRemoval ? .notice : .critical, "stopping this node: \(failure)")
         setup.onFailure(failure)
     }
 
@@ -335,6 +340,8 @@ package actor ControlDriver {
                 if let map = client.map { setup.onRegistered(instance, map) }
             case .mapChanged: applyMap()
             case .handOver(let partition, let epoch, let stage): setup.onHandover(partition, epoch, stage)
+            case .refused(.unknownNode) where wasRemoved && !isLeaving:
+                fail(.removed("node \(localNode.rawValue) was removed from the cluster"))
             case .refused(let refusal): fail(.refused(refusal))
             case .contradiction(let reason): fail(.contradiction(reason))
             case .outcomes(let token, let outcomes): proposals.removeValue(forKey: token)?(outcomes)

@@ -62,12 +62,29 @@ final class MemberEnvironment: ReplicaEnvironment {
         of partition: PartitionID, for replica: ReplicaID, after position: LogPosition, bytesMax: Int
     ) {
         store.readLog(of: partition, after: position, bytesMax: bytesMax) { [inbox] records in
-            inbox.logRead(partition, .logRead(for: replica, after: position, records: records))
+            inbox.storeResponded(partition, .logRead(for: replica, after: position, records: records))
         }
     }
 
     func apply(_ committed: [(partition: PartitionID, position: LogPosition)]) {
         store.commit(committed.map { DurableMark(partition: $0.partition, position: $0.position) })
+    }
+
+    func saveTail(of partition: PartitionID, after position: LogPosition, through last: LogPosition) {
+        store.saveTail(of: partition, after: position, through: last) { [inbox, logger] result in
+            switch result {
+            case .success(let warning):
+                if let warning { logger.warning("\(warning)") }
+                inbox.storeResponded(partition, .tailSaved(didSucceed: true))
+            case .failure(let error):
+                logger.error(
+                    """
+                    cannot save the last changes of partition \(partition.rawValue), so its whole copy will \
+                    be set aside: \(error)
+                    """)
+                inbox.storeResponded(partition, .tailSaved(didSucceed: false))
+            }
+        }
     }
 
     func reportDamage(_ partition: PartitionID, _ reason: String) {
@@ -126,11 +143,11 @@ final class MemberEnvironment: ReplicaEnvironment {
                 "node \(instance.node.rawValue) will take over the damaged partition \(partition.rawValue)")
             return
         }
-        logger.warning(
+        // A crash often leaves a follower ahead, because the owner sends each record before it syncs it.
+        logger.notice(
             """
             node \(instance.node.rawValue) has newer records of partition \(partition.rawValue) and will \
-            take ownership; if this node's data directory was restored from a disk image or copy, wait \
-            until all partitions are healthy, then restart the node with an empty directory
+            take ownership
             """)
     }
 

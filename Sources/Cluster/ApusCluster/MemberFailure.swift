@@ -21,6 +21,11 @@ package enum MemberFailure: Error, Hashable, Sendable, CustomStringConvertible {
     /// The incarnation cannot be written to the disk (R15).
     case identity(String)
 
+    /// Whether an operator has removed the node, which is not a fault.
+    package var isRemoval: Bool {
+        if case .removed = self { true } else { false }
+    }
+
     package var description: String {
         switch self {
         case .refused(.staleIncarnation), .refused(.notUp):

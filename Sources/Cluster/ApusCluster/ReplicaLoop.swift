@@ -45,6 +45,9 @@ actor ReplicaLoop {
     /// The log recovered from disk for each partition, and the timestamp of its latest record. The array is
     /// cleared once the replicas are created.
     private var recoveredLogs: [(log: RecoveredLog, time: UInt64)]
+    private let storedFinalCommits: [PartitionID: FinalCommit]
+    /// The commit positions at which the replicas stopped. Nil before that, and if they never started.
+    private(set) var finalCommits: [PartitionID: FinalCommit]?
     private var earlyFrames = EarlyFrames()
     private var catchUp: CatchUpAdmission
     private var damage: DamageTracker = DamageTracker()
@@ -89,6 +92,7 @@ actor ReplicaLoop {
         let partitions = (0..<store.identity.ring.partitionCount).map { PartitionID($0) }
         let logEnds = partitions.map { store.logEnd(of: $0).position }
         catchUp = CatchUpAdmission(node: store.identity.node, logEnds: logEnds, store: store)
+        storedFinalCommits = store.storedFinalCommits()
         recoveredLogs = partitions.map { (store.recoveredLog(of: $0), store.logEnd(of: $0).time) }
     }
 
@@ -112,7 +116,7 @@ actor ReplicaLoop {
     func stop() {
         if let timer { transport.assumeIsolated { $0.cancel(timer) } }
         timer = nil
-        replication = nil
+        if let stopped = replication.take() { finalCommits = stopped.finalCommits }
         snapshots.assumeIsolated { $0.stop() }
         inbox.close()
         environment.failPendingReads()
@@ -127,6 +131,7 @@ actor ReplicaLoop {
                 partition: PartitionID(number), me: instance, log: log.tail, promised: log.promisedEpoch,
                 committed: log.appliedPosition, settings: settings)
             replica.rules = rules
+            replica.storedFinalCommit = storedFinalCommits[replica.partition]
             return replica
         }
         replication = ProcessReplicas(
@@ -285,7 +290,7 @@ actor ReplicaLoop {
             replication?.didPersist(batch: content.persistedBatch, now: now)
         }
         replication?.append(content.records.map { ($0.partition, LogRecord($0)) }, now: now)
-        for (partition, event) in content.logReadEvents {
+        for (partition, event) in content.storeEvents {
             replication?.handle(event, of: partition, now: now)
         }
         if !content.reads.isEmpty { confirmReads(content.reads) }

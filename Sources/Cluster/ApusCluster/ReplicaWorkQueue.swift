@@ -15,7 +15,7 @@ final class ReplicaWorkQueue: Sendable {
         /// The number of the latest journal batch that was synced, or 0 if none was synced since the last
         /// `take()`.
         var persistedBatch: UInt64 = 0
-        var logReadEvents: [(partition: PartitionID, event: ReplicaEvent)] = []
+        var storeEvents: [(partition: PartitionID, event: ReplicaEvent)] = []
     }
 
     private struct State {
@@ -65,8 +65,8 @@ final class ReplicaWorkQueue: Sendable {
         enqueue(runsIdleLoop: runsIdleLoop) { $0.persistedBatch = batch }
     }
 
-    func logRead(_ partition: PartitionID, _ event: ReplicaEvent) {
-        enqueue { $0.logReadEvents.append((partition, event)) }
+    func storeResponded(_ partition: PartitionID, _ event: ReplicaEvent) {
+        enqueue { $0.storeEvents.append((partition, event)) }
     }
 
     func take() -> Content {

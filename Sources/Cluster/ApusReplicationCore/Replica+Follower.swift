@@ -31,10 +31,13 @@ extension Replica {
         var freshCount = 0
         for record in append.records where !containsRecord(record.mark) {
             if record.mark.position <= log.end.position {
-                guard record.mark.position > lastPossibleCommit else {
+                guard record.mark.position > lastProtectedPosition else {
                     return reportCommittedConflict(record.mark, &effects)
                 }
-                truncate(after: LogPosition(rawValue: record.mark.position.rawValue - 1), &effects)
+                let shared = LogPosition(rawValue: record.mark.position.rawValue - 1)
+                let isReady: Bool = prepareToDiscard(after: shared, &effects)
+                guard isReady else { return }
+                truncate(after: shared, &effects)
             }
             guard record.mark.position == log.end.position.next, record.previousHash == log.end.hash else {
                 return markDiverged("\(record.mark) does not follow \(log.end)", &effects)
@@ -149,10 +152,16 @@ extension Replica {
     mutating func snapshotReady(
         _ mark: LogMark, _ epochs: [EpochStart], _ epoch: Epoch, _ effects: inout [ReplicaEffect]
     ) {
-        let isSetAside = mayHaveCommits(missingFrom: LogOutline(end: mark.position, epochs: epochs))
+        let incoming = LogOutline(end: mark.position, epochs: epochs)
+        let isSetAside = mayHaveCommits(missingFrom: incoming)
         // The store sets aside only the records that are already in the journal.
         let wouldLoseRecords = isSetAside && durablePosition < log.end.position
         guard wantsSnapshot(mark, epoch: epoch), !isInstalling, !wouldLoseRecords else {
+            effects.append(.discardSnapshot)
+            return
+        }
+        let isReady: Bool = isSetAside || prepareToReplace(by: incoming, &effects)
+        guard isReady else {
             effects.append(.discardSnapshot)
             return
         }

@@ -56,6 +56,7 @@ extension Replica {
         configuration?.leavingReplicas = new.leavingReplicas
         configuration?.replacedReplicas = new.replacedReplicas
         configuration?.inSyncMin = new.inSyncMin
+        configuration?.savesTails = new.savesTails
         if new.leavingReplicas.contains(where: { !former.leavingReplicas.contains($0) }) {
             owner?.nextProposalAt = 0
         }

@@ -22,32 +22,93 @@ extension Replica {
         return LogOutline(end: log.end.position, epochs: log.epochs).contains(mark)
     }
 
-    /// The last position that must not be discarded without proof that the owner has it. Later records are
-    /// normally covered by R1. A forced promotion or a missed log check voids that rule until this process
-    /// has caught up again.
-    var lastPossibleCommit: LogPosition {
-        if damage == .stateStore(isCommitPositionKnown: false) { return log.end.position }
-        if missedLogCheck?.overlooked(log.end) == true { return log.end.position }
-        guard let configuration, configuration.dataLossGeneration > 0, !isLogKnownComplete,
-            !configuration.inSync.contains(localInstance.replica)
-        else { return commitPosition }
-        return log.end.position
+    /// The value to store when this process stops, or nil if this node did not write its log's last record.
+    package var finalCommit: FinalCommit? {
+        guard let last = log.epochs.last, last.epoch.rawValue > 0 else { return nil }
+        guard last.epoch == lastOwnedEpoch else {
+            return storedFinalCommit?.epoch == last.epoch ? storedFinalCommit : nil
+        }
+        // An earlier owner may have acknowledged any record before this epoch.
+        let inherited = LogPosition(rawValue: last.firstPosition.rawValue - 1)
+        return FinalCommit(epoch: last.epoch, position: max(commitPosition, inherited))
+    }
+
+    /// The last position that must not be discarded silently without proof that the owner has it.
+    private var lastPossibleCommit: LogPosition {
+        guard hasUnknownCommitPosition || mayOwnerLackCommits else { return commitPosition }
+        guard let finalCommit else { return log.end.position }
+        return max(commitPosition, min(finalCommit.position, log.end.position))
+    }
+
+    private var hasUnknownCommitPosition: Bool { damage == .stateStore(isCommitPositionKnown: false) }
+
+    /// Whether a forced promotion or a missed log check has voided R1 for this log.
+    private var mayOwnerLackCommits: Bool {
+        if missedLogCheck?.overlooked(log.end) == true { return true }
+        guard let configuration, configuration.dataLossGeneration > 0 else { return false }
+        return !isLogKnownComplete && !configuration.inSync.contains(localInstance.replica)
+    }
+
+    /// The last position whose absence from the owner's log sets the whole copy aside. This is the commit
+    /// position, unless that is unknown or the later records cannot be saved to a file.
+    var lastProtectedPosition: LogPosition {
+        if case .failed(let extent) = tailCopy, extent.end == log.end { return lastPossibleCommit }
+        let canSaveTail: Bool = configuration?.savesTails == true && !hasUnknownCommitPosition
+        return canSaveTail ? commitPosition : lastPossibleCommit
     }
 
     /// Returns true unless `incoming` or `ownerLog` proves that the owner has all commits of this copy.
     func mayHaveCommits(missingFrom incoming: LogOutline) -> Bool {
         guard rules.contains(.setsAsideNewerCopies) else { return false }
-        guard hasIntactLog, let last = log.mark(at: lastPossibleCommit) else { return true }
-        let isFromOwner = last.epoch == promisedEpoch
-        return !(isFromOwner || incoming.contains(last) || ownerLog?.contains(last) == true)
+        return !hasIntactLog || !ownerHasRecords(through: lastProtectedPosition, incoming)
     }
+
+    private func ownerHasRecords(through position: LogPosition, _ incoming: LogOutline) -> Bool {
+        guard let last = log.mark(at: position) else { return false }
+        let isFromOwner = last.epoch == promisedEpoch
+        return isFromOwner || incoming.contains(last) || ownerLog?.contains(last) == true
+    }
+
+    // MARK: Uncertain tails (R270)
+
+    /// Returns whether the records after `shared` may be discarded now. If some of them must be saved first,
+    /// starts saving them. The owner or the release round then repeats its request.
+    mutating func prepareToDiscard(after shared: LogPosition, _ effects: inout [ReplicaEffect]) -> Bool {
+        if case .saving = tailCopy { return false }
+        let last: LogPosition = lastPossibleCommit
+        guard shared < last else { return true }
+        if case .saved(let extent) = tailCopy, extent.end == log.end, extent.after <= shared { return true }
+        guard durablePosition >= last else { return false }
+        tailCopy = .saving(TailCopy.Extent(after: shared, end: log.end))
+        effects.append(.saveTail(after: shared, through: last))
+        return false
+    }
+
+    /// Like `prepareToDiscard(after:)`, for a whole copy that will not be set aside.
+    mutating func prepareToReplace(by incoming: LogOutline, _ effects: inout [ReplicaEffect]) -> Bool {
+        guard !ownerHasRecords(through: lastPossibleCommit, incoming) else { return true }
+        let shared: LogPosition = log.lastPossibleMatch(with: incoming.epochs, end: incoming.end)
+        return prepareToDiscard(after: max(shared, lastProtectedPosition), &effects)
+    }
+
+    mutating func finishSavingTail(didSucceed: Bool) {
+        guard case .saving(let extent) = tailCopy else { return }
+        tailCopy = didSucceed ? .saved(extent) : .failed(extent)
+    }
+
+    // MARK: Releases (R21)
 
     /// An owner of an earlier release does not describe its log, so the copy stays until that owner is
     /// upgraded.
     mutating func removeCopy(releasedIn epoch: Epoch, _ effects: inout [ReplicaEffect]) {
         guard mayDelete(releasedIn: epoch), let ownerLog else { return }
         var disposal: CopyDisposal = isLogKnownComplete && !isDamaged ? .delete : .keepBriefly
-        if mayHaveCommits(missingFrom: ownerLog) { disposal = .setAside }
+        if mayHaveCommits(missingFrom: ownerLog) {
+            disposal = .setAside
+        } else {
+            let isReady: Bool = prepareToReplace(by: ownerLog, &effects)
+            guard isReady else { return }
+        }
         isInstalling = true
         isLogKnownComplete = false
         effects.append(.removeCopy(releasedIn: epoch, disposal))

@@ -50,6 +50,7 @@ import ApusBase
 /// - An owner that cannot prove its log complete compares it with the other members' logs first (R20).
 /// - The log of a replica with a damaged state store is still compared and sent (R210, R211).
 /// - A copy with commits that the owner lacks is set aside, not deleted (R212).
+/// - Records that may have been acknowledged are saved to a file before they are discarded (R270, R300).
 ///
 /// `docs/internals/invariants.md` lists all rules and their tests.
 package struct Replica: Sendable {
@@ -78,6 +79,9 @@ package struct Replica: Sendable {
     var ownerLog: LogOutline?
     /// The log checks that timed out here or on an earlier owner. Each owner sends this to its peers (R270).
     package internal(set) var missedLogCheck: MissedLogCheck?
+    /// The `finalCommit` of an earlier process of this node.
+    package var storedFinalCommit: FinalCommit?
+    var tailCopy: TailCopy?
     var nextRepairRequestAt: UInt64 = 0
     /// The damaged owner that last asked this replica to take over, and its epoch.
     var damagedOwner: (replica: ReplicaID, epoch: Epoch)?
@@ -143,6 +147,7 @@ package struct Replica: Sendable {
             snapshotInstalled(mark, epochs, epoch, &effects)
             beginIfGranted(now, &effects)
         case .snapshotEnded(let replica): snapshotEnded(replica, now)
+        case .tailSaved(let didSucceed): finishSavingTail(didSucceed: didSucceed)
         case .releaseRequested: leader = nil
         case .released(let epoch): removeCopy(releasedIn: epoch, &effects)
         case .confirmRead(let id): confirmRead(id, now, &effects)

@@ -74,6 +74,8 @@ package enum ReplicaEvent: Sendable {
     case snapshotInstalled(LogMark, epochs: [EpochStart], epoch: Epoch)
     /// A snapshot transfer to a replica has ended, successfully or not.
     case snapshotEnded(ReplicaID)
+    /// The result of `saveTail`.
+    case tailSaved(didSucceed: Bool)
     /// This node has asked the owner for permission to delete its local data. The replica sends no
     /// acknowledgements until the next append.
     case releaseRequested
@@ -126,6 +128,9 @@ package enum ReplicaEffect: Hashable, Sendable {
     case removeCopy(releasedIn: Epoch, CopyDisposal)
     /// Discard the received snapshot, which is no longer needed.
     case discardSnapshot
+    /// Durably copy these journal records to a file, and report `tailSaved`. They are about to be discarded,
+    /// and may have been acknowledged (R270).
+    case saveTail(after: LogPosition, through: LogPosition)
     case readConfirmed(UInt64)
     /// Ownership could not be confirmed for the read with this ID. The read must be retried, possibly on
     /// another node.

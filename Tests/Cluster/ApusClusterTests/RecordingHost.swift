@@ -151,10 +151,10 @@ final class RecordingHost: PartitionHost {
         if case .begin(let done) = request { done() }
     }
 
-    func stop() async throws { try store.close() }
+    func drain() async {}
     var stopDelay: Duration { .zero }
     func abandon() {}
-    func finishBackup() {}
+    func finish() {}
 }
 
 /// A stub for tests that send no actor requests.

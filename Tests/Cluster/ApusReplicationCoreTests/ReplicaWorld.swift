@@ -295,6 +295,7 @@ struct ReplicaWorld {
             addTrace("\(process.instance) installs a snapshot up to \(mark)")
             nodes[index].process?.pendingWrites.append(snapshot)
         case .discardSnapshot: nodes[index].process?.receivedSnapshot = nil
+        case .saveTail: perform(.tailSaved(didSucceed: true), at: index)
         case .readConfirmed, .readLost, .removeCopy: break
         case .damaged(let reason):
             // After a missed log check, a replica reports a conflict instead of truncating its log (R270).

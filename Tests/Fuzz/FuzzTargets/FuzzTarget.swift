@@ -45,6 +45,7 @@ package struct FuzzTarget: Sendable {
         .routingMap, .eventStream,
         .clusterEntry, .clusterState, .mapUpdate, .handovers, .raftMessage, .raftDisk,
         .consensusSeal, .controlRequest, .controlReply, .formatStatus, .comparisonMessage, .scanPosition,
+        .stopRecord,
         .contentCursor, .savedLedger, .salvagedTree,
         .meshStream, .meshHandshake, .membershipFile, .peersFile, .tokenTable, .joinDetails,
         .joinExchange, .gossipMessage, .peerCall, .peerReply, .mailFrame, .databaseChange, .valueEdit,

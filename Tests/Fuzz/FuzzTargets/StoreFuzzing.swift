@@ -63,6 +63,16 @@ extension FuzzTarget {
         return position.scannedPartition < 4 && position.comparedPartition < 4 ? nil : "no such partition"
     }
 
+    static let stopRecord = FuzzTarget("StopRecord", corpus: [StopRecord(commits: finalCommits).encoded()]) {
+        bytes in
+        guard let record = try? StopRecord.decode(bytes) else { return nil }
+        return record.encoded() == bytes ? nil : "a stop record has a second form: \(record)"
+    }
+
+    private static let finalCommits: [PartitionID: FinalCommit] = [
+        PartitionID(1): FinalCommit(epoch: Epoch(rawValue: 2), position: LogPosition(rawValue: 300))
+    ]
+
     static let savedLedger = FuzzTarget(
         "SavedLedger", corpus: [SavedLedger(stamp: 7, checksums: [0, 9]).encoded()]
     ) { bytes in

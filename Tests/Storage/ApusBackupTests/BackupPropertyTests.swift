@@ -254,6 +254,23 @@ struct BackupPropertyTests {
         #expect(found.records == [history.model[0], [], [], []])
     }
 
+    @Test("D301: an audit expects uploads only of partitions that were served since the previous audit")
+    func unservedPartitionsRaiseNoProblem() async throws {
+        let history = try await BackupHistory(secondFolder: MemoryBackupStore())
+        try await history.ship()
+        let node: ContinuousBackup = history.nodes[0]
+        var auditor = Auditor(node)
+        // Partition 1 is unavailable twice, and then changes its owner.
+        let epochs: [[Int: UInt64]] = [[:], [:], [1: 1], [1: 2], [1: 2]]
+        var counts: [Double?] = []
+        for available in epochs {
+            node.observeAvailability { available.mapValues { Epoch(rawValue: $0) } }
+            try await auditor.run()
+            counts.append(problems(node))
+        }
+        #expect(counts == [0, 0, 0, 0, 1])
+    }
+
     @Test("D66: a node and a restore both notice a copy of a data directory that writes to the same timeline")
     func copiedDirectoryIsNoticed() async throws {
         let history = try await BackupHistory()

@@ -1,3 +1,5 @@
+import ApusBackup
+import ApusBase
 import ApusCLI
 import ApusClient
 import ApusStorage
@@ -54,6 +56,34 @@ struct SalvageCommandTests {
         #expect(try StoreExamination(of: second).actorCount == keys.count)
         await #expect(throws: ExitCode.self) {
             try await run("salvage", old, "--data", directory + "/new", "--accept-data-loss")
+        }
+    }
+
+    @Test("Both commands use the copies that a node has kept, change no file, and lead with the loss")
+    func keptCopiesAreSources() async throws {
+        let old: String = NSTemporaryDirectory() + "apus-salvage-\(UUID())"
+        let files: FileManager = .default
+        defer { try? files.removeItem(atPath: old) }
+        try await Notebook.serve(old) { try await $0.note("k").write("text") }
+        for name in ["/lanes", "/identity.lock"] { try files.removeItem(atPath: old + name) }
+        let part: String = try #require(try StoreFile.fileNames(in: old + "/parts").first)
+        let copy: String = part + ".0000000000000001"
+        var home: String = old + "/parts/" + part
+        for folder in ["damaged/\(StoreID(high: 1, low: 2))", "set-aside/" + copy, "replaced/" + copy] {
+            try files.createDirectory(atPath: "\(old)/\(folder)/parts", withIntermediateDirectories: true)
+            try files.moveItem(atPath: home, toPath: "\(old)/\(folder)/parts/\(part)")
+            home = "\(old)/\(folder)/parts/\(part)"
+            let before: [String]? = files.subpaths(atPath: old)
+            let subjects: [any RecoverySubject] = [
+                try NodeSalvage(directory: old, backup: nil), try ClusterRecovery(directories: [old]),
+            ]
+            for subject in subjects {
+                let lines: [String] = try Recovery(of: subject).examine().lines(listingStaleActors: true)
+                #expect(lines[0].hasPrefix("changes after 20"), "\(lines)")
+                #expect(lines.contains { $0.hasPrefix("stale     note/k  (may lack changes after 20") })
+                #expect(lines.contains { $0.hasPrefix("\(old)/\(folder) was used") })
+            }
+            #expect(files.subpaths(atPath: old) == before)
         }
     }
 }

@@ -14,6 +14,8 @@ struct SimulatedDisk {
     var partitions: [SimulatedPartition]
     /// Whether the node cannot start until it has replaced its store (R32).
     var isJournalDamaged: Bool = false
+    /// The commit positions of the last graceful stop (R300).
+    var finalCommits: [PartitionID: FinalCommit] = [:]
 
     /// Creates an empty disk. If `keepsRows` is true, it stores real actors instead of counters.
     init(store: StoreID, founder: Int?, partitions: Int, keepsRows: Bool) {

@@ -39,6 +39,17 @@ struct SimulatedEnvironment: ReplicaEnvironment {
             committed.map { DurableMark(partition: $0.partition, position: $0.position) })
     }
 
+    func saveTail(of partition: PartitionID, after position: LogPosition, through last: LogPosition) {
+        simulation.addTrace("m\(index) saves p\(partition.rawValue) after \(position.rawValue)")
+        simulation.report.savedTailCount += 1
+        let stored: SimulatedPartition = storedPartition(partition)
+        if position < stored.appliedPosition || stored.record(at: last) == nil {
+            simulation.checker.fail(
+                "R270: m\(index)'s tail of p\(partition.rawValue) is applied or not synced")
+        }
+        process.replication?.handle(.tailSaved(didSucceed: true), of: partition, now: simulation.now)
+    }
+
     func reportDamage(_ partition: PartitionID, _ reason: String) {
         simulation.addTrace("m\(index) p\(partition.rawValue) is damaged: \(reason)")
         guard storedPartition(partition).damage == nil, simulation.settings.storage != .lossy else { return }

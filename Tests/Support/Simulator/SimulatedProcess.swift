@@ -13,6 +13,8 @@ final class SimulatedProcess {
     var earlyFrames = EarlyFrames()
     var release: ReplicaRelease = ReplicaRelease()
     var damage: DamageTracker = DamageTracker()
+    /// The map that the replicas follow, and the time at which they received it.
+    var replicaMap: (map: ClusterMap, since: UInt64)?
     var catchUp: CatchUpAdmission?
     var damagedAtStart: Set<PartitionID> = []
     /// The snapshot that a replica is deciding on.

@@ -11,7 +11,8 @@ extension Simulation {
 
     var cluster: ClusterID { cluster(of: 0) }
     var formats: FormatVersions {
-        if settings.storage != nil { return FormatVersions(.v6) }
+        // Half of the lossy plans save uncertain tails, and the others set the whole copy aside.
+        if settings.storage != nil { return FormatVersions(settings.seed % 8 == 3 ? .v8 : .v6) }
         return settings.measuresHealth ? FormatVersions(.v5) : FormatVersions(journal: 2, map: 1)
     }
 
@@ -86,6 +87,9 @@ extension Simulation {
         guard let process = machines[index].process else { return }
         addTrace("m\(index) stops: \(reason)")
         machines[index].process = nil
+        if process.leavesAt != nil, let replicas = process.replication {
+            machines[index].disk.finalCommits = replicas.finalCommits
+        }
         closeClientConnections(index)
         endHost(index, process)
         // Decide at random which of the writes that were being synced reached the disk.
@@ -225,6 +229,7 @@ extension Simulation {
                 committed: machines[index].files?.appliedPositions[number] ?? stored.recoveredCommit,
                 settings: replicationSettings)
             replica.rules = settings.disabledRule?.replication ?? .all
+            replica.storedFinalCommit = machines[index].disk.finalCommits[replica.partition]
             return replica
         }
         process.replication = ProcessReplicas(
@@ -281,10 +286,13 @@ extension Simulation {
         return raft
     }
 
-    private func configure(_ index: Int, _ process: SimulatedProcess) {
+    func configure(_ index: Int, _ process: SimulatedProcess) {
         guard process.instance != nil, let map = process.client.map else { return }
-        process.catchUp?.applyMap(map, store: machines[index])
-        process.replication?.applyMap(map, now: now)
+        if !StorageFaults(simulation: self).withholdsMap(from: machines[index]) {
+            process.replicaMap = (map, now)
+            process.catchUp?.applyMap(map, store: machines[index])
+            process.replication?.applyMap(map, now: now)
+        }
         updateMembers(map, index, process)
         updateOwners(map, index, process)
         finishRound(index)

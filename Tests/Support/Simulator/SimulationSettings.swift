@@ -148,6 +148,7 @@ package struct SimulationReport: Hashable, Sendable {
     package var promotions = 0
     package var removedCopyCount: Int = 0
     package var setAsideCount: Int = 0
+    package var savedTailCount: Int = 0
     /// The number of partition handovers that were started.
     package var handovers = 0
     /// The number of times the controller declared a node down.

@@ -7,6 +7,7 @@ package struct Totals: Sendable {
     package private(set) var promotions = 0
     package private(set) var removedCopyCount: Int = 0
     package private(set) var setAsideCount: Int = 0
+    package private(set) var savedTailCount: Int = 0
     package private(set) var handovers = 0
     package private(set) var nodeDownCount = 0
     package private(set) var effects = 0
@@ -29,6 +30,7 @@ package struct Totals: Sendable {
         promotions += report.promotions
         removedCopyCount += report.removedCopyCount
         setAsideCount += report.setAsideCount
+        savedTailCount += report.savedTailCount
         handovers += report.handovers
         nodeDownCount += report.nodeDownCount
         effects += report.effects

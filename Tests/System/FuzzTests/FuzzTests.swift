@@ -39,6 +39,7 @@ struct FuzzTests {
         "ApusClusterCore/Comparison/ComparisonMessage": "ComparisonMessage",
         "ApusStorage/PartitionStore/Formats/ContentCursor": "ContentCursor",
         "ApusStorage/PartitionStore/Formats/ScanPosition": "ScanPosition",
+        "ApusStorage/PartitionStore/Formats/StopRecord": "StopRecord",
         "ApusStorage/PartitionStore/Formats/SavedLedger": "SavedLedger",
         "ApusStorage/PartitionStore/Salvage/RawTrees": "SalvagedTree",
         "ApusCluster/PeerCall": "PeerCall",

@@ -1,6 +1,6 @@
+import ApusBackup
 import ApusBase
 import ApusCLI
-import ApusMesh
 import ApusProtocol
 import ApusTransport
 import ArgumentParser
@@ -168,14 +168,17 @@ struct LostWriteTests {
 
             await deployment.crash(deployment.nodes)
             let others: [String] = deployment.directories.filter { !folder.hasPrefix($0) }
-            let complete: [Bool] = try ClusterRecovery(directories: others).choices.map {
+            func examine(_ directories: [String]) throws -> RecoveryReport {
+                try Recovery(of: ClusterRecovery(directories: directories)).examine()
+            }
+            let complete: [PartitionID: Bool] = try examine(others).partitions.mapValues {
                 $0.condition == .complete
             }
             for old in [outdated, folder + copy] {
-                let choices = try ClusterRecovery(directories: others + [old]).choices
-                #expect(choices.map { $0.condition == .complete } == complete, "\(old)")
+                let partitions = try examine(others + [old]).partitions
+                #expect(partitions.mapValues { $0.condition == .complete } == complete, "\(old)")
             }
-            let warnings = try ClusterRecovery(directories: deployment.directories + [outdated]).warnings
+            let warnings: [String] = try examine(deployment.directories + [outdated]).warnings
             #expect(warnings.contains { $0.hasPrefix(folder + copy) })
             #expect(warnings.contains { $0.hasPrefix(outdated) })
         } catch { Issue.record(error) }

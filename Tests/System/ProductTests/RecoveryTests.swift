@@ -1,3 +1,4 @@
+import ApusBackup
 import ApusBase
 import ApusCLI
 import ApusProtocol
@@ -57,7 +58,7 @@ struct RecoveryTests {
                 try FileManager.default.copyItem(atPath: empty + folder, toPath: directory + folder)
             }
             if isOlder { try saveMapOfVersion3(in: directory) }
-            let warnings = try ClusterRecovery(directories: [directory]).warnings
+            let warnings = try Recovery(of: ClusterRecovery(directories: [directory])).examine().warnings
             #expect(warnings.contains { $0.contains("a lost folder") } == isOlder, "\(warnings)")
         } catch { Issue.record(error) }
         await deployment.remove()
@@ -106,10 +107,10 @@ struct RecoveryTests {
             try await wait("surplus replicas are deleted") { fileCount("state.db") == 4 }
             await deployment.crash(deployment.nodes)
             let first = deployment.directories[0]
-            #expect(
-                try Set(ClusterRecovery(directories: [first]).choices.map(\.condition)) == [
-                    .complete, .missing,
-                ])
+            // A copy in `replaced` would make a deleted replica stale instead of missing.
+            try? FileManager.default.removeItem(atPath: first + "/replaced")
+            let report: RecoveryReport = try Recovery(of: ClusterRecovery(directories: [first])).examine()
+            #expect(Set(report.partitions.values.map(\.condition)) == [.complete, .missing])
             await #expect(throws: ExitCode.self) {
                 try await recover([first, "--data", deployment.newPath()])
             }

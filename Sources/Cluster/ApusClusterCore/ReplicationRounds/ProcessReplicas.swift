@@ -31,6 +31,13 @@ package struct ProcessReplicas: Sendable {
     package var localInstance: NodeIncarnation { replication.localInstance }
     package var replicas: ReplicaTable { replication.replicas }
 
+    /// The commit positions to store when this process stops (R300).
+    package var finalCommits: [PartitionID: FinalCommit] {
+        var commits: [PartitionID: FinalCommit] = [:]
+        for replica in replicas.all { commits[replica.partition] = replica.finalCommit }
+        return commits
+    }
+
     // MARK: Events
 
     package mutating func handle(_ event: ReplicaEvent, of partition: PartitionID, now: UInt64) {
@@ -59,6 +66,7 @@ package struct ProcessReplicas: Sendable {
                 inSync: state.inSync, learners: state.learners, leaving: map.leavingReplicas(state),
                 replaced: map.replacedReplicas(state), inSyncMin: map.inSyncMin)
             configuration.dataLossGeneration = state.dataLossGeneration
+            configuration.savesTails = map.formatVersion >= .v8
             let partition = PartitionID(number)
             guard configurations[partition] != configuration else { continue }
             configurations[partition] = configuration

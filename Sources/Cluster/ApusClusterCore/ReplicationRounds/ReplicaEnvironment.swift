@@ -15,6 +15,8 @@ package protocol ReplicaEnvironment {
         of partition: PartitionID, for replica: ReplicaID, after position: LogPosition, bytesMax: Int)
     /// Lets the state store apply the records up to these positions.
     func apply(_ committed: [(partition: PartitionID, position: LogPosition)])
+    /// Copies journal records to a file, and reports `ReplicaEvent.tailSaved`.
+    func saveTail(of partition: PartitionID, after position: LogPosition, through last: LogPosition)
     /// Reports that the local replica is damaged or conflicts with the owner's log and needs a snapshot.
     func reportDamage(_ partition: PartitionID, _ reason: String)
 

@@ -65,6 +65,8 @@ package struct ReplicaRound: Sendable {
         case .removeCopy(let epoch, let disposal):
             environment.removeCopy(of: partition, releasedIn: epoch, disposal)
         case .discardSnapshot: environment.discardSnapshot(of: partition)
+        case .saveTail(let position, let last):
+            environment.saveTail(of: partition, after: position, through: last)
         case .readConfirmed(let read): environment.completeRead(read, of: partition, isConfirmed: true)
         case .readLost(let read): environment.completeRead(read, of: partition, isConfirmed: false)
         case .damaged(let reason): environment.reportDamage(partition, reason)

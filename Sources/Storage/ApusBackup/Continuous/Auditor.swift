@@ -1,4 +1,5 @@
 import ApusBase
+import ApusStorage
 import Foundation
 
 /// Reads a running node's backup back, reports its problems, requests repairs, and applies retention (D66).
@@ -58,6 +59,8 @@ struct Auditor {
     private var replacedGenerations: Set<Generation.Name> = []
     /// For each other timeline of the cluster, the time of its newest heartbeat at the previous audit.
     private var otherHeartbeats: [String: UInt64] = [:]
+    /// The epochs of the partitions that were available at the previous audit.
+    private var availableEpochs: [Int: Epoch] = [:]
     private var retentionDue: UInt64 = 0
 
     init(_ backup: ContinuousBackup) {
@@ -78,7 +81,8 @@ struct Auditor {
         let clock = backup.clock()
         let catalog = try await Catalog(timeline, chainsSince: start)
         let isIntact = try await checkFiles(entries, changed: Array(changed.keys), since: start, in: catalog)
-        let isCovered = checkPartitions(catalog, at: clock.now)
+        let served: Set<Int> = await servedPartitions(among: catalog.partitions)
+        let isCovered = checkPartitions(catalog, served: served, at: clock.now)
         checkForSecondWriter(as: generation.node, in: catalog)
         checkClocks(clock)
         let stopped = try await checkOtherTimelines()
@@ -228,9 +232,18 @@ struct Auditor {
         backup.requestRepair(of: Set(damaged.values.joined()), replacing: Set(damaged.keys))
     }
 
-    /// Checks that some node is shipping each partition of the cluster to this folder.
-    /// Otherwise, reports the silent partitions and returns false.
-    private func checkPartitions(_ catalog: Catalog, at now: UInt64) -> Bool {
+    /// Returns the partitions whose owners have had the time since the previous audit to upload them.
+    private mutating func servedPartitions(among all: [Int]) async -> Set<Int> {
+        let intact: [Int] = all.filter { !backup.store.damage.contains(PartitionID($0)) }
+        guard let availability = backup.availability else { return Set(intact) }
+        let current: [Int: Epoch] = await availability()
+        let previous: [Int: Epoch] = exchange(&availableEpochs, with: current)
+        return Set(intact.filter { current[$0] != nil && current[$0] == previous[$0] })
+    }
+
+    /// Returns whether some node is shipping each partition of the cluster to this folder. Reports only the
+    /// silent partitions in `served`, because no node can upload the others.
+    private func checkPartitions(_ catalog: Catalog, served: Set<Int>, at now: UInt64) -> Bool {
         let silent = catalog.partitions.filter { partition in
             let marks = catalog.currentChain(of: partition)?.marks ?? []
             // A partition without marks has never been shipped.
@@ -239,12 +252,13 @@ struct Auditor {
             let provenUntil = completeAt &+ Timeline.silenceMax
             return catalog.silentOwner(of: partition, provenUntil: provenUntil, at: now) != nil
         }
-        guard !silent.isEmpty else { return true }
+        let overdue: [Int] = silent.filter(served.contains)
+        guard !overdue.isEmpty else { return silent.isEmpty }
         backup.alert(
             "the continuous backup lacks partitions of other nodes",
             detail: """
-                \(timeline.store.location) has no recent uploads of \(RestoreReport.phrase(silent)); check \
-                that all nodes share this location, can write to it, and have the same time
+                \(timeline.store.location) has no recent uploads of \(RestoreReport.phrase(overdue)); \
+                check that all nodes share this location, can write to it, and have the same time
                 """)
         return false
     }

@@ -2,6 +2,7 @@ import ApusBase
 import ApusReplicationCore
 import ApusStorage
 import ApusTransport
+import Logging
 import Synchronization
 
 /// One round of base backups, which are full copies of partitions. It runs concurrently with the upload of
@@ -12,6 +13,13 @@ final class BaseBackupRound: Sendable {
         case succeeded
         /// At least one partition could not be backed up.
         case failed
+    }
+
+    /// An older snapshot of the partition is in use, as during a move to another node.
+    private struct BusyStore: Error, CustomStringConvertible {
+        let partition: PartitionID
+
+        var description: String { "the state store of partition \(partition.rawValue) is busy" }
     }
 
     private static let concurrentCopiesMax: Int = 2
@@ -33,6 +41,9 @@ final class BaseBackupRound: Sendable {
         do {
             try await backUpAll(entries, replacing: damaged)
             state.withLock { $0.status = .succeeded }
+        } catch let busy as BusyStore {
+            backup.report("a base backup is postponed", error: busy, level: .notice)
+            state.withLock { $0.status = .failed }
         } catch {
             backup.report("a base backup failed", error: error)
             state.withLock { $0.status = .failed }
@@ -109,9 +120,7 @@ final class BaseBackupRound: Sendable {
         let time = backup.clock().now
         // Reject a snapshot that is behind the committed position. This can happen because the store reuses
         // the snapshot of a backup or transfer that is already in progress.
-        guard header.mark.position >= committed else {
-            throw OperatorFailure.ended("the state store of partition \(partition.rawValue) is busy")
-        }
+        guard header.mark.position >= committed else { throw BusyStore(partition: partition) }
         // Leave room for the copy, and for its packs in case the backup folder is on the same disk.
         let neededBytes = 2 * header.byteCount + store.diskReserveBytes
         if let disk = DiskSpace(of: backup.directory), disk.freeBytes < neededBytes {

@@ -28,6 +28,8 @@ package final class ContinuousBackup: Sendable {
     /// and the version of the partition map that contains them.
     package typealias Metadata =
         @Sendable () -> (tokens: AccessTable?, settings: ClusterRequest.Settings?, mapVersion: UInt64?)
+    /// Returns the epochs of the cluster's partitions that can be served, by partition number.
+    package typealias Availability = @Sendable () async -> [Int: Epoch]
     /// The clock that timestamps the records, which never jumps, and the system clock.
     package typealias Reading = (now: UInt64, system: UInt64)
     /// A request for new base backups of `partitions` that do not reuse the damaged `files`.
@@ -45,6 +47,7 @@ package final class ContinuousBackup: Sendable {
         /// The shipper's pause between two rounds, which a flush cancels.
         var pause: Task<Void, Never>?
         var metadata: Metadata = { (nil, nil, nil) }
+        var availability: Availability?
         var progress: ShippingProgress = .init()
         var isFinishing: Bool = false
         /// Whether `finish` has shipped all changes.
@@ -116,6 +119,13 @@ package final class ContinuousBackup: Sendable {
         timeline = Timeline(store: settings.destination, name: "\(store.identity.cluster).\(suffix)")
         tap = RecordTap(partitionCount: store.identity.ring.partitionCount, bytesMax: settings.bufferBytes)
     }
+
+    /// Limits the partitions of which an audit expects recent uploads. By default, it expects all of them.
+    package func observeAvailability(_ availability: @escaping Availability) {
+        state.withLock { $0.availability = availability }
+    }
+
+    var availability: Availability? { state.withLock { $0.availability } }
 
     package func start(metadata: @escaping Metadata) {
         state.withLock { state in
@@ -193,6 +203,7 @@ package final class ContinuousBackup: Sendable {
         let tasks = state.withLock { state in
             // Release the closure, and with it the parts of the node that it captures.
             state.metadata = { (tokens: nil, settings: nil, mapVersion: nil) }
+            state.availability = nil
             return [state.task.take(), state.pause]
         }
         for task in tasks {
@@ -379,7 +390,7 @@ package final class ContinuousBackup: Sendable {
 
     /// Counts a failure, and logs it at most once a minute for each summary.
     /// Ignores the failures of a cancelled task, which are a result of stopping.
-    func report(_ summary: String, error: any Error) {
+    func report(_ summary: String, error: any Error, level: Logger.Level = .error) {
         guard !Task.isCancelled else { return }
         let isDue = state.withLock { state in
             state.counts.failures += 1
@@ -387,7 +398,7 @@ package final class ContinuousBackup: Sendable {
             state.nextReports[summary] = .now + Self.reportInterval
             return true
         }
-        if isDue { logger.error("\(summary): \(error)") }
+        if isDue { logger.log(level: level, "\(summary): \(error)") }
     }
 
     /// The time up to which all changes can be restored, in seconds since 1970.

@@ -104,6 +104,7 @@ package struct MessageRepair {
                 try StoreFile.replace(path, with: StagedBackup.emptyStateStore(scratch: path))
                 files[partition] = path
             }
+            try RepairUndo.save(changes, of: partition, store: path)
             try Self.append(changes, to: partition, at: path)
         }
     }

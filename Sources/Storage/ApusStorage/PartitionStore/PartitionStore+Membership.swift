@@ -1,4 +1,5 @@
 import ApusBase
+import ApusReplicationCore
 import Synchronization
 
 /// Directory operations for cluster members.
@@ -48,5 +49,21 @@ extension PartitionStore {
                 StoreOpener.identityPath(in: directory), with: IdentityFile.encode(next))
             current = next
         }
+    }
+
+    private var stopRecordPath: String { directory + "/lanes/0/stop" }
+
+    /// Returns the commit positions of the last graceful stop. Without an intact file there are none, as
+    /// after a crash.
+    package func storedFinalCommits() -> [PartitionID: FinalCommit] {
+        let record: StopRecord? = try? StopRecord.decode(StoreFile.read(stopRecordPath) ?? [])
+        return record?.commits ?? [:]
+    }
+
+    /// Durably stores the commit positions, from format version 8. Call it after the replicas have stopped,
+    /// and before `close`.
+    package func saveFinalCommits(_ commits: [PartitionID: FinalCommit]) throws(StoreError) {
+        guard let version = identity.markedVersion, version >= .v8 else { return }
+        try StoreFile.replace(stopRecordPath, with: StopRecord(commits: commits).encoded())
     }
 }

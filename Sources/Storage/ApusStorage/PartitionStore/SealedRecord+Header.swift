@@ -29,6 +29,10 @@ extension LogRecord {
     package var time: UInt64 { bytes.isEmpty ? 0 : bytes.headerField(at: 24) }
 }
 
+extension LogEnd {
+    var mark: LogMark { LogMark(position: position, epoch: epoch, hash: hash) }
+}
+
 extension [UInt8] {
     /// Reads an integer from the record's header. See `JournalRecord` for the layout.
     fileprivate func headerField(at offset: Int) -> UInt64 {

@@ -100,6 +100,10 @@ package struct StagedBackup {
             do {
                 if moving {
                     try FileManager.default.moveItem(atPath: source, toPath: path)
+                    let undo: String = RepairUndo.path(beside: source)
+                    if StoreFile.exists(undo) {
+                        try StoreFile.rename(undo, to: RepairUndo.path(beside: path))
+                    }
                 } else {
                     try FileManager.default.copyItem(atPath: source, toPath: path)
                 }

@@ -23,30 +23,27 @@ package struct StoreExamination: Sendable {
     package private(set) var hasNewerFormat = false
     /// A description of each problem found.
     package private(set) var faults: [String] = []
-    /// The intact partitions, including empty ones.
-    package private(set) var replicas: [PartitionID: OfflineReplica] = [:]
-    /// The intact state stores without any records, including those that this journal does not continue.
-    private(set) var stateStores: [PartitionID: OfflineReplica] = [:]
+    /// The last applied record of each intact partition, including empty ones.
+    package private(set) var appliedEnds: [PartitionID: LogEnd] = [:]
 
     /// The folders of the copies that the node has set aside (R212).
     package func setAsidePaths() throws(StoreError) -> [String] {
         try OldCopies(directory: directory).findSetAsideCopies()
     }
 
-    let directory: String
+    private let directory: String
     private let scratchDirectory: String
 
     /// Examines the directory, reading all of its data once.
-    /// - Parameter recoversIdentity: whether to continue with a reconstruction of a damaged identity.
     /// - Throws: `.locked` if a node is running.
-    package init(of directory: String, recoversIdentity: Bool = false) throws(StoreError) {
+    package init(of directory: String) throws(StoreError) {
         self.directory = directory
         scratchDirectory = NSTemporaryDirectory() + "apus-doctor-\(UUID().uuidString)"
         guard StoreFile.exists(directory) else {
             throw .configuration("directory \(directory) does not exist")
         }
-        let lock = try DirectoryLock(directory: directory)
-        defer { lock.release() }
+        let lock = try DirectoryLock(reading: directory)
+        defer { lock?.release() }
         do {
             try FileManager.default.createDirectory(
                 atPath: scratchDirectory, withIntermediateDirectories: true)
@@ -58,9 +55,6 @@ package struct StoreExamination: Sendable {
         try recordingFaults { (found) throws(StoreError) in
             found.hasStagedRestore = try StagedBackup(directory: directory).origin() != nil
             found.identity = try PartitionStore.storedIdentity(in: directory)
-        }
-        if recoversIdentity, identity == nil, !hasStagedRestore, !hasNewerFormat {
-            identity = try IdentityCopy.recover(in: directory)
         }
         let incoming = try StoreFile.fileNames(in: directory + "/incoming")
         hasInterruptedInstall = incoming.contains { !$0.hasSuffix(".new") }
@@ -77,10 +71,8 @@ package struct StoreExamination: Sendable {
             }
             return
         }
-        var mayHaveLostStores: Bool = true
         try recordingFaults { (_) throws(StoreError) in
             try StoreOpener.checkPartitionsFolder(in: directory, of: identity)
-            mayHaveLostStores = false
         }
         for partition in (0..<identity.ring.partitionCount).map({ PartitionID($0) }) {
             let path = directory + "/parts/" + StateStore.name(of: partition) + "/state.db"
@@ -91,20 +83,11 @@ package struct StoreExamination: Sendable {
         // store until the next start.
         let installing = incoming.filter { !$0.hasSuffix(".new") }.compactMap { Int($0.prefix(4), radix: 16) }
         try recordingFaults { (found) throws(StoreError) in try found.examineJournal(identity, installing) }
-        guard mayHaveLostStores else { return }
-        // An older journal omits idle partitions, so the absence of records does not prove that one is empty.
-        for (partition, replica) in replicas where replica.end.position == .zero {
-            replicas[partition] = nil
-            stateStores[partition] = nil
-        }
     }
 
     private mutating func add(_ partition: PartitionID, at path: String) throws(StoreError) {
         do throws(StoreError) {
-            let applied = try examine(partition, at: path) ?? .empty
-            replicas[partition] = OfflineReplica(
-                path: path, applied: applied, version: identity?.markedVersion)
-            stateStores[partition] = replicas[partition]
+            appliedEnds[partition] = try examine(partition, at: path) ?? .empty
         } catch {
             guard case .damaged(_, let detail) = error else { throw error }
             recordDamage(of: partition, detail)
@@ -112,7 +95,7 @@ package struct StoreExamination: Sendable {
     }
 
     private mutating func recordDamage(of partition: PartitionID, _ detail: String) {
-        replicas[partition] = nil
+        appliedEnds[partition] = nil
         damagedPartitions.append(partition)
         faults.append("the state store of partition \(partition.rawValue) is damaged (\(detail))")
     }
@@ -174,7 +157,7 @@ package struct StoreExamination: Sendable {
         var configuration = StoreConfiguration(directory: scratchDirectory)
         configuration.partitionCount = identity.ring.partitionCount
         configuration.isReplicated = identity.role == .member
-        let applied = (0..<identity.ring.partitionCount).map { replicas[PartitionID($0)]?.end }
+        let applied = (0..<identity.ring.partitionCount).map { appliedEnds[PartitionID($0)] }
         let skipped = Set(installing + applied.indices.filter { applied[$0] == nil })
         let journal = try RecoveredJournal.read(
             directory: scratchDirectory, configuration: configuration, applied: applied.map { $0 ?? .empty },
@@ -185,9 +168,6 @@ package struct StoreExamination: Sendable {
         }
         for number in applied.indices where !skipped.contains(number) {
             unappliedCount += journal.unappliedRecords[number].count
-            replicas[PartitionID(number)]?.unappliedRecords = journal.unappliedRecords[number]
-            replicas[PartitionID(number)]?.end = journal.logEnds[number]
-            replicas[PartitionID(number)]?.hasJournal = true
         }
     }
 

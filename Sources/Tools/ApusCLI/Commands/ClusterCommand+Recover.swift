@@ -1,6 +1,4 @@
 import ApusBackup
-import ApusMesh
-import ApusProtocol
 import ApusStorage
 import ArgumentParser
 import Foundation
@@ -10,13 +8,13 @@ extension ClusterCommand {
         static let configuration = CommandConfiguration(
             abstract: "Recover the data of a cluster that has permanently lost its majority.",
             discussion: """
-                Stop all surviving nodes, and pass their data directories, which are not changed. To fill \
-                gaps, also pass a directory from `apus backup restore`. The command reports the best copy \
-                of each partition:
+                Stop all surviving nodes, and pass their data directories, which can be read-only. To fill \
+                gaps, also pass a directory from `apus backup restore`. The command combines all copies, \
+                reports what may be lost and since when, and lists each partition as:
                   complete  in sync when the surviving nodes last reached the cluster
                   stale     may lack acknowledged changes
                   missing   no intact copy survives; a damaged one is salvaged, if there is one
-                With --data, it writes these copies to a new directory. Start a node on that directory, \
+                With --data, it writes the result to a new directory. Start a node on that directory, \
                 run `apus cluster init`, and join other nodes with empty directories.
                 """)
 
@@ -52,45 +50,21 @@ extension ClusterCommand {
         }
 
         private func recover() throws {
-            let recovery = try ClusterRecovery(directories: directories)
-            for warning in recovery.warnings { Console.printError("warning: \(warning)") }
-            Console.print(ClusterRecovery.Condition.allCases.flatMap { Self.report($0, recovery.choices) })
-            let access = AccessSource.newestTokens(
-                of: try recovery.tokenSources.map {
-                    try AccessSource(
-                        directory: $0.directory, tokens: $0.tokens, mapVersion: $0.mapVersion, time: $0.time)
-                })
-            for line in access.findings { Console.print(line) }
+            var recovery = Recovery(of: try ClusterRecovery(directories: directories))
+            recovery.acceptsDataLoss = acceptDataLoss
+            let report: RecoveryReport = try data.map(recovery.write(to:)) ?? recovery.examine()
+            Console.print(report.lines(listingStaleActors: false))
+            for warning in report.warnings { Console.printError("warning: \(warning)") }
             guard let data else { return Console.print("nothing was written; to recover, add --data FOLDER") }
-            guard acceptDataLoss || recovery.choices.allSatisfy({ $0.condition == .complete }) else {
+            guard report.isComplete || acceptDataLoss else {
                 throw OperatorFailure.ended(
                     """
-                    nothing was written, because partitions are stale or missing; add directories, or pass \
-                    --accept-data-loss
+                    \(data) was not completed, because partitions are stale or missing; add directories, or \
+                    pass --accept-data-loss
                     """)
-            }
-            try recovery.write(to: data, accessTokens: access.table?.encoded()) { files, scratch, losses in
-                var salvaged = SalvageReport(partitionCount: recovery.choices.count)
-                salvaged.losses = losses
-                let repairs: [String] = try MessageRepair.run(on: &files, scratch: scratch, after: losses)
-                for line in salvaged.lines + repairs { Console.print(line) }
             }
             Console.print(
                 "recovered into \(data); start a node with --data \(data), and run `apus cluster init`")
-        }
-
-        private static func report(
-            _ condition: ClusterRecovery.Condition, _ all: [ClusterRecovery.Choice]
-        ) -> [String] {
-            let numbers = all.indices.filter { all[$0].condition == condition }
-            var line = "\(condition)".padded(to: 10) + "\(numbers.count) of \(all.count) partitions"
-            if let micros = numbers.compactMap({ all[$0].replica?.end.time }).max(), micros > 0 {
-                line +=
-                    ", newest record at "
-                    + Date(timeIntervalSince1970: Double(micros) / 1e6).formatted(.iso8601)
-            }
-            guard condition != .complete, !numbers.isEmpty else { return [line] }
-            return [line, "".padded(to: 10) + numbers.map(String.init).joined(separator: " ")]
         }
     }
 }

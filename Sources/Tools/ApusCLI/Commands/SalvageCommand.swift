@@ -1,4 +1,5 @@
 import ApusBackup
+import ApusBase
 import ApusStorage
 import ArgumentParser
 import Foundation
@@ -8,10 +9,11 @@ struct SalvageCommand: AsyncParsableCommand {
         commandName: "salvage",
         abstract: "Copy the readable data of a damaged single node to a new directory.",
         discussion: """
-            Stop the node first. Its directory is not changed. The command copies the readable rows, \
-            rebuilds the indexes and replays the journal. It lists each actor that may not be exact:
+            Stop the node first. Its directory can be read-only. The command combines the readable data, \
+            the journal and --backup. It reports what may be lost and since when, and lists each actor \
+            that may not be exact:
               lost      is damaged, and was omitted
-              restored  is damaged, and was taken from --backup
+              restored  is damaged, and an older version was taken from --backup or the journal
               doubtful  is damaged, and was kept because of --keep-doubtful
               stale     may lack its latest changes, because journal rows are lost
             For a cluster, use `apus cluster recover`.
@@ -54,20 +56,21 @@ struct SalvageCommand: AsyncParsableCommand {
     }
 
     private func salvage() throws {
-        var salvage = NodeSalvage(directory: directory)
-        salvage.backup = backup
-        salvage.keepsDoubtful = keepDoubtful
-        salvage.acceptsDataLoss = acceptDataLoss
-        let report: SalvageReport = try salvage.write(to: data)
+        let node = try NodeSalvage(directory: directory, backup: backup)
+        var recovery = Recovery(of: node)
+        recovery.keepsDoubtful = keepDoubtful
+        recovery.acceptsDataLoss = acceptDataLoss
+        let report: RecoveryReport = try recovery.write(to: data)
+        Console.print(report.lines(listingStaleActors: true))
         for warning in report.warnings { Console.printError("warning: \(warning)") }
-        Console.print(report.isComplete ? ["no data was found to be lost"] : report.lines)
         guard report.isComplete || acceptDataLoss else {
             let remedy: String = backup == nil ? "add --backup" : "use a newer backup"
             throw OperatorFailure.ended(
                 "\(data) was not completed, because of these losses; \(remedy), or pass --accept-data-loss"
             )
         }
-        let nextStep: String = BackupCommand.Restore.nextStep(in: data, partitions: report.partitionCount)
+        let partitionCount: Int = node.sources.origin.ring.partitionCount
+        let nextStep: String = BackupCommand.Restore.nextStep(in: data, partitions: partitionCount)
         Console.print("salvaged into \(data); \(nextStep)")
     }
 }

@@ -35,6 +35,10 @@ final class RecordingEnvironment: ReplicaEnvironment {
         for (partition, position) in committed { recordCall("apply \(position.rawValue)", partition) }
     }
 
+    func saveTail(of partition: PartitionID, after position: LogPosition, through last: LogPosition) {
+        recordCall("save tail", partition)
+    }
+
     func reportDamage(_ partition: PartitionID, _ reason: String) { recordCall("damaged", partition) }
 
     func send(_ frame: ReplicationFrame, to node: NodeID) { calls.append("send to n\(node.rawValue)") }

@@ -72,6 +72,8 @@ import Testing
         let former = try #require(FormerCopy.all(in: folder, partitionCount: 4).first)
         #expect(former.lastRecord?.hash == log.end.hash)
         let copies = OldCopies(directory: scratch.subpath("data"))
+        let lastCommit: LogMark = try #require(former.lastCommit)
+        #expect(try former.saveTail(after: lastCommit.position, in: copies)?.contains("/last)") == true)
         try copies.setAside(former)
         try FileManager.default.removeItem(atPath: folder)
         #expect(try actorCount(in: #require(try copies.findSetAsideCopies().first), log) == 4)
@@ -102,5 +104,64 @@ import Testing
         #expect(store.damage.contains(log.partition))
         #expect(store.recoveredLog(of: log.partition).tail.end.hash == log.end.hash)
         #expect(store.recoveredLog(of: log.partition).appliedPosition == .zero)
+    }
+
+    @Test("R270: an uncertain tail names its actors, raises no alert, and expires after 30 days")
+    func uncertainTailExpires() async throws {
+        let replica = try TestReplica(.replica(scratch.subpath("data")))
+        replica.fill(3)
+        let shared: SealedRecord = replica.log.create("unapplied")
+        let tail: [SealedRecord] = [2, 4].map { replica.log.turn($0, .set(.state, Array("lost".utf8))) }
+        replica.replica.append([(replica.partition, .append(([shared] + tail).map(\.logRecord)))])
+        replica.replica.waitUntilDurable()
+        let warning: String? = try await withCheckedThrowingContinuation { continuation in
+            replica.store.saveTail(of: replica.partition, after: shared.position, through: tail[1].position) {
+                continuation.resume(with: $0)
+            }
+        }
+        #expect(warning?.contains("A/2, ") == true && warning?.contains("/unapplied)") == true)
+        try replica.store.close()
+
+        let copies: OldCopies = replica.store.oldCopies
+        let folder: String = scratch.subpath("data/uncertain/")
+        try copies.removeExpiredCopies(spareBytes: 0, now: Date() + 29 * 86_400)
+        let name: String = try #require(StoreFile.fileNames(in: folder).first)
+        let text = try String(contentsOfFile: folder + name, encoding: .utf8)
+        #expect(text.contains(Data(tail[1].bytes).base64EncodedString()) && text.contains("lost"))
+        #expect(!text.contains(Data(shared.bytes).base64EncodedString()))
+        #expect(try copies.findSetAsideCopies().isEmpty)
+        try copies.removeExpiredCopies(spareBytes: 1 << 30, now: Date() + 31 * 86_400)
+        #expect(try StoreFile.fileNames(in: folder).isEmpty)
+    }
+
+    @Test(
+        "R300: a stop stores its commit positions from format version 8", arguments: [FormatVersion.v7, .v8])
+    func finalCommitsAreStored(version: FormatVersion) throws {
+        let commits = [
+            PartitionID(1): FinalCommit(epoch: Epoch(rawValue: 2), position: LogPosition(rawValue: 300))
+        ]
+        var bytes: [UInt8] = StopRecord(commits: commits).encoded()
+        #expect(Array(bytes.dropLast(4)) == [1, 1, 1, 2, 0xAC, 2])
+        let node = try ModeledStore(scratch.subpath("data")) { $0.formatVersion = version }
+        try node.store.saveFinalCommits(commits)
+        #expect(node.store.storedFinalCommits() == (version == .v8 ? commits : [:]))
+        bytes[4] ^= 4
+        try StoreFile.replace(scratch.subpath("data/lanes/0/stop"), with: bytes)
+        #expect(node.store.storedFinalCommits().isEmpty)
+    }
+
+    @Test("D211: a summary proves where the logs of a lost journal end", arguments: [true, false])
+    func summaryReplacesLostJournal(hasSummary: Bool) throws {
+        let directory: String = scratch.subpath("data")
+        let replica = try TestReplica(.replica(directory))
+        try replica.store.mark(with: .current)
+        replica.fill(3)
+        try replica.store.close()
+        for name in ["journal.db", "journal.db-wal"] + (hasSummary ? [] : ["summary"]) {
+            try StoreFile.remove(directory + "/lanes/0/" + name)
+        }
+        let log: SalvagedLog = try SalvagedJournal(directory: directory + "/lanes/0", partitionCount: 4).logs[
+            1]
+        #expect(log.isEndCertain == hasSummary && log.end.rawValue == (hasSummary ? 3 : 0))
     }
 }

@@ -145,14 +145,9 @@ final class SalvageFixture {
 
         let identity: StoreIdentity = try #require(try IdentityCopy.recover(in: directory))
         #expect(try identity.ring == PartitionStore.storedIdentity(in: scratch.subpath("node"))?.ring)
-        var salvage = try DirectorySalvage(
-            directory: directory, ring: identity.ring, version: identity.markedVersion)
         let target: String = scratch.subpath("salvaged.db")
-        for suffix in ["", "-wal"] { try StoreFile.remove(target + suffix) }
-        let losses: PartitionLosses = try salvage.salvage(
-            Self.partition, into: target,
-            backup: usesBackup
-                ? StagedBackup(directory: scratch.subpath("backup")).path(of: Self.partition) : nil,
+        let losses: PartitionLosses = try RecoveryFixture.salvage(
+            directory, backup: usesBackup ? scratch.subpath("backup") : nil, into: target,
             keepsDoubtful: keepsDoubtful)
         let isUnchanged: Bool = try StoreFile.read(path) == damaged
         #expect(isUnchanged)

@@ -182,8 +182,8 @@ struct SalvageTests {
         if isTrimmed { try node.turnOverJournal(rows: 16) }
         let directory: String = scratch.copy("data", to: "copy")
         scratch.copy("data/parts/0001", to: "copy/parts/0000")
-        var salvage = try DirectorySalvage(directory: directory, ring: ring, version: .current)
-        let losses = try salvage.salvage(PartitionID(0), into: scratch.subpath("0.db"), keepsDoubtful: true)
+        let losses = try RecoveryFixture.salvage(
+            directory, into: scratch.subpath("0.db"), keepsDoubtful: true)
         let actors = try SalvageFixture.contents(of: scratch.subpath("0.db")).actors
         let expected: [ActorAddress] = isTrimmed ? [] : node.model[0].keys.map { address("A", $0) }
         #expect(Array(actors.keys) == expected)
@@ -201,10 +201,11 @@ struct SalvageTests {
         }
         scratch.copy("new/parts/0001", to: "old/parts/0001")
         try FileManager.default.removeItem(atPath: scratch.subpath("old/parts/0000"))
-        var salvage = try DirectorySalvage(directory: scratch.subpath("old"), ring: ring, version: .current)
         let target: String = scratch.subpath("0.db")
-        let backup: String? = usesBackup ? scratch.subpath("new/" + Self.stateStore) : nil
-        let losses: PartitionLosses = try salvage.salvage(PartitionID(0), into: target, backup: backup)
+        try FileManager.default.removeItem(atPath: scratch.subpath("new/lanes"))
+        let backup: String? = usesBackup ? scratch.subpath("new") : nil
+        let losses: PartitionLosses = try RecoveryFixture.salvage(
+            scratch.subpath("old"), backup: backup, into: target)
         #expect(Array(losses.actors.values) == [.stale])
         let state: [UInt8]? = try SalvageFixture.contents(of: target).actors.values.first?.actor.state
         let isNewest: Bool = state == node.model[0].values.first
@@ -220,11 +221,12 @@ struct SalvageTests {
         try node.write("k", in: 0)
         try node.turnOverJournal(rows: 16)
         try FileManager.default.removeItem(atPath: scratch.copy("data", to: "copy") + "/parts/0000")
-        var salvage = try DirectorySalvage(
-            directory: scratch.subpath("copy"), ring: node.store.identity.ring, version: version)
-        #expect(try salvage.salvage(PartitionID(0), into: scratch.subpath("0.db")).mayLackUnnamedActors)
+        let faults: [String] = try RecoveryFixture.source(scratch.subpath("copy")).faults
+        #expect(
+            try RecoveryFixture.salvage(scratch.subpath("copy"), into: scratch.subpath("0.db"))
+                .mayLackUnnamedActors)
         // Older releases left no trace of such a partition, so it looks like the unused partitions 1 and 3.
-        #expect(salvage.warnings.contains { $0.contains("0001, 0003") } == (version < .v6))
+        #expect(faults.contains { $0.contains("0001, 0003") } == (version < .v6))
     }
 }
 #endif

@@ -134,7 +134,8 @@ import Testing
         for _ in 0..<2 { #expect(throws: expected) { _ = try open() } }
         let examination = try StoreExamination(of: directory)
         #expect(examination.faults == [expected.description])
-        #expect(examination.replicas.isEmpty, "a lost partition must not be recovered as an empty one")
+        let losses: PartitionLosses = try RecoveryFixture.salvage(directory, into: scratch.subpath("0.db"))
+        #expect(!losses.isEmpty, "a lost partition must not be recovered as an empty one")
     }
 
     @Test("No flipped bit in the file header disables the checksums")

@@ -89,7 +89,7 @@ struct ReplicaCopies {
     // MARK: Releases (R21)
 
     func requestReleases() {
-        guard let map = process.client.map, var replicas = process.replication else { return }
+        guard let map = process.replicaMap?.map, var replicas = process.replication else { return }
         let requests = process.release.requests(for: &replicas, in: map, now: simulation.now)
         process.replication = replicas
         for (owner, frame) in requests { send(frame, isResponse: false, to: owner) }

@@ -85,6 +85,18 @@ struct StorageFaults {
         return true
     }
 
+    /// Returns whether a machine's replicas must keep an outdated map, as if its updates were delayed. In one
+    /// plan of four, every second machine is up to three seconds late, so it can become a replica without
+    /// knowing it (R21).
+    func withholdsMap(from machine: SimulatedMachine) -> Bool {
+        guard delaysMaps, simulation.injectsFaults, machine.index % 2 == 1,
+            let since = machine.process?.replicaMap?.since
+        else { return false }
+        return simulation.now < since + 3_000_000
+    }
+
+    private var delaysMaps: Bool { simulation.settings.storage != nil && simulation.settings.seed % 4 == 2 }
+
     func reportDamage(on machine: SimulatedMachine) {
         guard let process = machine.process, var replicas = process.replication else { return }
         var reasons: [PartitionID: String] = [:]
@@ -108,6 +120,9 @@ struct StorageFaults {
             endReadErrors(on: machine)
             guard let process = machine.process, process.pausedUntil <= simulation.now else { continue }
             reportDamage(on: machine)
+            if delaysMaps, process.replicaMap?.map.version != process.client.map?.version {
+                simulation.configure(machine.index, process)
+            }
             if simulation.randomBool(50) {
                 ReplicaCopies(simulation, machine.index, process).requestReleases()
             }

@@ -1,3 +1,4 @@
+import ApusBase
 import Foundation
 
 /// `apus cluster recover` from one surviving member, or `apus salvage` of a single node. Neither may lose
@@ -27,10 +28,18 @@ struct Recoveries: Feature {
         try await deployment.start(deployment.nodes)
         try await deployment.awaitReplicas()
         await deployment.crash([survivor] + deployment.nodes)
+        if survivor > 0 { try moveStateStoresAside(in: deployment.directories[survivor]) }
         let directory = deployment.newPath()
         try await world.runCLI(
             ["cluster", "recover", deployment.directories[survivor], "--data", directory], port: nil)
         try await deployment.bootstrap(from: directory)
+    }
+
+    /// Leaves the state stores only among the files of a replaced store, where the recovery must find them.
+    private func moveStateStoresAside(in directory: String) throws {
+        let folder: String = "\(directory)/damaged/\(StoreID(high: 1, low: 1))"
+        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        try FileManager.default.moveItem(atPath: directory + "/parts", toPath: folder + "/parts")
     }
 
     /// Crashes the node, and damages its witness so that it cannot start.

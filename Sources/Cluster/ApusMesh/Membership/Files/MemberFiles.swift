@@ -82,6 +82,11 @@ struct MemberFiles {
             // The copy of a symbolic link would lead to the original files.
             let original: String = URL(filePath: controlPath).resolvingSymlinksInPath().path
             try FileManager.default.copyItem(atPath: original, toPath: copy)
+            // The original may be write-protected.
+            for name in try [""] + FileManager.default.contentsOfDirectory(atPath: copy) {
+                try FileManager.default.setAttributes(
+                    [.posixPermissions: 0o700], ofItemAtPath: copy + "/" + name)
+            }
         } catch {
             throw .io(operation: "copying", path: controlPath, reason: error.localizedDescription)
         }

@@ -11,15 +11,16 @@ package struct PartitionLosses: Hashable, Sendable {
         case lost
         /// Some of its data is damaged, and it was kept at the operator's request.
         case doubtful
-        /// Some of its data is damaged, so it was taken from the backup.
+        /// Some of its data is damaged, so an older version was taken from another source.
         case restored
-        /// It is consistent, but may lack the changes in lost journal rows.
+        /// It is consistent, but may lack its latest changes.
         case stale
     }
 
     package var actors: [ActorAddress: Fate] = [:]
     package var mayLackUnnamedActors: Bool = false
-    /// Whether the partition-level items, such as the messages in transit, were damaged and omitted.
+    /// Whether the partition-level items, such as the messages in transit, were damaged, and are
+    /// omitted or older than the actors.
     package var lacksPartitionItems: Bool = false
 
     package init() {}

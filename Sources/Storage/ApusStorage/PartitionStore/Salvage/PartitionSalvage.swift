@@ -1,112 +1,86 @@
 import ApusBase
 
-/// Rebuilds one partition from its state store, its journal records and a backup, any of which may be damaged
-/// or missing.
+/// Builds a new state store from the readable rows of one state store and from journal records. Other
+/// salvages of the same partition can then fill its gaps.
 struct PartitionSalvage {
-    /// A state store to start from, and the last record that it contains. An empty partition has no store.
-    private struct Base {
-        var store: RawStateStore?
-        /// Nil if the position is unreadable.
-        var end: LogEnd?
+    /// How the data of another salvage relates to this one's.
+    enum Quality {
+        /// Both have reached the same record.
+        case exact
+        /// The other one has kept actors from pages that fail their checksum.
+        case doubtful
+        case older
     }
 
-    private static let unknownEndMargin: UInt64 = 1 << 40
-
     private let path: String
-    private var own: RawStateStore
-    private var isMisplaced: Bool = false
-    private let log: SalvagedLog
-    private let backup: RawStateStore?
     private let target: RebuiltStore
-    /// The omitted actors and partition-level items. Records no longer apply to them.
+    /// The actors and partition-level items that are not exact. Records no longer apply to omitted ones.
     private var damage: RebuiltStore.Damage = RebuiltStore.Damage()
+    /// The part of `damage` about which no other salvage has been certain yet.
+    private var gaps: RebuiltStore.Damage = RebuiltStore.Damage()
     private var destroyed: Set<ActorID> = []
     private var fates: [ActorID: PartitionLosses.Fate] = [:]
 
-    /// Prepares to salvage the state store at `path` into a new file at `targetPath`.
-    init(path: String, log: SalvagedLog, backup: String?, version: FormatVersion?, targetPath: String) throws
-    {
+    /// Copies a candidate's rows to a new file at `path`, and applies the records of `log`.
+    init(
+        _ candidate: RecoveryPlan.Candidate, log: SalvagedLog, version: FormatVersion, path: String,
+        keepsDoubtful: Bool = false
+    ) throws {
         self.path = path
-        self.log = log
-        own = try RawStateStore(path: path)
-        self.backup = try backup.map { try RawStateStore(path: $0) }
-        let versions: [FormatVersion] = [version, own.version, self.backup?.version].compactMap { $0 }
-        target = try RebuiltStore(path: targetPath, version: versions.max() ?? .v1)
-    }
-
-    /// Whether the state store is known to predate page checksums.
-    var isUnverifiable: Bool { own.version != nil && !own.hasChecksums }
-
-    /// Ignores the state store if it belongs to another partition or deployment, and returns whether it does.
-    mutating func ignoreStore(ifNotOf partition: PartitionID, in ring: HashRing) throws -> Bool {
-        guard let end = own.end, log.chain(through: end).isEmpty else { return false }
-        isMisplaced = try own.hasOnlyActors(outside: partition, of: ring)
-        if isMisplaced { own.ignoreContents() }
-        return isMisplaced
-    }
-
-    /// Writes the new file.
-    /// - Parameter keepsDoubtful: whether to keep what is readable of damaged actors, even on pages that fail
-    ///   their checksum.
-    mutating func run(keepsDoubtful: Bool) throws -> PartitionLosses {
-        let base: Base = chooseBase()
-        // Changes overwrite whole values, and database changes verify their pages. A store at an unknown
-        // position can therefore repeat the records that it may already contain.
-        let chain = base.end.map(log.chain(through:)) ?? log.chains.last ?? []
-        let applied = chain.prefix { record in base.end.map { record.end.position <= $0.position } ?? false }
+        target = try RebuiltStore(path: path, version: version)
         // An actor's ID is the position of its creation, so the chain has the whole life of later actors.
-        let firstID = ActorID(rawValue: chain.first?.end.position.rawValue ?? .max)
-        if let store = base.store {
-            let isMixed: Bool = store.isMixed || base.end == nil && log.hasLostRows
-            try copy(store, before: firstID, isMixed: isMixed)
-            if keepsDoubtful, !isMisplaced {
-                try fill(from: RawStateStore(path: path, ignoresChecksums: true), as: .doubtful)
+        let firstID = ActorID(rawValue: candidate.chain.first?.end.position.rawValue ?? .max)
+        if let source = candidate.copy, let store = source.store {
+            try copy(store, before: firstID, isMixed: source.isMixed)
+            if keepsDoubtful {
+                let unverified = try RawStateStore(path: source.path, ignoresChecksums: true)
+                try copyActors(in: damage, from: unverified, as: .doubtful, includesPartition: false)
             }
         }
-        try apply(applied) { $0.id >= firstID }
-        try apply(chain.dropFirst(applied.count)) { _ in true }
-
-        let reached: LogEnd? = chain.last?.end ?? base.end
+        let unapplied = candidate.unapplied
+        try apply(candidate.chain.dropLast(unapplied.count)) { $0.id >= firstID }
+        try apply(unapplied) { _ in true }
         for later in log.chains {
-            guard let start = later.first?.end.position, let reached, start > reached.position else {
-                continue
-            }
+            guard let start = later.first?.end.position, start > candidate.reach.position else { continue }
             try apply(later) { $0.isDestroyed || $0.id.rawValue >= start.rawValue }
         }
         for id in fates.keys.sorted() where try target.addresses[id] != nil && !target.canLoad(id) {
             try omit(id)
         }
-        if let backup { try fill(from: backup, as: .restored) }
+        damage.actors = damage.actors.filter { !destroyed.contains($0.key) }
+        gaps = damage
+    }
+
+    var hasGaps: Bool { !gaps.isEmpty }
+    var lastID: ActorID { (Array(target.addresses.keys) + damage.actors.keys).max() ?? .partition }
+
+    /// Copies the missing actors and partition-level items from a finished salvage.
+    mutating func fill(from other: PartitionSalvage, as quality: Quality) throws {
+        let fate: PartitionLosses.Fate? =
+            switch quality {
+            case .exact: nil
+            case .doubtful: .doubtful
+            case .older: .restored
+            }
+        destroyed.formUnion(other.destroyed)
+        let takesItems: Bool = gaps.affectsPartition && !other.damage.affectsPartition
+        try copyActors(
+            in: gaps, from: RawStateStore(path: other.path), as: fate, includesPartition: takesItems)
+        gaps = gaps.intersection(other.damage)
+        if quality == .exact {
+            damage = gaps
+        } else {
+            damage.actors.merge(gaps.actors) { known, _ in known }
+        }
+    }
+
+    func wakeAffectedRuns() throws {
         for id in target.addresses.keys where damage.affectsPartition || fates[id] != nil {
             try target.wakeUnfinishedRun(of: id)
         }
-        try target.finish(at: newEnd(after: reached))
-        let isCurrent: Bool = log.isEndCertain && reached.map(log.mayEnd(at:)) ?? true
-        return losses(isCurrent: isCurrent)
     }
 
-    /// Prefers an empty partition or the backup if the journal brings it up to date, because neither is
-    /// damaged.
-    private func chooseBase() -> Base {
-        let ownReach: LogEnd? = own.end.map(log.reach(from:))
-        let newest: LogEnd? = [ownReach, log.records.last?.end].compactMap { $0 }.max {
-            $0.position < $1.position
-        }
-        func isComplete(_ start: LogEnd) -> Bool {
-            let reach: LogEnd = log.reach(from: start)
-            return reach.position == newest?.position && reach.hash == newest?.hash
-                && reach.position >= log.end
-        }
-        let localReach: LogEnd? = isComplete(.empty) ? newest : ownReach
-        if let end = backup?.end, let localReach, !log.isEndCertain || localReach.position < log.end,
-            log.reach(from: end).position > localReach.position
-        {
-            return Base(store: backup, end: end)
-        }
-        if isComplete(.empty) { return Base(store: nil, end: .empty) }
-        if let end = backup?.end, isComplete(end) { return Base(store: backup, end: end) }
-        return Base(store: own, end: own.end)
-    }
+    func finish(at end: LogEnd) throws { try target.finish(at: end) }
 
     private mutating func copy(_ store: RawStateStore, before firstID: ActorID, isMixed: Bool) throws {
         damage = try target.copy(from: store, includesPartition: true) { id, _ in id < firstID }
@@ -120,16 +94,16 @@ struct PartitionSalvage {
         if damage.affectsPartition { try target.remove(.partition) }
     }
 
-    /// Copies the omitted actors from another source.
-    private mutating func fill(from source: RawStateStore, as fate: PartitionLosses.Fate) throws {
+    private mutating func copyActors(
+        in wanted: RebuiltStore.Damage, from source: RawStateStore, as fate: PartitionLosses.Fate?,
+        includesPartition: Bool
+    ) throws {
         let present = Set(target.addresses.keys)
-        let incomplete = try target.copy(from: source, includesPartition: false) { id, address in
-            let hasSameName: Bool = damage.actors[id].map { $0 == address } ?? true
-            return damage.affects(id) && hasSameName && !destroyed.contains(id)
+        _ = try target.copy(from: source, includesPartition: includesPartition) { id, address in
+            let hasSameName: Bool = wanted.actors[id].map { $0 == address } ?? true
+            return wanted.affects(id) && hasSameName && !destroyed.contains(id)
         }
-        for id in target.addresses.keys.sorted() where !present.contains(id) {
-            if fate == .restored, incomplete.actors[id] != nil { try omit(id) } else { fates[id] = fate }
-        }
+        for id in target.addresses.keys where !present.contains(id) { fates[id] = fate }
     }
 
     private mutating func omit(_ id: ActorID) throws {
@@ -156,19 +130,8 @@ struct PartitionSalvage {
         }
     }
 
-    /// Returns an end from which the partition reuses no known actor ID.
-    private func newEnd(after reached: LogEnd?) -> LogEnd {
-        let ends: [LogEnd] = [reached, log.records.last?.end, backup?.end].compactMap { $0 }
-        var end: LogEnd = ends.max { $0.position < $1.position } ?? .empty
-        let lastID: ActorID =
-            [target.addresses.keys.max(), damage.actors.keys.max()].compactMap { $0 }.max() ?? .partition
-        end.position = max(end.position, log.end, LogPosition(rawValue: lastID.rawValue))
-        // The true end is unknown, and the idempotency keys of steps contain the IDs of deleted actors too.
-        if reached == nil, log.end == .zero { end.position.rawValue += Self.unknownEndMargin }
-        return end
-    }
-
-    private func losses(isCurrent: Bool) -> PartitionLosses {
+    /// - Parameter isCurrent: whether the salvage has reached the last acknowledged record.
+    func losses(isCurrent: Bool) -> PartitionLosses {
         var losses = PartitionLosses()
         for (id, address) in damage.actors where !destroyed.contains(id) && !target.contains(address) {
             losses.actors[address] = .lost

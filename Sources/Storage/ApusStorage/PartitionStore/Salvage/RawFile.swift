@@ -40,6 +40,17 @@ final class RawFile {
         }
         return bytes
     }
+
+    /// Writes a copy without a sync. The copy is writable even if the original is not.
+    func copy(to target: String) throws(StoreError) {
+        let chunkBytes: Int = 1 << 20
+        let copy: Int32 = try StoreFile.open(target, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC)
+        defer { StoreFile.close(copy) }
+        for start in stride(from: 0, to: byteCount, by: chunkBytes) {
+            try StoreFile.writeAll(
+                copy, read(start..<min(start + chunkBytes, byteCount)), at: start, path: target)
+        }
+    }
 }
 
 extension [UInt8] {

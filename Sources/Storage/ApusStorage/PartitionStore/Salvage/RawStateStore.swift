@@ -66,13 +66,28 @@ struct RawStateStore {
 
     /// Returns whether the store has actors, none of which belongs to `partition`.
     func hasOnlyActors(outside partition: PartitionID, of ring: HashRing) throws -> Bool {
-        var partitions: Set<PartitionID> = []
-        try forEachRow(of: .actor) { row in
-            if row.key > 0, let address = row.address(at: 1) {
-                partitions.insert(ring.partition(of: address))
+        struct OwnActorFound: Error {}
+        var hasActors: Bool = false
+        do {
+            try forEachRow(of: .actor) { row in
+                guard row.key > 0, let address = row.address(at: 1) else { return }
+                // Ends the scan, which normally needs only one row.
+                if ring.partition(of: address) == partition { throw OwnActorFound() }
+                hasActors = true
             }
+        } catch is OwnActorFound {
+            return false
         }
-        return !partitions.isEmpty && !partitions.contains(partition)
+        return hasActors
+    }
+
+    /// Returns the addresses of the actors whose rows are readable.
+    func addresses() throws -> [ActorID: ActorAddress] {
+        var addresses: [ActorID: ActorAddress] = [:]
+        try forEachRow(of: .actor) { row in
+            if row.key > 0 { addresses[ActorID(column: row.key)] = row.address(at: 1) }
+        }
+        return addresses
     }
 
     /// Treats the store as if its file were missing.

@@ -13,6 +13,19 @@ final class RebuiltStore {
         var affectsPartition: Bool = false
 
         func affects(_ id: ActorID) -> Bool { actors[id] != nil || unnamedIDs.covers(id.column) }
+
+        var isEmpty: Bool { actors.isEmpty && unnamedIDs.isEmpty && !affectsPartition }
+
+        /// Returns the damage that remains if each of two copies fills the gaps of the other.
+        func intersection(_ other: Damage) -> Damage {
+            var common = Damage(affectsPartition: affectsPartition && other.affectsPartition)
+            let named = actors.merging(other.actors) { own, _ in own }
+            common.actors = named.filter { affects($0.key) && other.affects($0.key) }
+            common.unnamedIDs = unnamedIDs.flatMap { own in
+                other.unnamedIDs.filter { $0.overlaps(own) }.map { $0.clamped(to: own) }
+            }
+            return common
+        }
     }
 
     private(set) var addresses: [ActorID: ActorAddress] = [:]

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusReplicationCore
 
 /// The records that remain in a journal that may be damaged.
 ///
@@ -27,9 +28,12 @@ struct SalvagedJournal {
         let newest: BatchHeader? = rows.keys.max().flatMap { rows[$0]?.header }
         var expected: UInt64 = newest?.oldestSequence ?? 1
         isTrimmed = expected > 1
+        let summaryFile = try RawFile(path: directory + "/" + JournalSummary.fileName)
+        let summary: JournalSummary? = try? JournalSummary.decode(summaryFile.read(0..<summaryFile.byteCount))
         // Free pages can still contain deleted rows.
         for (sequence, row) in rows.filter({ $0.key >= expected }).sorted(by: { $0.key < $1.key }) {
             if sequence > expected { recordLoss(of: expected...sequence - 1) }
+            adopt(summary, ifOfRow: sequence &- 1, hash: row.header.previousHash)
             try add(row)
             expected = sequence + 1
         }
@@ -37,6 +41,18 @@ struct SalvagedJournal {
             recordLoss(of: expected...witness.sequence)
         } else if witness == nil, newest == nil {
             recordLoss("all rows of the journal are damaged")
+        }
+        if let witness, witness.sequence &+ 1 >= expected {
+            adopt(summary, ifOfRow: witness.sequence, hash: witness.hash)
+        }
+    }
+
+    /// Replaces the lost rows' knowledge of where each log ends by a later summary (D211).
+    private mutating func adopt(_ summary: JournalSummary?, ifOfRow sequence: UInt64, hash: UInt64) {
+        guard let summary, summary.sequence == sequence, summary.hash == hash else { return }
+        let outlines: [PartitionID: LogOutline] = summary.logs()
+        for number in logs.indices where !logs[number].isEndCertain {
+            logs[number].restrict(to: outlines[PartitionID(number)] ?? LogOutline(end: .zero, epochs: []))
         }
     }
 
@@ -85,8 +101,7 @@ struct SalvagedJournal {
                 case .record(let header, let hash, let bytes):
                     logs[try index(of: header.partition)].append(header, hash: hash, Array(row.bytes[bytes]))
                 case .control(let control):
-                    if let end = control.end { logs[try index(of: control.partition)].truncate(after: end) }
-                    if case .reset = control.kind { logs[try index(of: control.partition)].recordSnapshot() }
+                    logs[try index(of: control.partition)].apply(control.kind)
                 }
             }
         } catch { throw .unreadableRow(row.bytes, sequence: row.header.sequence, error) }

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusReplicationCore
 
 /// One partition's records in a `SalvagedJournal`. Records may be missing anywhere.
 struct SalvagedLog {
@@ -6,6 +7,10 @@ struct SalvagedLog {
         var end: LogEnd
         var previousHash: UInt64
         var bytes: [UInt8]
+
+        var previous: RecordLink {
+            RecordLink(position: LogPosition(rawValue: end.position.rawValue &- 1), hash: previousHash)
+        }
 
         func follows(_ other: LogEnd) -> Bool {
             end.position == other.position.next && previousHash == other.hash
@@ -19,30 +24,53 @@ struct SalvagedLog {
     /// Whether no lost row can have extended the log beyond `end`.
     private(set) var isEndCertain: Bool = true
     private(set) var hasLostRows: Bool = false
-    /// The log's last record, unless a lost row or a snapshot may have replaced or followed it.
-    private(set) var certainLastRecord: LogEnd?
+    /// The epochs that control entries describe, because the journal no longer has their first records.
+    private var epochs: [EpochStart] = []
+
+    /// The record at `end`, if the journal has it.
+    var lastRecord: LogEnd? { records.last?.end.position == end ? records.last?.end : nil }
+    /// The epoch at `end` of a log without a `lastRecord`, if it is known.
+    var endEpoch: Epoch? { epochs.map(\.epoch).max() }
+
+    init(records: [Record] = []) {
+        self.records = records
+        end = records.last?.end.position ?? .zero
+    }
 
     mutating func append(_ header: JournalRecord.Header, hash: UInt64, _ bytes: [UInt8]) {
         while let last = records.last, last.end.position >= header.position { records.removeLast() }
         let mark = LogEnd(epoch: header.epoch, position: header.position, hash: hash, time: header.time)
         records.append(Record(end: mark, previousHash: header.previousHash, bytes: bytes))
-        truncate(after: header.position)
-        certainLastRecord = mark
+        end = header.position
+        isEndCertain = true
     }
 
-    mutating func truncate(after position: LogPosition) {
+    mutating func apply(_ entry: ControlEntry.Kind) {
+        switch entry {
+        case .adopt: break
+        case .epochStart(let start): epochs.append(start)
+        case .truncate(let position): truncate(after: position)
+        case .reset(let reset): restrict(to: LogOutline(end: reset.mark.position, epochs: reset.epochs))
+        }
+    }
+
+    /// Adopts a complete description of the log, and drops the records that it does not contain.
+    mutating func restrict(to outline: LogOutline) {
+        records.removeAll { !outline.contains($0.end.mark) }
+        epochs = outline.epochs
+        truncate(after: outline.end)
+    }
+
+    private mutating func truncate(after position: LogPosition) {
         while let last = records.last, last.end.position > position { records.removeLast() }
+        epochs.removeAll { $0.firstPosition > position }
         end = position
         isEndCertain = true
-        if certainLastRecord?.position != position { certainLastRecord = nil }
     }
-
-    mutating func recordSnapshot() { certainLastRecord = nil }
 
     mutating func recordLostRow() {
         isEndCertain = false
         hasLostRows = true
-        certainLastRecord = nil
     }
 
     /// Splits the records into unbroken hash chains.
@@ -60,13 +88,4 @@ struct SalvagedLog {
         }
         return match ?? []
     }
-
-    /// Returns false if the journal ends the log at another record than `mark`.
-    func mayEnd(at mark: LogEnd) -> Bool {
-        if let certainLastRecord { return certainLastRecord.hash == mark.hash }
-        return end == .zero || end == mark.position
-    }
-
-    /// Returns the last record that a state store reaches if it starts at `mark`.
-    func reach(from mark: LogEnd) -> LogEnd { chain(through: mark).last?.end ?? mark }
 }

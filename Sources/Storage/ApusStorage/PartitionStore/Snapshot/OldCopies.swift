@@ -12,6 +12,7 @@ import Synchronization
 ///    this step after a crash, and deletes the folders of snapshots that were not committed.
 ///
 /// Copies in `set-aside` are synced and never deleted. Copies in `replaced` have no journal, and expire.
+/// The files in `uncertain` contain only an `UncertainTail`, and expire too.
 package final class OldCopies: Sendable {
     /// The name of a file beside a state store whose contents differ from another replica's.
     static let disputeMarker: String = "disputed"
@@ -26,6 +27,7 @@ package final class OldCopies: Sendable {
     private let knownPaths: Mutex<[String]> = Mutex([])
     private var setAsideFolder: String { directory + "/set-aside" }
     private var replacedFolder: String { directory + "/replaced" }
+    private var tailFolder: String { directory + "/uncertain" }
 
     init(directory: String) { self.directory = directory }
 
@@ -170,12 +172,35 @@ package final class OldCopies: Sendable {
         if isDurable { try StoreFile.syncDirectory(parent) }
     }
 
+    /// Durably stores an uncertain tail whose last record is `end`, unless it has no turns.
+    /// - Returns: The warning for the operator.
+    func save(_ tail: UncertainTail, endingAt end: LogMark) throws -> String? {
+        let path: String =
+            path(in: tailFolder, PartitionID(rawValue: tail.partition), image: end.hash) + ".json"
+        guard let warning = tail.warning(path: path) else { return nil }
+        try StoreFile.createDirectory(tailFolder)
+        try StoreFile.replace(path, with: tail.encoded())
+        return warning
+    }
+
+    /// Returns the folders of all kept copies, including those whose move was interrupted.
+    func allCopies() throws(StoreError) -> [String] {
+        try paths(in: setAsideFolder) + paths(in: replacedFolder)
+    }
+
+    /// Returns the partition in the name of a kept copy or a received snapshot, or nil for any other path.
+    static func partition(ofCopy path: String) -> PartitionID? {
+        let parts: [Substring] = URL(filePath: path).standardized.lastPathComponent.split(separator: ".")
+        guard parts.count >= 2, parts[0].count == 4, parts[1].count == 16, UInt64(parts[1], radix: 16) != nil
+        else { return nil }
+        return UInt32(parts[0], radix: 16).map(PartitionID.init(rawValue:))
+    }
+
     // MARK: Housekeeping
 
     /// Deletes the folders of uncommitted snapshots. Call it at the end of recovery.
     func removeLeftovers() throws(StoreError) {
-        let all = try paths(in: setAsideFolder) + paths(in: replacedFolder)
-        for path in all where path.hasSuffix(Self.pendingSuffix) {
+        for path in try allCopies() where path.hasSuffix(Self.pendingSuffix) {
             if try stateFiles(in: path).isEmpty {
                 try? FileManager.default.removeItem(atPath: path)
             } else {
@@ -195,6 +220,7 @@ package final class OldCopies: Sendable {
     /// Deletes the copies in `replaced` that are too old or do not fit. Older copies have priority, because
     /// a later copy of a partition descends from the snapshot that replaced the earlier one.
     func removeExpiredCopies(spareBytes: Int, now: Date = Date()) throws(StoreError) {
+        try removeExpiredTails(now: now)
         let complete = try paths(in: replacedFolder).filter { !$0.hasSuffix(Self.pendingSuffix) }
         let copies = complete.map { (path: $0, date: modificationDate(of: $0) ?? now) }
         var budget = spareBytes / Self.freeSpaceDivisor
@@ -205,6 +231,14 @@ package final class OldCopies: Sendable {
             } else {
                 try? FileManager.default.removeItem(atPath: copy.path)
             }
+        }
+    }
+
+    private func removeExpiredTails(now: Date) throws(StoreError) {
+        let lifetime = TimeInterval(UncertainTail.lifetimeDays * 86_400)
+        for path in try paths(in: tailFolder) where Self.partition(ofCopy: path) != nil {
+            guard let date = modificationDate(of: path), now >= date + lifetime else { continue }
+            try StoreFile.remove(path)
         }
     }
 

@@ -109,6 +109,33 @@ extension PartitionStore {
         }
     }
 
+    /// Saves synced, unapplied records as an `UncertainTail`. `reply` is called once on a store thread, with
+    /// the warning for the operator, or nil if the records contain no turn.
+    package func saveTail(
+        of partition: PartitionID, after position: LogPosition, through last: LogPosition,
+        reply: @escaping @Sendable (Result<String?, any Error>) -> Void
+    ) {
+        // Earlier records name the actors that the state store does not have yet.
+        let start: LogPosition = min(position, appliedPosition(of: partition))
+        readLog(of: partition, after: start, bytesMax: .max) { [self] found in
+            let records: [LogRecord] = (found ?? []).filter { $0.mark.position <= last }
+            guard let end = records.last?.mark, end.position == last else {
+                reply(.failure(StoreError.damaged(what: "the journal", detail: "a row is unreadable")))
+                return
+            }
+            snapshots.queue.async { [self] in
+                do {
+                    let tail = try UncertainTail(records, of: partition, after: position) { id in
+                        try? actorHeader(id, in: partition)?.address
+                    }
+                    reply(.success(try oldCopies.save(tail, endingAt: end)))
+                } catch {
+                    reply(.failure(error))
+                }
+            }
+        }
+    }
+
     /// Removes a partition's log and state store atomically, by installing an empty snapshot.
     ///
     /// Do not append to the partition before `reply` is called. It receives `.busy` if the partition is

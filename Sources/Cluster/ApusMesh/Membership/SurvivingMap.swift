@@ -1,0 +1,121 @@
+import ApusBase
+import ApusClusterCore
+import ApusProtocol
+import ApusStorage
+import Foundation
+
+/// The newest partition map in the directories of stopped members.
+package struct SurvivingMap {
+    package private(set) var warnings: [String] = []
+    private var map: ClusterMap?
+    private let nodes: [RecoverySource]
+
+    /// - Throws: `.configuration` if a directory does not belong to the map's cluster.
+    package init(of sources: [RecoverySource]) throws(StoreError) {
+        nodes = sources.filter { $0.kind == .directory }
+        for node in nodes {
+            guard let identity = node.identity, identity.role == .member else { continue }
+            let files = MemberFiles(node.path)
+            adoptIfNewer(try files.savedMap())
+            do {
+                // Uncommitted entries are applied too. That is safe, because commits wait for a replica as
+                // soon as the owner proposes adding it to the in-sync set (R3).
+                let replica = ReplicaID(node: identity.node, store: identity.store)
+                adoptIfNewer(try files.controlLog(of: replica).latestMap())
+            } catch {
+                warnings.append("cannot read the control log in \(node.path): \(error)")
+            }
+        }
+        guard let map else {
+            warnings.append("no partition map survives; check the new cluster's settings and access tokens")
+            return
+        }
+        try requireOneCluster(map)
+    }
+
+    /// Detects a mix of directories from a cluster and its restored copy, which has the same ID. A removed or
+    /// replaced node is accepted, because it has the certificate authority of the current members.
+    private func requireOneCluster(_ map: ClusterMap) throws(StoreError) {
+        func isMember(_ node: RecoverySource) -> Bool {
+            node.identity.map { map[$0.node]?.store == $0.store } ?? false
+        }
+        func authority(of node: RecoverySource) -> [UInt8]? {
+            try? MemberFiles(node.path).membership()?.credentials.authorities.first?.publicKeyDigest
+        }
+        let authorities: Set<[UInt8]> = Set(nodes.filter(isMember).compactMap(authority))
+        for node in nodes where !isMember(node) {
+            if let own = authority(of: node), authorities.contains(own) { continue }
+            throw .configuration(
+                "\(node.path) is not a member according to the newest partition map: omit it")
+        }
+    }
+
+    private mutating func adoptIfNewer(_ other: ClusterMap?) {
+        if let other, map.map({ $0.version < other.version }) ?? true { map = other }
+    }
+
+    /// Identifies a member without its identity file. Its incarnation is unknown, so it is never in sync.
+    package static func memberIdentity(in directory: String) -> StoreIdentity? {
+        try? MemberFiles(directory).membership()?.storeIdentity
+    }
+
+    /// The replication settings as JSON.
+    package var settings: [UInt8]? { map.flatMap { try? Array(JSONEncoder().encode($0.settings.document)) } }
+    package var accessTokens: [UInt8]? { map?.access.encoded() }
+    package var version: UInt64? { map?.version.rawValue }
+
+    /// Returns whether the map counts a directory as in sync. A kept copy, or a copy from before the node's
+    /// last start (R15), has the member's IDs but not its later records.
+    package func isInSync(_ source: RecoverySource, in partition: PartitionID, epoch: Epoch) -> Bool {
+        guard source.kind == .directory, source.hasWitness, let identity = source.identity,
+            identity.role == .member,
+            let disk = map?[identity.node]?.disk, identity.incarnation >= disk.persistedIncarnation,
+            let state = map?[partition], epoch <= state.epoch
+        else { return false }
+        return state.inSync.contains(ReplicaID(node: identity.node, store: identity.store))
+    }
+
+    /// Returns warnings about data that the recovered partitions may omit.
+    package func doubts(about partitions: [PartitionID: RecoveredPartition]) -> [String] {
+        guard let map else { return [] }
+        var doubts: [String] = []
+        for (partition, result) in partitions.sorted(by: { $0.key < $1.key })
+        where map[partition]?.dataLossGeneration != 0 {
+            for node in nodes where !isIncluded(node, in: result) {
+                doubts.append(
+                    """
+                    \(node.path) may have changes to partition \(partition.rawValue) that a forced promotion \
+                    discarded; keep it, and recover it separately to read them
+                    """)
+            }
+        }
+        // Only from format version 6 does a journal mention each partition that has data (D102).
+        let emptyCount: Int = partitions.values.count { $0.end.position == .zero }
+        if map.formatVersion < .v6, emptyCount > 0 {
+            doubts.append(
+                """
+                \(emptyCount) of \(partitions.count) partitions have no data; below format version 6, a lost \
+                folder looks like an unused partition, so compare with a backup
+                """)
+        }
+        return doubts
+    }
+
+    private func isIncluded(_ node: RecoverySource, in result: RecoveredPartition) -> Bool {
+        guard let end = result.sourceEnds[node.path] else { return false }
+        return end.position == .zero || end.epoch == result.end.epoch && end.position <= result.end.position
+    }
+}
+
+extension Raft.PersistentState {
+    /// Returns the map after all entries, including uncommitted ones, or nil if the log has no map.
+    func latestMap() throws -> ClusterMap? {
+        guard !snapshot.state.isEmpty else { return nil }
+        var state = try ClusterState.decode(snapshot.state)
+        for entry in entries {
+            guard case .command(let bytes) = entry.payload else { continue }
+            _ = state.apply(try ClusterEntry.decode(bytes), at: entry.index)
+        }
+        return state.map
+    }
+}
