@@ -21,6 +21,7 @@ PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting ApusAgents ApusMo
 SWIFT_SOURCES = Package.swift Sources $(filter-out Tests/Released/,$(wildcard Tests/*/)) Examples Benchmarks/Sources Template
 # These scripts must also run on macOS, so they use only POSIX sh.
 POSIX_SCRIPTS = Scripts/build-quietly Scripts/debug-flags Scripts/install-missing Scripts/new-project \
+	Scripts/fetch-promtool \
 	Template/project/apus Template/project/dev clients/python/run-tests deploy/build-image deploy/wait-for-cluster
 # Test targets that need no sockets, child processes or long simulations.
 FAST_TESTS = ^Apus(\w+Core|Base|Protocol|Transport)Tests\.
@@ -236,9 +237,7 @@ soak: ## Check that disk and memory level off on three nodes with kills (MINUTES
 drills: deps ## Run the disaster recovery runbook on three nodes under load (options: ONLY, PARTITIONS, SEAWEEDFS)
 	@./Scripts/install-missing python3
 	@for product in example-node apus; do $(BUILD) --product $$product || exit 1; done
-	@# Unpack Debian's package instead of installing it, which would start a Prometheus server.
-	@cd $(TEST_FOLDER)/debug && { command -v promtool || test -x promtool || { apt-get download -qq prometheus && \
-		dpkg-deb --fsys-tarfile prometheus_*.deb | tar -x --strip-components 3 ./usr/bin/promtool; }; } > /dev/null
+	@./Scripts/fetch-promtool $(TEST_FOLDER)/debug
 	python3 -B Tests/Soak/drills.py $(TEST_FOLDER)/debug $(if $(ONLY),--only $(ONLY)) \
 		$(if $(PARTITIONS),--partitions $(PARTITIONS)) $(if $(SEAWEEDFS),--seaweedfs $(SEAWEEDFS))
 

@@ -30,7 +30,7 @@ def scrape(node: Node) -> dict[str, str]:
     try:
         connection.request("GET", "/metrics", headers={"Authorization": f"Bearer {TOKEN}"})
         text = connection.getresponse().read().decode()
-    except OSError:
+    except (OSError, http.client.HTTPException):
         return {"up": "0"}
     finally:
         connection.close()
@@ -143,10 +143,14 @@ class Drill:
             "eval_time": "10m",
             "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in expected],
         }
-        test = {"interval": "1m", "input_series": series, "promql_expr_test": [query]}
+        self.test_rules({"interval": "1m", "input_series": series, "promql_expr_test": [query]})
+
+    def test_rules(self, test: dict[str, object]) -> None:
+        """Runs a promtool test that evaluates the shipped alert rules at each of its samples."""
+        rules = [str(ROOT / "deploy/monitoring/alerts.yml")]
         file = self.folder / "alerts.json"
         file.write_text(
-            json.dumps({"rule_files": [str(ROOT / "deploy/monitoring/alerts.yml")], "tests": [test]})
+            json.dumps({"rule_files": rules, "evaluation_interval": test["interval"], "tests": [test]})
         )
         self.shell('promtool test rules "$FILE"', FILE=str(file))
 
