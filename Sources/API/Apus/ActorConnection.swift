@@ -75,7 +75,9 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
     }
 
     static func decode<Value: Decodable>(_ bytes: [UInt8]) -> Value? {
-        try? NumberText.accepting { try PayloadCoding.decode(Value.self, from: bytes) }
+        try? NumberText.accepting(for: Value.self, in: bytes) {
+            try PayloadCoding.decode(Value.self, from: bytes)
+        }
     }
 
     /// Returns the record to store, including any changes to `state` and `presence`.

@@ -121,7 +121,7 @@ extension StateCoding {
             .pairs(key: storedShape(key, at: path + ["*"]), value: storedShape(value, at: path + ["*"]))
         case .cases(let cases): .cases(cases.map(stored))
         case .object(let fields, let isWhole):
-            .object(fields.map(stored), isWhole: isWhole && (migrations.isEmpty || !path.isEmpty))
+            .object(fields.map(stored), isWhole: isWhole)
         default: shape
         }
     }

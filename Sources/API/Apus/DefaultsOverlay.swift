@@ -91,9 +91,11 @@ private func decodeScalar<Value: Decodable>(
     text: @autoclosure () throws -> String
 ) throws -> Value {
     do {
-        return try value()
+        let decoded = try value()
+        NumberText.didRead(type, at: path)
+        return decoded
     } catch let error as DecodingError {
-        return try NumberText.recover(from: error, text: text)
+        return try NumberText.recover(from: error, at: path, text: text)
     } catch {
         throw DecodingError.typeMismatch(type, .init(codingPath: path(), debugDescription: "\(error)"))
     }
@@ -207,6 +209,14 @@ private struct OverlayElements: UnkeyedDecodingContainer {
     mutating func decodeNil() throws -> Bool { try base.decodeNil() }
 
     mutating func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
+        // A failure must not consume the element, because a decoder may try another type for it.
+        var advanced = self
+        let value = try advanced.consume(type)
+        self = advanced
+        return value
+    }
+
+    private mutating func consume<Value: Decodable>(_ type: Value.Type) throws -> Value {
         guard !OverlayDecoding.bypassesOverlay(type) else {
             let place = IndexKey(intValue: currentIndex)
             let value = try decodeScalar(

@@ -83,7 +83,7 @@ package struct DeployFinding: Hashable, Sendable {
         let json = state?.withCurrentNames(stored) ?? stored
         do {
             let check = { try compare(json, with: type, subject: subject, state: state, isResult: isResult) }
-            return try state == nil ? NumberText.accepting(check) : check()
+            return try state == nil ? NumberText.accepting(for: type, in: json, check) : check()
         } catch {
             return [Self("\(subject) cannot be decoded as \(type): \(PayloadCoding.explain(error))")]
         }

@@ -97,3 +97,8 @@ extension Turn {
             .filter { $0.visibleAt <= now.rawValue }.map { ($0.number, $0.body) }
     }
 }
+
+extension Workflow {
+    /// Logs a warning about the run.
+    package func warn(_ message: String) { driver.warn(message) }
+}

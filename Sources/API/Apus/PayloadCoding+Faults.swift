@@ -8,7 +8,9 @@ extension PayloadCoding {
         _ type: Value.Type, from bytes: [UInt8]
     ) throws(ActorError) -> Value {
         do {
-            return try NumberText.accepting { try decodeWithPaths(type, from: bytes, isInput: true) }
+            return try NumberText.accepting(for: type, in: bytes) {
+                try decodeWithPaths(type, from: bytes, isInput: true)
+            }
         } catch {
             throw validationError(error, in: bytes)
         }

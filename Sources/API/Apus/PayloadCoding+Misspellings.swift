@@ -2,8 +2,8 @@ extension PayloadCoding {
     /// Returns the members of an input that `type` does not read, provided that it also misses an optional
     /// member, as after a misspelling. Runs user code.
     package static func suspectMembers<Value: Codable>(in input: [UInt8], of type: Value.Type) -> [String] {
-        let trace = try? NumberText.accepting {
-            // A trace ignores errors, so only a decoding finds the numbers that are text.
+        let trace = try? NumberText.accepting(for: type, in: input) {
+            // A trace ignores errors, so decode first to skip an invalid input.
             _ = try decode(type, from: input)
             return try Self.trace(type, in: input)
         }

@@ -137,17 +137,22 @@ package enum PayloadCoding {
     package static func decode<Value: Decodable>(
         _ type: Value.Type, from bytes: [UInt8], using decoder: JSONDecoder
     ) throws -> Value {
+        if NumberText.isConverting, let value = try decodeWithOverlay(type, from: bytes, using: decoder) {
+            return value
+        }
         let data = Data(bytes)
         do { return try decoder.decode(type, from: data) } catch DecodingError.keyNotFound {
             // Retry with default values, in case the field was added to the type after the JSON was written.
             return try decoder.decode(DefaultsOverlay<Value>.self, from: data).value
-        } catch DecodingError.typeMismatch(let wanted, let context) where NumberText.isConverting {
-            // The optional makes a top-level `Decimal` pass through a container of the overlay.
-            guard let value = try decoder.decode(DefaultsOverlay<Value?>.self, from: data).value else {
-                throw DecodingError.typeMismatch(wanted, context)
-            }
-            return value
         }
+    }
+
+    /// Decodes through the containers that `NumberText` needs. Returns nil for the JSON `null`.
+    static func decodeWithOverlay<Value: Decodable>(
+        _ type: Value.Type, from bytes: [UInt8], using decoder: JSONDecoder = decoder
+    ) throws -> Value? {
+        // The optional makes a top-level `Decimal` pass through a container of the overlay.
+        try decoder.decode(DefaultsOverlay<Value?>.self, from: Data(bytes)).value
     }
 
     /// Decodes `bytes` as `type`, and returns which JSON members the type's decoder accessed.

@@ -25,7 +25,9 @@ struct RecordReader: Sendable {
         _ type: Value.Type, from bytes: [UInt8], message: TakenMessage? = nil
     ) throws -> Value {
         let value = try read(type, message: message) {
-            try NumberText.accepting { try PayloadCoding.decodeWithPaths(type, from: bytes) }
+            try NumberText.accepting(for: type, in: bytes) {
+                try PayloadCoding.decodeWithPaths(type, from: bytes)
+            }
         }
         guard driver.reportFinding != nil, let type = type as? any Codable.Type else { return value }
         // Users cannot remove the properties of the agents' own types.

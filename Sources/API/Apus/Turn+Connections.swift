@@ -1,4 +1,5 @@
 import ApusActorCore
+import ApusProtocol
 
 extension Turn {
     /// The connection of the client whose request started this turn, or `nil` if that client has none.
@@ -57,12 +58,19 @@ extension Turn {
     }
 
     /// Closes connections when the turn commits. `onDisconnect` runs for each of them in a later turn.
+    ///
+    /// The kind's `authorize` also decides again on the subscriptions and streams that these users have open
+    /// on the actor, even if they have no connection.
     /// - Parameters:
     ///   - audience: The connections.
     ///   - reason: The message of the error `connection.closed` that the clients receive, up to 1 KiB.
     public mutating func disconnect(
         _ audience: ConnectionAudience, reason: String = "the actor closed the connection"
     ) {
+        if instance.kind.authorizeRule != nil {
+            let notice = currentConnections.accessNotice(for: audience, caller: caller)
+            effects.broadcasts.append((AccessNotice.event, notice.payload.bytes))
+        }
         changeConnections { try $0.close(audience, message: reason) }
     }
 

@@ -198,6 +198,13 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     }
 }
 
+extension ActorReference: Equatable {
+    /// Whether both references have the same address and the same client, as SwiftUI's `task(id:)` needs.
+    public static func == (first: Self, second: Self) -> Bool {
+        first.address == second.address && (try? first.connection) === (try? second.connection)
+    }
+}
+
 /// An actor's state and run status at one moment.
 public struct ActorSnapshot<State: Decodable & Sendable>: Decodable, Sendable {
     /// A summary of a workflow run.
@@ -208,6 +215,20 @@ public struct ActorSnapshot<State: Decodable & Sendable>: Decodable, Sendable {
             public var type: String
             /// The error message.
             public var message: String
+        }
+
+        /// A running step or a wait.
+        public struct Activity: Decodable, Hashable, Sendable {
+            /// The kind of activity, such as `step`, `message` or `timer`. Later releases can add kinds.
+            public var type: String
+            /// The path of a running step.
+            public var path: String?
+            /// The number of a running step's attempt.
+            public var attempt: Int?
+            /// The queues in which the run waits for a message.
+            public var queues: [String]?
+            /// The address of the actor that the run waits for.
+            public var target: String?
         }
 
         /// A management command that the run received.
@@ -234,6 +255,8 @@ public struct ActorSnapshot<State: Decodable & Sendable>: Decodable, Sendable {
         public var since: String
         /// A description of the run's current wait, if any.
         public var waitingFor: String?
+        /// The step or wait that ``waitingFor`` describes.
+        public var activity: Activity?
         /// The reason that the run is stalled or parked, or that a cancelled run needs recovery.
         public var reason: String?
         /// The run's failure, if any.
@@ -258,6 +281,8 @@ public struct ActorSnapshot<State: Decodable & Sendable>: Decodable, Sendable {
 
 extension ActorSnapshot where State: DurableState {
     init(description: Payload) throws {
+        if description["state"] == nil { throw ActorError.unreadableState }
+        // Nodes before release 0.8 send the stored state. Its version prevents a second migration.
         let migrated = try StateCoding.migratingState(State.self, in: description.bytes)
         self = try PayloadCoding.decode(Self.self, from: migrated)
     }
@@ -317,4 +342,9 @@ extension ClientError {
         if case .actor(let error) = self { return error }
         return self
     }
+}
+
+extension ActorError {
+    static let unreadableState: ActorError = ActorError(
+        .stateUnreadable, "the node's code cannot decode the actor's stored state; see the node's log")
 }

@@ -15,6 +15,8 @@ public final class ApusConnection: Sendable {
     struct State {
         var core: RoutingCore
         var sockets: [ClientLinkID: Socket] = [:]
+        /// The tokens of the sockets that are open or opening, if the client has a token provider.
+        var tokens: [ClientLinkID: LinkToken] = [:]
         var isFlushScheduled = false
         var timer: Scheduled<Void>?
         var timerDeadline: Duration?
@@ -115,9 +117,13 @@ public final class ApusConnection: Sendable {
         updateCore { core, now, effects in core.connect(now: now, &effects) }
     }
 
-    /// Checks the open sockets and reconnects without a delay. Call this method after a network change.
+    /// Checks the open sockets, reconnects without a delay, and calls the token provider again.
+    ///
+    /// Call this method after a network change, and when the user's token has new claims.
     public func refresh() {
+        let tokens = state.withLock { $0.tokens }
         updateCore { core, now, effects in core.refresh(now: now, &effects) }
+        for token in tokens.values { token.refresh() }
     }
 
     /// Closes all sockets until you call ``resume()``. Call this method when an app enters the background.
@@ -137,12 +143,6 @@ public final class ApusConnection: Sendable {
         let channels = state.withLock { $0.sockets.values.map(\.channel) }
         updateCore { core, _, effects in core.close(&effects) }
         for channel in channels { try? await channel.closeFuture.get() }
-    }
-
-    /// Closes the open sockets, so that their replacements obtain a new token from the provider.
-    func reopenSockets() {
-        let channels = state.withLock { $0.sockets.values.map(\.channel) }
-        channels.forEach(Self.sendCloseFrame)
     }
 
     var now: Duration { .nanoseconds(Int64(clamping: loop.now.uptimeNanoseconds)) }
@@ -233,15 +233,22 @@ public final class ApusConnection: Sendable {
         let token = LinkToken(provider: provider) { [weak self] frame in
             self?.updateCore { _, _, effects in effects.append(.send(link, frame)) }
         }
+        state.withLock { $0.tokens[link] = token }
         Task {
             do {
                 try await token.load()
                 dial(address, link, token: token)
             } catch {
+                releaseToken(of: link)
                 logger.warning("cannot get an access token: \(error)")
                 updateCore { core, now, effects in core.linkClosed(link, now: now, &effects) }
             }
         }
+    }
+
+    fileprivate func releaseToken(of link: ClientLinkID) {
+        let token = state.withLock { $0.tokens.removeValue(forKey: link) }
+        token?.stop()
     }
 
     private func dial(_ address: NodeAddress, _ link: ClientLinkID, token: LinkToken?) {
@@ -251,6 +258,7 @@ public final class ApusConnection: Sendable {
             .whenFailure { [self] error in
                 logger.debug("cannot connect to \(address)", metadata: ["error": "\(error)"])
                 guard case HTTPFailure.tls(let problem) = error else { return owner.socketClosed() }
+                releaseToken(of: link)
                 updateCore(isOnLoop: true) { core, now, effects in
                     core.tlsFailed(link, because: problem, now: now, &effects)
                 }
@@ -306,7 +314,7 @@ private final class LinkSocket: SocketOwner {
     }
 
     func socketClosed() {
-        token?.stop()
+        connection.releaseToken(of: link)
         connection.state.withLock { $0.sockets[link] = nil }
         connection.updateCore(isOnLoop: true) { [link] core, now, effects in
             core.linkClosed(link, now: now, &effects)
@@ -336,6 +344,7 @@ extension ApusConnection.State {
                 if let socket = sockets.removeValue(forKey: link) { rest.append(.close(socket.channel)) }
             case .answer(let reply, let result): rest.append(.call { reply(result) })
             case .value(let receive, let value, let position): rest.append(.call { receive(value, position) })
+            case .flow(let observer, let flow): rest.append(.call { observer(flow) })
             case .status(let status):
                 statuses.enqueue(status)
                 rest.append(.call(statuses.deliver))

@@ -4,8 +4,8 @@ public struct ClientConfiguration: Sendable {
     public var accessToken: String?
     /// Returns a valid token, such as the signed-in user's JWT. It replaces `accessToken`.
     ///
-    /// The client calls it for each new socket and before the token expires. If it throws, the client tries
-    /// again later, and requests wait until their timeout.
+    /// The client calls it for each new socket, before the token expires and on `refresh()`. If it throws or
+    /// a node rejects its token, the client calls it again with backoff.
     public var accessTokenProvider: (@Sendable () async throws -> String)?
     /// A PEM file with the certificate authorities to trust for `https` URLs. If `nil`, the system's trust
     /// store is used.

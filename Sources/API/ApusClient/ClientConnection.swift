@@ -132,11 +132,17 @@ extension ActorReference {
     public func openConnection(
         _ parameters: Definition.OnConnectParameters, presence: Bool = true
     ) async throws -> ClientConnection<Definition> {
+        try await openConnection(parameters, presence: presence, observer: nil)
+    }
+
+    func openConnection(
+        _ parameters: Definition.OnConnectParameters, presence: Bool, observer: StreamFlow.Observer?
+    ) async throws -> ClientConnection<Definition> {
         var input = ConnectionInput(number: 0)
         input.parameters = Payload(try PayloadCoding.encode(parameters))
         input.followsPresence = presence
         let client = try await withUnwrappedErrors { try connection }
-        let result = ClientConnection(self, ConnectionFollower(client, address, input))
+        let result = ClientConnection(self, ConnectionFollower(client, address, input, observer: observer))
         try await result.waitUntilOpen()
         return result
     }

@@ -18,11 +18,16 @@ final class ConnectionFollower: Sendable {
     private let client: ApusConnection
     private let address: ActorAddress
     private let input: ConnectionInput
+    private let observer: StreamFlow.Observer?
     /// The connection's `ConnectionKey.number`, or nil after the connection has closed.
     private let number: Mutex<UInt64?>
     private let hasLoggedSkippedValue: Atomic<Bool> = Atomic(false)
 
-    init(_ client: ApusConnection, _ address: ActorAddress, _ input: ConnectionInput) {
+    init(
+        _ client: ApusConnection, _ address: ActorAddress, _ input: ConnectionInput,
+        observer: StreamFlow.Observer?
+    ) {
+        self.observer = observer
         self.client = client
         self.address = address
         self.input = input
@@ -53,7 +58,9 @@ final class ConnectionFollower: Sendable {
             input.number = current
             let action = ConnectionRequest.Command.connect.action
             do {
-                for try await value in client.stream(address, action, input.document, after: position) {
+                let values = client.stream(
+                    address, action, input.document, after: position, observer: observer)
+                for try await value in values {
                     inbox.receive(value.payload, isNewConnection: wasOpen && position == nil)
                     position = value.position
                     failures = 0
@@ -64,11 +71,12 @@ final class ConnectionFollower: Sendable {
                 number.withLock { $0 = Self.takeNumber() }
             } catch {
                 let isClosedHere = Task.isCancelled || error as? ClientError == .closed
-                guard !isClosedHere, wasOpen, Self.isTemporary(error) else {
+                guard !isClosedHere, wasOpen, client.isTemporary(error) else {
                     if (error as? ActorError)?.is(.connectionClosed) == true { number.withLock { $0 = nil } }
                     return inbox.finish(throwing: isClosedHere ? nil : error)
                 }
             }
+            observer?(.interrupted(nil))
             let pause = Duration.milliseconds(min(10_000, 25 << min(failures, 10)))
             failures += 1
             try? await Task.sleep(for: pause * Double.random(in: 0.5...1))
@@ -78,12 +86,6 @@ final class ConnectionFollower: Sendable {
 
     private static func hasTimedOut(_ error: ActorError) -> Bool {
         error.is(.connectionClosed) && error.metadata["reason"] == DisconnectReason.timedOut.name
-    }
-
-    static func isTemporary(_ error: any Error) -> Bool {
-        guard let error = error as? ActorError else { return true }
-        return error.httpStatus >= 500 || error.httpStatus == 429 || error.group == "node"
-            || error.is(.outcomeUnknown) || error.is(.sessionExpired)
     }
 
     func signal(_ name: String, _ payload: Payload) async throws {
@@ -105,5 +107,15 @@ final class ConnectionFollower: Sendable {
         await withCheckedContinuation { continuation in
             client.submit(address, call, timeout: client.configuration.timeout) { _ in continuation.resume() }
         }
+    }
+}
+
+extension ApusConnection {
+    /// Whether a subscription, a stream or a connection can succeed later after this error.
+    func isTemporary(_ error: any Error) -> Bool {
+        guard let error = error as? ActorError else { return true }
+        if error.is(.unauthenticated) { return configuration.accessTokenProvider != nil }
+        return error.httpStatus >= 500 || error.httpStatus == 429 || error.group == "node"
+            || error.is(.outcomeUnknown) || error.is(.sessionExpired) || error.isUndecided
     }
 }

@@ -86,10 +86,18 @@ extension ApusConnection {
         _ actor: ActorAddress, _ action: String, _ input: Payload = .null, after position: String? = nil,
         timeout: Duration? = nil
     ) -> ValueStream<StreamedValue> {
+        stream(actor, action, input, after: position, timeout: timeout, observer: nil)
+    }
+
+    func stream(
+        _ actor: ActorAddress, _ action: String, _ input: Payload, after position: String? = nil,
+        timeout: Duration? = nil, observer: StreamFlow.Observer?
+    ) -> ValueStream<StreamedValue> {
         ValueStream(
             makeReader: {
                 try StreamReader(
-                    self, actor, .call(action: action, input: input), after: position, timeout: timeout)
+                    self, actor, .call(action: action, input: input), after: position, timeout: timeout,
+                    observer: observer)
             }, decode: { $0 })
     }
 }
@@ -107,7 +115,7 @@ final class StreamReader: Sendable {
 
     init(
         _ connection: ApusConnection, _ actor: ActorAddress, _ operation: RequestFrame.Operation,
-        after position: String?, timeout: Duration?
+        after position: String?, timeout: Duration?, observer: StreamFlow.Observer? = nil
     ) throws {
         if let refusal = operation.payloadError { throw refusal }
         if let position, !ReplyPart.isValid(position: position) { throw ActorError.invalidPosition }
@@ -117,7 +125,7 @@ final class StreamReader: Sendable {
         let (results, buffer) = AsyncStream<Result<StreamedValue?, ClientError>>.makeStream()
         self.results = results
         id = try connection.beginRequest { core, now, effects in
-            core.beginStream(
+            let id = core.beginStream(
                 actor, operation, credit: Self.window, after: position, deadline: now + limit, trace: trace,
                 now: now,
                 &effects, receive: { buffer.yield(.success(StreamedValue(payload: $0, position: $1))) },
@@ -125,6 +133,8 @@ final class StreamReader: Sendable {
                     buffer.yield($0.map { _ in nil })
                     buffer.finish()
                 })
+            core.observe(id, with: observer)
+            return id
         }.get()
     }
 

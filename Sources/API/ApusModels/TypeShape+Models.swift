@@ -11,7 +11,8 @@ extension TypeShape {
         case .number: ["type": "number"]
         case .string: ["type": "string"]
         case .formatted(let format): ["type": "string", "format": .string(format)]
-        case .literals(let texts): ["type": "string", "enum": .array(texts.map(RawJSON.string))]
+        case .literals(let texts), .symbols(let texts, _):
+            ["type": "string", "enum": .array(texts.map(RawJSON.string))]
         case .numbers(let constants):
             [
                 "type": .string(constants.allSatisfy { $0.value.integer != nil } ? "integer" : "number"),

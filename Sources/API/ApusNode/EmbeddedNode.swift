@@ -37,6 +37,8 @@ extension ApusNode {
         /// The kinds whose operations the node serves as MCP tools at `/mcp`. Use `*` for all kinds, or
         /// `KIND.OPERATION` for one operation. An agent's approval is served only if you name it this way.
         public var mcpKinds: [String] = []
+        /// The OAuth scopes that MCP clients request from the identity provider when they sign in.
+        public var mcpScopes: [String] = []
         /// The free disk space below which the node rejects new data. The default is a tenth of the disk, and
         /// at most 1 GiB.
         public var diskReserveBytes: Int?
@@ -116,6 +118,7 @@ extension ApusNode {
         }
         node.backup = try BackupOptions.continuousBackup(of: configuration)
         node.mcpKinds = configuration.mcpKinds
+        node.mcpScopes = configuration.mcpScopes
         node.gateway.servesInspector = configuration.servesInspector
         node.gateway.origins = try BrowserOrigins(allowing: configuration.allowedOrigins)
         let metrics = MetricsReporter(dimensions: configuration.metricsDimensions)

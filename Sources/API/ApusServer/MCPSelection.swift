@@ -77,7 +77,8 @@ struct MCPSelection {
             return containsApproval(inner)
         case .pairs(let key, let value): return containsApproval(key) || containsApproval(value)
         case .object(let fields, _), .cases(let fields): return fields.contains { containsApproval($0.shape) }
-        case .unknown, .boolean, .integer, .number, .string, .formatted, .literals, .numbers, .reference,
+        case .unknown, .boolean, .integer, .number, .string, .formatted, .literals, .symbols, .numbers,
+            .reference,
             .custom:
             return false
         }

@@ -31,6 +31,8 @@ package struct NodeConfiguration: Sendable {
     package var backup: ContinuousBackup.Settings?
     /// The kinds and operations that the node serves as MCP tools at `/mcp`. See `MCPSelection`.
     package var mcpKinds: [String] = []
+    /// The OAuth scopes that MCP clients request when they sign in.
+    package var mcpScopes: [String] = []
     /// Whether the process runs nothing but this node.
     package var ownsProcess: Bool = false
     /// Whether a single node checks its stored actors against the program before it serves them.
@@ -61,6 +63,10 @@ extension NodeConfiguration {
         configuration.gateway.mcp?.signIn = MCPSignIn(
             issuers: providers.compactMap(\.issuer), audiences: providers.flatMap(\.audiences),
             servesTLS: gateway.tlsListener != nil)
+        if !mcpScopes.isEmpty, configuration.gateway.mcp?.signIn == nil {
+            throw SetupError("--mcp-scope needs --mcp and an identity provider; add --oidc-issuer URL")
+        }
+        try configuration.gateway.mcp?.signIn?.advertise(mcpScopes)
         return configuration
     }
 
@@ -103,6 +109,7 @@ extension NodeConfiguration {
             if kind.storedNames.label != kind.name {
                 gateway.kindAliases.storedNames[kind.storedNames.label] = try ActorKind(kind.name)
             }
+            gateway.stateReaders[kind.name] = StateReader(kind, settings: settings, logger: logger)
             if let authorizer = SearchAuthorizer(kind, logger: logger) {
                 gateway.access.searchAuthorizers[kind.name] = { await authorizer.permission(for: $0) }
             }

@@ -16,14 +16,24 @@ extension GatewayConfiguration {
                 return task
             }.value
         }
-        let text: String = "text/plain; charset=utf-8"
-        var configuration = self
-        configuration.documents = [
-            "/api/openapi.json": .init(type: "application/json") { OpenAPIText.write(await declared()) },
-            "/api/actors.d.ts": .init(type: text) { Array(TypeScriptText.render(await declared()).utf8) },
-            "/api/actors.py": .init(type: text) { Array(PythonText.render(await declared()).utf8) },
-            "/api/actors.swift": .init(type: text) { Array(SwiftText.render(await declared()).utf8) },
+        func source(
+            comment: String, _ render: @escaping @Sendable ([DeclaredKind]) -> String
+        ) -> GatewayDocument {
+            GatewayDocument(type: "text/plain; charset=utf-8") {
+                let kinds = await declared()
+                return Array((render(kinds) + TypeWarnings(kinds).comments(startingWith: comment)).utf8)
+            }
+        }
+        var documents: [String: GatewayDocument] = [
+            "/api/openapi.json": .init(type: "application/json") { OpenAPIText.write(await declared()) }
         ]
+        for (stem, style) in [("/api/actors", EnumStyle.closed), ("/api/actors.open", .open)] {
+            documents[stem + ".d.ts"] = source(comment: "//") { TypeScriptText.render($0, enums: style) }
+            documents[stem + ".py"] = source(comment: "#") { PythonText.render($0, enums: style) }
+            documents[stem + ".swift"] = source(comment: "//") { SwiftText.render($0, enums: style) }
+        }
+        var configuration = self
+        configuration.documents = documents
         return configuration
     }
 }

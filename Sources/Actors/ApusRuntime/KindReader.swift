@@ -26,7 +26,11 @@ package enum KindReader {
     private static func guardedDeclaration(of kind: any ActorKindDefinition) throws -> DeclaredKind {
         var failure: (any Error)?
         let declaration: DeclaredKind = kind.clientDeclaration { type in
-            let probe: @Sendable () -> TypeShape = { TypeProbe(recordsNames: true).shape(of: type) }
+            let probe: @Sendable () -> TypeShape = {
+                let probe = TypeProbe(recordsNames: true)
+                probe.defaultValue = { ($0 as? any Defaulted.Type)?.init() }
+                return probe.shape(of: type)
+            }
             do {
                 return try GuardedCall.run(within: .seconds(1), probe) ?? .unknown
             } catch {

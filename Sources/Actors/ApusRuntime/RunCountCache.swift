@@ -32,9 +32,11 @@ actor RunCountCache {
                 if let retention = kind?.retention(ofQueue: queue.name) {
                     nextExpiry = min(nextExpiry, Timestamp(rawValue: queue.earliestArrival) + retention)
                 }
+                queuedMessages[name, default: [:]][queue.name, default: 0] += Double(queue.count)
+                // No run reads a default dead-letter queue, so its age is not a lag.
+                guard kind?.deadLetters.source(ofDefault: queue.name) == nil else { continue }
                 let known = oldestMessages[name]?[queue.name] ?? .max
                 oldestMessages[name, default: [:]][queue.name] = min(known, queue.earliestArrival)
-                queuedMessages[name, default: [:]][queue.name, default: 0] += Double(queue.count)
             }
         }
     }

@@ -22,7 +22,7 @@ void apus_allocator_configure(size_t retained_bytes_max) {
     long processors = sysconf(_SC_NPROCESSORS_ONLN);
     // The thresholds apply to each arena, and `malloc_trim` cannot release the top of a thread's arena.
     size_t share = retained_bytes_max / arenas_per_processor / (processors > 0 ? (size_t)processors : 1);
-    // The lower bounds are glibc's defaults.
+    // The lower bounds are glibc's initial values. Setting any of them disables its adaptive threshold.
     mallopt(M_MMAP_THRESHOLD, clamp(share, 128 << 10, 32 << 20));
     mallopt(M_TRIM_THRESHOLD, clamp(share, 128 << 10, 256 << 20));
     // A heap keeps this much when it shrinks. Without it, a heap grows with one `mprotect` call per page.

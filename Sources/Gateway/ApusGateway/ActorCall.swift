@@ -54,6 +54,10 @@ struct ActorCall {
                 request, authenticatedBy: exchange.credentials, from: connection.clientAddress,
                 verdict: verdict
             ) { port.post(.reply(id: number, $0)) }
+            exchange.permit = Permit(request, verdict)
+            if let permit = exchange.permit, permit.operation == .awaitRun {
+                connection.add(.request(number), with: permit)
+            }
         } catch { retryAsDatabaseRequest(orFailWith: error) }
     }
 
@@ -99,6 +103,7 @@ struct ActorCall {
             exchange.fallbackError = error
             return submit(.describe, to: other)
         }
+        if let permit = Permit(asked, verdict) { connection.add(.subscription(asked.id), with: permit) }
         connection.begin(stream, head: GatewayResponse.eventStreamHead(for: exchange), exchange)
     }
 }

@@ -44,17 +44,29 @@ final class EventStream: StreamedBody {
     /// Buffers an event for the client, subject to backpressure. If the actor host has ended the subscription
     /// and the cause persists, the client receives an error when it reconnects.
     func receive(_ delivery: Delivery) -> BodyEnd? {
+        if case .decoded(let id, let ticket, let event) = delivery {
+            if subscriptions.endDecoding(id, ticket: ticket) { append(event) }
+        }
         guard case .event(let id, let pauses, let event) = delivery else { return nil }
-        guard let event = gateway.access.visiblePart(of: event, to: credentials) else { return .over(nil) }
         switch subscriptions.handleEvent(event, id: id, pauses: pauses, outbound) {
-        case .send: append(event)
+        case .send: return present(event, id)
         case .pause(let token, let sends):
             gateway.service.abandon(token)
-            if sends { append(event) }
+            if sends { return present(event, id) }
         case .drop: break
         case .end: return .over(nil)
         case .close: return .tooSlow
         }
+        return nil
+    }
+
+    private func present(_ event: EventDelivery, _ id: UInt64) -> BodyEnd? {
+        guard event.event == ClientWire.changesEvent else {
+            append(event)
+            return nil
+        }
+        guard let view = try? CallerView(of: credentials, at: gateway) else { return .over(nil) }
+        if let ready = view.present(event, id: id, in: &subscriptions, to: port) { append(ready) }
         return nil
     }
 

@@ -40,6 +40,8 @@ package struct GatewayConfiguration: Sendable {
     /// Generated documents, keyed by their paths under `/api/`.
     package var documents: [String: GatewayDocument] = [:]
     package var deployBaseline: (any DeployBaselineSource)?
+    /// The decoders of stored states, by kind.
+    package var stateReaders: [String: any StateReading] = [:]
     package var kindAliases: KindAliases = KindAliases()
     /// Returns the webhooks that are served under `/webhooks`. A test node replaces them on each deploy.
     package var webhooks: @Sendable () -> [WebhookRoute] = { [] }

@@ -5,7 +5,7 @@ import NIOHTTP1
 /// Serves the HTTP requests of one connection on its event loop, by performing the I/O that
 /// `HTTPConnectionState` requests. The preceding `RequestSequencer` buffers pipelined requests.
 /// `HTTPAdmission` checks each request, and `HTTPRouter` performs it.
-final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandler, DeliveryReceiver,
+final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandler, ReviewedConnection,
     TokenHolder
 {
     typealias InboundIn = HTTPServerRequestPart
@@ -26,6 +26,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     /// Credentials with only the client's address. Each request adds its token to a copy.
     private var peer = ClientAuth(from: nil, token: nil)
     var pendingDeliveries: Int = 0
+    var review: AccessReview?
     /// Covers the input that belongs to no exchange yet: a partial head, or pipelined requests.
     private var input: BufferReservation = BufferReservation()
     /// Covers `unwrittenBytes`, and at least the `bufferBytes` of the current stream.
@@ -94,6 +95,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     private func releaseResources() {
+        review?.close()
         inbox.tokenWatch.remove(self)
         (input, output) = (BufferReservation(), BufferReservation())
         switch state.close() {
@@ -153,6 +155,18 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         if let stream, gateway.access.rejects(stream.credentials) { endStream(.tokenUnknown) }
     }
 
+    var currentCredentials: ClientAuth? { pendingExchange?.credentials ?? stream?.credentials }
+    var connectionID: ConnectionID? { nil }
+
+    func end(_ holder: PermitHolder, with error: ActorError) {
+        if let exchange = pendingExchange {
+            exchange.abandon(at: gateway.service)
+            respond(GatewayResponse(error))
+        } else {
+            endStream(error)
+        }
+    }
+
     // MARK: Requests
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -209,6 +223,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     // MARK: Responses
 
     func receive(_ delivery: Delivery) {
+        let isIntercepted = review?.intercept(delivery) ?? false
+        if isIntercepted { return }
         if case .verdict(let verdict, let then) = delivery { return then.value(verdict) }
         if case .result(let result, let then) = delivery { return then.value(result) }
         if let exchange = pendingExchange { return router(exchange).receive(delivery) }
@@ -250,6 +266,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     /// Waits for the final write before starting the next request, so that responses cannot pile up.
     private func finishResponse(after write: EventLoopFuture<Void>) {
+        review?.remove(.request(exchangeCount))
+        review?.remove(.subscription(exchangeCount))
         write.assumeIsolated().whenComplete { result in
             if case .success = result { self.responseWritten() } else { self.apply(.abort) }
         }

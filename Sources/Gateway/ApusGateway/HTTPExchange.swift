@@ -31,7 +31,9 @@ final class HTTPExchange {
     let isEventSource: Bool
     /// The client's credentials. The token comes from the `Authorization` header or, for clients such as
     /// `EventSource` that cannot set headers, from the `access_token` query parameter.
-    let credentials: ClientAuth
+    private(set) var credentials: ClientAuth
+    /// The decision of `authorize` on the submitted request.
+    var permit: Permit?
     /// The `Origin` header, or `nil` if the header is missing or the origin is not allowed.
     let origin: String?
     /// Whether this is a CORS preflight request.
@@ -119,6 +121,7 @@ final class HTTPExchange {
             }
             if case .upload(let target) = route { upload = try BlobUpload(to: target, head.headers) }
             self.route = .success(route)
+            self.credentials.isAtMCP = route.isMCP
             if route.isMCP { mcpHeaders = head.headers }
             switch route {
             case .webhook(let kind, let name):

@@ -27,12 +27,15 @@ struct HTTPRouter {
         case .part(exchange.number, let part):
             if gateway.drainTracker.hasBegun || !connection.state.isReusable { exchange.keepAlive = false }
             let body = ReplyBody(exchange, startingWith: part, service: gateway.service)
+            if let permit = exchange.permit, !body.hasKnownLength {
+                connection.add(.request(exchange.number), with: permit)
+            }
             connection.begin(body, head: body.head, exchange)
         case .reply(exchange.number, let result): call.receive(result)
         case .document(.success(let payload)): respond(exchange.response(for: payload, gateway.configuration))
         case .document(.failure(let error)): respond(GatewayResponse(error))
         case .response(let response): respond(response)
-        case .part, .reply, .event, .map, .verdict, .result: break
+        case .part, .reply, .event, .map, .verdict, .result, .decoded, .review: break
         }
     }
 
@@ -133,7 +136,7 @@ struct HTTPRouter {
         let outcome: MCPServer.Outcome
         do {
             let body = try exchange.payload(field: "body") ?? .null
-            outcome = server.handle(body, exchange.mcpHeaders) { caller.covers(kind: $0.name) }
+            outcome = server.handle(body, exchange.mcpHeaders, from: caller)
         } catch { outcome = .response(MCPCall().failure(.parseError, error.message)) }
         switch outcome {
         case .response(let response):

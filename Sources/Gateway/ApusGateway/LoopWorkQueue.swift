@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import NIOCore
 import Synchronization
@@ -10,6 +11,9 @@ enum Delivery: Sendable {
     /// An event for subscription `id`. `pauses` is the subscription's `pauseCount` at the time of
     /// subscribing. The receiver drops the event if the subscription has been paused since.
     case event(id: UInt64, pauses: Int, EventDelivery)
+    /// A change event whose state has been decoded. `ticket` is from `SubscriptionTable.beginDecoding`.
+    indirect case decoded(id: UInt64, ticket: UInt64, EventDelivery)
+    indirect case review(AccessReview.Input)
     case verdict(KindDecision, then: NIOLoopBound<(KindDecision) -> Void>)
     case result(Result<ActorReply, ActorError>, then: NIOLoopBound<(Result<ActorReply, ActorError>) -> Void>)
     case document(Result<Payload, ActorError>)
@@ -61,7 +65,11 @@ struct DeliveryPort: Sendable {
     func subscribe(
         _ asked: SubscriptionTable.SubscriptionRequest, at service: any ActorService
     ) throws(ActorError) -> RequestToken {
-        try service.subscribe(to: asked.event, of: asked.actor, after: asked.lastPosition) {
+        guard asked.event != AccessNotice.event else {
+            throw .eventUnknown(
+                asked.event, kind: asked.actor.kind, known: try service.events(of: asked.actor.kind))
+        }
+        return try service.subscribe(to: asked.event, of: asked.actor, after: asked.lastPosition) {
             post(.event(id: asked.id, pauses: asked.pauseCount, $0))
         }
     }

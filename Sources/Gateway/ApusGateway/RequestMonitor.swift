@@ -23,8 +23,16 @@ final class RequestMonitor: Sendable {
         observer = configuration.latencyObserver
     }
 
+    /// Submits a request for a caller that receives only the public form of an error (A230).
     func submit(
         _ request: ActorRequest, reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
+    ) -> RequestToken {
+        submit(request, mayReadActor: false, reply: reply)
+    }
+
+    func submit(
+        _ request: ActorRequest, mayReadActor: Bool,
+        reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
     ) -> RequestToken {
         var request = request
         let operation = request.monitoredOperation
@@ -57,7 +65,7 @@ final class RequestMonitor: Sendable {
             } else {
                 span?.end()
             }
-            reply(result)
+            reply(mayReadActor ? result : result.mapError(\.publicForm))
         }
     }
 

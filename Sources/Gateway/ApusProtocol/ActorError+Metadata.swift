@@ -22,6 +22,12 @@ extension ActorError {
         return message.hasSuffix("scope: call")
     }
 
+    /// Whether the request was forbidden because `authorize` failed, so that a later request may be allowed.
+    package var isUndecided: Bool {
+        get { metadata["reason"] == "authorize_failed" }
+        set { metadata["reason"] = newValue ? "authorize_failed" : nil }
+    }
+
     /// The offset at which a database import continues, if a chunk arrived out of order.
     package var expectedChunkOffset: Int? {
         get { metadata["expectedOffset"].flatMap { Int($0) } }

@@ -29,7 +29,8 @@ extension NodeOptions {
     /// A valid value of each setting that differs from its default.
     private static let examples: [String: String] = [
         "--data": "d", "--listen": "127.0.0.1:1", "--allow-origin": "https://a.test", "--idle-seconds": "5m",
-        "--pause": "a", "--mcp": "a", "--log": "debug", "--log-format": "json", "--dev": "true",
+        "--pause": "a", "--mcp": "a", "--mcp-scope": "a",
+        "--log": "debug", "--log-format": "json", "--dev": "true",
         "--no-inspector": "yes", "--listen-tls": "127.0.0.1:2", "--tls-certificate": "c", "--tls-key": "k",
         "--operator-token-file": "t", "--open": "1", "--allow-host": "a.test", "--rate-limit": "3",
         "--actor-rate-limit": "4", "--oidc-issuer": "https://a.test", "--jwks-url": "https://a.test/keys",

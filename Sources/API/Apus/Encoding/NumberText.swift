@@ -1,10 +1,11 @@
 import ApusProtocol
 import Foundation
+import Synchronization
 
 /// Reads text such as `"19.99"` where a type requires a number, because many libraries send decimals as text.
 ///
-/// Text is converted only at a declaration whose mismatch has made the whole value fail. A decoder that tries
-/// a number first and then a string therefore still receives the string.
+/// Text is converted where a decoder requests a number, even if that decoder would catch the mismatch. A
+/// decoder that also reads the value as text, such as one for untyped JSON, still receives the text.
 enum NumberText {
     /// A property that requires a number. All elements of its arrays and dictionaries share it.
     private struct Declaration: Hashable {
@@ -26,44 +27,99 @@ enum NumberText {
         }
     }
 
-    /// Each declaration costs one more pass over the value.
+    /// The requests that one trial decoding has made for the text of numbers.
+    private final class Survey: Sendable {
+        let mismatches: Mutex<[(path: [String], declaration: Declaration)]> = Mutex([])
+        let textPaths: Mutex<Set<[String]>> = Mutex([])
+
+        /// The declarations that requested a number for a value that no decoder has read as text.
+        var unmetDeclarations: Set<Declaration> {
+            let read = textPaths.withLock { $0 }
+            return Set(mismatches.withLock { $0 }.filter { !read.contains($0.path) }.map(\.declaration))
+        }
+    }
+
+    /// A mismatch can hide the next one, so each declaration can cost one more pass over the value.
     private static let declarationsMax: Int = 256
-    private static let digitsMax: Int = 400
     @TaskLocal private static var converted: Set<Declaration> = []
+    @TaskLocal private static var survey: Survey?
 
     /// Whether the current decoding converts text, for which it needs `DefaultsOverlay`.
     static var isConverting: Bool { !converted.isEmpty }
 
-    /// Repeats `decode` with conversions, for a value that a client may have written.
-    static func accepting<Value>(_ decode: () throws -> Value) throws -> Value {
-        do {
-            return try decode()
-        } catch {
-            return try retry(after: error, decode)
+    /// Runs `decode` with the conversions that `type` needs for JSON that a client may have written.
+    static func accepting<Value: Decodable, Output>(
+        for type: Value.Type, in json: [UInt8], _ decode: () throws -> Output
+    ) throws -> Output {
+        guard type != String.self, mayContainNumberText(json) else { return try decode() }
+        return try $converted.withValue(declarations(of: type, in: json), operation: decode)
+    }
+
+    private static func declarations<Value: Decodable>(
+        of type: Value.Type, in json: [UInt8]
+    ) -> Set<Declaration> {
+        var known: Set<Declaration> = []
+        for _ in 0..<declarationsMax {
+            let trial = Survey()
+            var found: Set<Declaration> = []
+            do {
+                try $survey.withValue(trial) {
+                    try $converted.withValue(known) {
+                        _ = try PayloadCoding.decodeWithOverlay(type, from: json)
+                    }
+                }
+            } catch {
+                // A decoder can inspect the text, and still require a number.
+                if let required = Declaration(error) { found.insert(required) }
+            }
+            found.formUnion(trial.unmetDeclarations)
+            if found.isSubset(of: known) { break }
+            known.formUnion(found)
+        }
+        return known
+    }
+
+    /// Returns false if no string can be a number, which spares most values the trial decoding.
+    private static func mayContainNumberText(_ json: [UInt8]) -> Bool {
+        json.withUnsafeBufferPointer { bytes in
+            guard let start = bytes.baseAddress else { return false }
+            let quote = UInt8(ascii: "\"")
+            var index = 0
+            while let found = memchr(start + index, Int32(quote), bytes.count - index) {
+                let first = UnsafeRawPointer(found) - UnsafeRawPointer(start) + 1
+                index = first
+                while index < bytes.count, JSONNumber.allows(bytes[index]) { index += 1 }
+                if index == bytes.count { break }
+                if index > first, bytes[index] == quote { return true }
+                if bytes[index...].starts(with: #"\u00"#.utf8) { return true }
+            }
+            return false
         }
     }
 
-    private static func retry<Value>(after first: any Error, _ decode: () throws -> Value) throws -> Value {
-        var failure = first
-        var declarations: Set<Declaration> = []
-        while let next = Declaration(failure), !declarations.contains(next) {
-            guard declarations.count < declarationsMax else { break }
-            declarations.insert(next)
-            do {
-                return try $converted.withValue(declarations, operation: decode)
-            } catch {
-                failure = error
-            }
-        }
-        throw failure
+    /// Records that a decoder has read a scalar without a conversion.
+    static func didRead<Value>(_ type: Value.Type, at path: () -> [any CodingKey]) {
+        let readsText = type == String.self || type == Date.self || type == Data.self || type == URL.self
+        guard readsText, let survey else { return }
+        let place = names(in: path())
+        survey.textPaths.withLock { _ = $0.insert(place) }
     }
 
     /// Returns the number whose text has caused `error`, or throws if it must not be converted.
-    static func recover<Value>(from error: DecodingError, text: () throws -> String) throws -> Value {
-        guard isConverting, let declaration = Declaration(error), converted.contains(declaration),
+    static func recover<Value>(
+        from error: DecodingError, at path: () -> [any CodingKey], text: () throws -> String
+    ) throws -> Value {
+        guard isConverting || survey != nil, let declaration = Declaration(error),
             let digits = (try? text()).flatMap(plainDigits), let value = number(Value.self, digits) as? Value
         else { throw error }
-        return value
+        if converted.contains(declaration) { return value }
+        let place = names(in: path())
+        survey?.mismatches.withLock { $0.append((place, declaration)) }
+        throw error
+    }
+
+    private static func names(in path: [any CodingKey]) -> [String] {
+        path.map { key in key.intValue.map { String($0) } ?? key.stringValue }
     }
 
     /// Returns nil if the type would lose digits. A binary floating-point type takes the nearest value.
@@ -79,23 +135,6 @@ enum NumberText {
 
     /// Rewrites a JSON number without an exponent or needless zeros. Returns nil for any other text.
     static func plainDigits(_ text: String) -> String? {
-        let bytes = Array(text.utf8)
-        guard bytes.count <= digitsMax, bytes.allSatisfy("0123456789+-.eE".utf8.contains),
-            (try? JSONScanner.validate(bytes.span)) != nil
-        else { return nil }
-        let parts = text.lowercased().split(separator: "e")
-        guard let exponent = parts.count == 1 ? 0 : Int(parts[1]), exponent.magnitude <= digitsMax
-        else { return nil }
-        let halves = parts[0].drop { $0 == "-" }.split(separator: ".")
-        let zeros = String(repeating: "0", count: abs(exponent))
-        let padded: String = zeros + halves.joined(separator: "") + zeros
-        let point = zeros.count + halves[0].count + exponent
-        let whole = padded.prefix(point).drop { $0 == "0" }
-        var fraction = padded.dropFirst(point)
-        while fraction.last == "0" { fraction.removeLast() }
-
-        var digits = whole.isEmpty ? "0" : String(whole)
-        if !fraction.isEmpty { digits += ".\(fraction)" }
-        return text.hasPrefix("-") && digits != "0" ? "-\(digits)" : digits
+        JSONNumber.plainDigits(ArraySlice(text.utf8)).map { String(decoding: $0, as: UTF8.self) }
     }
 }

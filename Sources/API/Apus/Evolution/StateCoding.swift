@@ -107,6 +107,26 @@ package final class StateCoding: Sendable {
         return document.json
     }
 
+    /// Returns the state that the actor would have after waking. Runs user code.
+    package func currentState(of stored: [UInt8]) throws -> CurrentState {
+        let stateType: any DurableState.Type = type
+        return try currentState(of: stored, as: stateType)
+    }
+
+    private func currentState<State: DurableState>(
+        of stored: [UInt8], as _: State.Type
+    ) throws -> CurrentState {
+        var loaded = try load(State.self, from: stored)
+        let plain = try loaded.nativeJSON ?? PayloadCoding.encode(loaded.state)
+        var declared = try storedForm(plain)
+        // Keep the stored order of sets, which would otherwise differ in each response.
+        if declared != stored, Self.unorderedHash(of: declared) == Self.unorderedHash(of: stored) {
+            declared = stored
+        }
+        let whole = try loaded.unreadValues?.storedForm(of: plain, coding: self, limit: 2 << 20)
+        return CurrentState(declared: Payload(declared), whole: Payload(whole ?? declared))
+    }
+
     /// Returns the coding that decodes `stored`: that of its first pending migration's source, or this one.
     package func reader(of stored: [UInt8]) -> StateCoding {
         guard let pending = migrations.dropFirst(Self.version(of: stored)).first else { return self }

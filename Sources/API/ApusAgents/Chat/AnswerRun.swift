@@ -62,9 +62,10 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         } catch let error as InvalidTools {
             ending = (.failed, error.description)
         } catch let failure as StepFailure {
-            ending = (.failed, failure.message)
+            ending = (.failed, workflow.publicMessage(of: failure))
         } catch let failure as BranchesFailed {
-            ending = (.failed, failure.description)
+            workflow.warn("an answer failed: \(failure.description.debugDescription)")
+            ending = (.failed, ActorError.internalError.message)
         }
         try await workflow.turn("end") { [self] turn in
             try latestAttempt.withLock { $0 }?.settleAsStopped(in: &turn)

@@ -1,5 +1,6 @@
 import Apus
 import ApusModels
+import ApusProtocol
 
 /// The settings of a chat.
 public struct ChatOptions: Sendable {
@@ -86,7 +87,8 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
                 try $0.submit(prompt, origin: PromptOrigin(caller: sender, metadata: prompt.metadata))
             }
         } catch let failure as StepFailure {
-            let error = failure.error(as: ActorError.self)?.message ?? failure.message
+            let error =
+                failure.error(as: ActorError.self)?.publicForm.message ?? workflow.publicMessage(of: failure)
             return Answer(id: prompt.id ?? "", status: .failed, text: "", error: error, usage: Usage())
         }
         return try await workflow.loop("until-answered") { loop in

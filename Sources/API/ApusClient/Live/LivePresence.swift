@@ -1,4 +1,5 @@
 import Apus
+import ApusTransport
 import Observation
 
 /// The observable presence of an actor's users, which stays current across reconnections and failovers.
@@ -10,6 +11,8 @@ public final class LivePresence<Definition: DurableActor> {
     public private(set) var users: [String: Definition.ConnectionPresence] = [:]
     /// The open connection, for its events and signals.
     public private(set) var connection: ClientConnection<Definition>?
+    /// Whether the model has the latest values and receives their changes.
+    public var isCurrent: Bool { subscription.isCurrent && connection != nil }
     /// The status of the client's connection, or `idle` while `follow` is not running.
     public var connectionStatus: ConnectionStatus { subscription.status }
     /// The error that keeps the model from being current. The next update clears it.
@@ -31,17 +34,24 @@ public final class LivePresence<Definition: DurableActor> {
         await subscription.run(
             on: actor,
             receive: { [self] in
-                let opened = try await actor.openConnection(parameters)
-                connection = opened
-                subscription.clearError()
-                defer {
-                    connection = nil
-                    users = [:]
-                    // Leaving waits for the node, which must not delay the next `follow`.
-                    Task { await opened.close() }
-                }
-                for try await current in opened.presenceUpdates { users = current }
+                try await subscription.observingFlow { try await receive(from: actor, parameters, $0) }
             })
+    }
+
+    private func receive(
+        from actor: ActorReference<Definition>, _ parameters: Definition.OnConnectParameters,
+        _ observer: @escaping StreamFlow.Observer
+    ) async throws {
+        let opened = try await actor.openConnection(parameters, presence: true, observer: observer)
+        connection = opened
+        users = opened.presence
+        defer {
+            connection = nil
+            users = [:]
+            // Leaving waits for the node, which must not delay the next `follow`.
+            Task { await opened.close() }
+        }
+        for try await current in opened.presenceUpdates { users = current }
     }
 
     /// Follows an actor whose `onConnect` takes no parameters.

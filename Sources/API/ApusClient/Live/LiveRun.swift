@@ -27,6 +27,8 @@ public final class LiveRun<Definition: DurableActor> where Definition.RunOutput:
     public private(set) var output: Definition.RunOutput?
     /// The run's status, or `nil` if it has not arrived or there is no run.
     public var status: RunStatus? { summary?.runStatus }
+    /// Whether the model has the latest values and receives their changes.
+    public var isCurrent: Bool { subscription.isCurrent }
     /// The status of the client's connection, or `idle` while `follow` is not running.
     public var connectionStatus: ConnectionStatus { subscription.status }
     /// The error that keeps the model from being current. The next update clears it.
@@ -42,8 +44,8 @@ public final class LiveRun<Definition: DurableActor> where Definition.RunOutput:
     /// The method also returns if you call it again or close the client, and after a permanent ``error``. It
     /// continues after the run ends, because an operator can recover or restart the run.
     public func follow(_ actor: ActorReference<Definition>) async {
-        await subscription.run(on: actor) { [self] isNewActor in
-            if isNewActor { apply(nil) }
+        await subscription.run(on: actor) { [self] in
+            apply(nil)
         } receive: { [self] in
             try await subscription.receiveChanges(of: actor, decode: Update.init, update: apply)
         }

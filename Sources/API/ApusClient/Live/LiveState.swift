@@ -17,6 +17,8 @@ public final class LiveState<Definition: DurableActor> {
     public private(set) var state: Definition.State?
     /// Whether the actor exists, or `nil` until the node has responded.
     public private(set) var exists: Bool?
+    /// Whether the model has the latest values and receives their changes.
+    public var isCurrent: Bool { subscription.isCurrent }
     /// The status of the client's connection, or `idle` while `follow` is not running.
     public var connectionStatus: ConnectionStatus { subscription.status }
     /// The error that keeps the model from being current. The next update clears it.
@@ -31,13 +33,13 @@ public final class LiveState<Definition: DurableActor> {
     ///
     /// The method also returns if you call it again or close the client, and after a permanent ``error``.
     public func follow(_ actor: ActorReference<Definition>) async {
-        await subscription.run(on: actor) { [self] isNewActor in
-            guard isNewActor else { return }
+        await subscription.run(on: actor) { [self] in
             state = nil
             exists = nil
         } receive: { [self] in
             try await subscription.receiveChanges(of: actor) {
-                try ActorSnapshot<Definition.State>(description: $0)
+                if $0["stateUnreadable"] != nil { throw ActorError.unreadableState }
+                return try ActorSnapshot<Definition.State>(description: $0)
             } update: { snapshot in
                 state = snapshot?.state
                 exists = snapshot != nil

@@ -117,7 +117,6 @@ actor TaskSubscription: TaskExecutor {
                     stop?(.rejected(error))
                     return
                 }
-                if (error as? ActorError)?.is(.unauthenticated) == true { connection.reopenSockets() }
                 connection.logger.notice("reconnecting for jobs of task \(task): \(error)")
             }
             // The random delay keeps workers from reconnecting all at once.

@@ -45,6 +45,10 @@ struct GeneralOptions: SettingGroup {
                 """
         ) { $0.node.mcpKinds.append($1) },
         Setting(
+            "--mcp-scope", .text("scope").repeated, variables: [.list("APUS_MCP_SCOPE")],
+            help: "An OAuth scope that MCP clients request when they sign in. Repeat for several scopes."
+        ) { $0.node.mcpScopes.append($1) },
+        Setting(
             "--log", .choice("level", of: Logger.Level.self), variables: [.value("APUS_LOG")],
             help: "The log level: trace, debug, info, notice, warning, error or critical (default: notice)."
         ) { $0.general.logLevel = $1 },

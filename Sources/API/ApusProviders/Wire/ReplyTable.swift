@@ -92,6 +92,9 @@ enum ReplyTable {
         if let row = rows.first(where: { !$0.labels.isDisjoint(with: labels) }) { return row }
         let message = message.lowercased()
         let impliedStatus = status ?? labels.compactMap { statusByLabel[$0] }.first ?? 500
+        if impliedStatus == 429, exceedsTokenLimitAlone(message) {
+            return Row(code: .contextTooLong, cause: .content)
+        }
         let isRejection = status.map { [400, 413, 422].contains($0) } ?? (impliedStatus != 429)
         if isRejection, let row = rows.first(where: { $0.phrases.contains { message.contains($0) } }) {
             return row
@@ -102,6 +105,12 @@ enum ReplyTable {
         }
         if let row = rows.first(where: { $0.statuses.contains(impliedStatus) }) { return row }
         return 300..<500 ~= impliedStatus ? Row(code: .invalidRequest, cause: .unknown) : outage
+    }
+
+    /// Whether a rate limit is lower than the tokens of this one request, so that waiting cannot help.
+    private static func exceedsTokenLimitAlone(_ message: String) -> Bool {
+        let limitsInput = message.contains("tokens per") && !message.contains("output tokens per")
+        return message.contains("request too large") && limitsInput
     }
 
     // MARK: Finish reasons

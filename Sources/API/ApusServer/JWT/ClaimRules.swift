@@ -1,4 +1,5 @@
 import ApusBase
+import ApusGateway
 import ApusProtocol
 
 /// Checks the claims of a correctly signed token, and derives its permissions.
@@ -37,8 +38,20 @@ struct ClaimRules {
         // An empty `kinds` or `keys` claim must allow nothing, but `AccessGrant` treats an empty list as
         // unrestricted. Remove all scopes to deny access.
         if own["kinds"] == [] || own["keys"] == [] { grant.scopes = [] }
-        return VerifiedJWT(
+        var verified = VerifiedJWT(
             grant: grant, claims: identity, operations: own["operations"].map(Set.init), key: key)
+        verified.isOnlyForMCP = isOnlyForMCP(claims)
+        return verified
+    }
+
+    /// Whether each accepted audience of the token is the URL of `/mcp`. The claim `aud` takes precedence,
+    /// because the other audience claims name the client that requested the token.
+    private func isOnlyForMCP(_ claims: [String: Payload]) -> Bool {
+        func accepted(_ claim: String) -> [String] {
+            (claims[claim]?.strings ?? []).filter(issuer.audiences.contains)
+        }
+        let audiences = accepted("aud").nonEmpty ?? issuer.audienceClaims.flatMap(accepted)
+        return !audiences.isEmpty && audiences.allSatisfy(MCPSignIn.isEndpoint)
     }
 
     /// Rejects logout, event, refresh and key-bound tokens by their claims, because not all providers

@@ -75,6 +75,22 @@ package struct ConnectionDraft: Sendable {
         }
     }
 
+    /// Returns the notice for the users of an audience, who can have subscriptions without a connection.
+    package func accessNotice(for audience: ConnectionAudience, caller: RequestContext?) -> AccessNotice {
+        var names: [String?] = []
+        switch audience {
+        case .all, .others: return .everyone
+        case .sender: names = [caller?.subject ?? caller?.name]
+        case .user(let user): names = [user]
+        case .connection(let id): names = [id.description]
+        case .tag: break
+        }
+        for record in records(in: audience) {
+            names += [record.key.subject ?? record.user, record.id.description]
+        }
+        return .callers(names.compactMap { $0 })
+    }
+
     /// Resolves an audience to its recipients, or returns nil if the audience is empty.
     private func recipients(_ audience: ConnectionAudience) -> Recipients? {
         let own = (joiningRecord ?? sender)?.ordinal

@@ -1,10 +1,21 @@
 import ApusBase
+import ApusProtocol
 
 /// Identifies the request for which an idempotency key was used, and the caller who sent it.
 ///
 /// Fingerprints are stored, so the hash functions must never change. They detect mistakes and are not
 /// cryptographic: a collision makes a different request look like a retry.
 package struct RequestFingerprint: Hashable, Sendable {
+    /// The form in which numbers, and strings that contain only a number, are hashed.
+    package enum NumberForm: Sendable, CaseIterable {
+        /// All spellings of a number are equal. Nodes store this form from format version 8.
+        case byValue
+        /// The form that nodes store before format version 8.
+        case asWritten
+        /// Never stored. It matches `asWritten` if the first request had numbers where its retry has text.
+        case unquoted
+    }
+
     /// The hash of the operation, its name and its body.
     package var requestHash: UInt64
     /// The hash of the caller's identity; nil if the request did not carry one.
@@ -17,8 +28,10 @@ package struct RequestFingerprint: Hashable, Sendable {
     ///   - json: The request body. Whitespace and the order of object members are ignored, because they can
     ///     differ between retries.
     ///   - caller: The caller's identity, if known.
-    package init(names: [String], json: [UInt8], caller: String?) {
-        requestHash = names.reduce(Self.hash(json: json)) { Self.combine($0, XXH64.hash(Array($1.utf8))) }
+    ///   - numbers: The form of the body's numbers.
+    package init(names: [String], json: [UInt8], caller: String?, numbers: NumberForm = .asWritten) {
+        let bodyHash = Self.hash(json: json, numbers: numbers)
+        requestHash = names.reduce(bodyHash) { Self.combine($0, XXH64.hash(Array($1.utf8))) }
         self.callerHash = caller.map { XXH64.hash(Array($0.utf8)) }
     }
 
@@ -50,7 +63,7 @@ package struct RequestFingerprint: Hashable, Sendable {
     }
 
     /// Hashes JSON in one pass. Malformed input produces an arbitrary hash instead of trapping.
-    private static func hash(json: [UInt8]) -> UInt64 {
+    private static func hash(json: [UInt8], numbers: NumberForm) -> UInt64 {
         var open = Container()
         var parents = [Container]()
         var index = 0
@@ -72,12 +85,20 @@ package struct RequestFingerprint: Hashable, Sendable {
                 open.runningHash = combine(open.runningHash, value)
             default:
                 end = endOfScalar(at: index, in: json)
-                let value = json[index..<end].withUnsafeBytes { XXH64.hash($0) }
+                let isName = open.isObject && open.runningHash == 0
+                let scalar = spelling(of: json[index..<end], as: isName ? .asWritten : numbers)
+                let value = scalar.withUnsafeBytes { XXH64.hash($0) }
                 open.runningHash = combine(open.runningHash, value)
             }
             index = end
         }
         return open.runningHash
+    }
+
+    private static func spelling(of scalar: ArraySlice<UInt8>, as form: NumberForm) -> ArraySlice<UInt8> {
+        let content = scalar.first == UInt8(ascii: "\"") ? scalar.dropFirst().dropLast() : scalar
+        guard form != .asWritten, let digits = JSONNumber.plainDigits(content) else { return scalar }
+        return form == .byValue ? digits[...] : content
     }
 
     private static func endOfScalar(at start: Int, in json: [UInt8]) -> Int {

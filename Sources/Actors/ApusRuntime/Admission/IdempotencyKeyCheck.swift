@@ -31,7 +31,7 @@ extension ActorRequest {
 
     /// A digest of the request's operation, input and caller. It excludes timeouts, which may differ in a
     /// retry.
-    var fingerprint: RequestFingerprint {
+    func fingerprint(numbers: RequestFingerprint.NumberForm) -> RequestFingerprint {
         let names: [String] =
             switch operation {
             case .getOrCreate: ["get-or-create"]
@@ -54,11 +54,16 @@ extension ActorRequest {
             steering.condition = CommandCondition()
             input = steering.document
         }
-        return RequestFingerprint(names: names, json: input.bytes, caller: caller)
+        return RequestFingerprint(names: names, json: input.bytes, caller: caller, numbers: numbers)
+    }
+
+    /// Whether this request repeats the one with the given fingerprint, whose number form is not stored.
+    func repeats(_ first: RequestFingerprint) -> Bool {
+        RequestFingerprint.NumberForm.allCases.contains { first.matches(fingerprint(numbers: $0)) }
     }
 
     fileprivate func isRetry(of entry: DeduplicationCore.Entry) -> Bool {
-        if let first = entry.fingerprint { return first.matches(fingerprint) }
+        if let first = entry.fingerprint { return repeats(first) }
         // Entries from before format version 3 have no fingerprint, so check that the stored outcome is
         // possible for this operation.
         switch entry.outcome {

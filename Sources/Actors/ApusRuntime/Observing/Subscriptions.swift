@@ -48,6 +48,10 @@ final class Subscriptions {
         guard case .subscribe(let event) = request.request.operation else { return }
         let subscriber: Subscriber = Subscriber(request: request, event: event)
         guard event != ClientWire.changesEvent else { return startObserving(subscriber) }
+        if event == AccessNotice.event {
+            let missed: AccessNotice = subscriber.resumePosition == nil ? .callers([]) : .everyone
+            request.yield(.event(missed.payload, position: AccessNotice.position))
+        }
         let count = shard.kinds[subscriber.address.kind.name]?.retainedEventCounts[subscriber.event] ?? 0
         guard count > 0 else { return add(subscriber) }
         let (actorID, retained) = retainedEvents(subscriber.event, count, of: subscriber.address)

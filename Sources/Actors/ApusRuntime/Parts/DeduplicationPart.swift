@@ -172,7 +172,9 @@ final class DeduplicationPart: ActorPart {
     ) throws(ActorError) -> IdempotencyKeyCheck {
         guard let key = request.clientKey else { return .accepted }
         _ = try lookUp(key, host)
-        if let running { return running.fingerprint.matches(request.fingerprint) ? .accepted : .reused }
+        if let running {
+            return request.repeats(running.fingerprint(numbers: .byValue)) ? .accepted : .reused
+        }
         return IdempotencyKeyCheck(request, against: core, at: host.now)
     }
 
@@ -274,7 +276,7 @@ final class DeduplicationPart: ActorPart {
             return []
         }
         try load(key, host)
-        if let entry = core.entry(for: key), entry.fingerprint == fingerprint,
+        if let entry = core.entry(for: key), entry.fingerprint.map(request.repeats) == true,
             entry.outcome != nil || !entry.isExpired(at: host.now.rawValue)
         {
             return []
@@ -291,7 +293,8 @@ final class DeduplicationPart: ActorPart {
     }
 
     private func storableFingerprint(of request: ActorRequest, _ host: any PartHost) -> RequestFingerprint? {
-        request.clientKey != nil && host.admission.version >= .v3 ? request.fingerprint : nil
+        guard request.clientKey != nil, host.admission.version >= .v3 else { return nil }
+        return request.fingerprint(numbers: host.admission.version >= .v8 ? .byValue : .asWritten)
     }
 
     // MARK: Retention

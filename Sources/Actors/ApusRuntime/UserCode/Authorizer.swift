@@ -16,7 +16,8 @@ package struct Authorizer: Sendable {
         rejection = ActorError(
             .forbidden, "kind \(kind.name) does not authorize this caller to make this request")
         let name = "`authorize` of \(kind.name)"
-        let failure = ActorError(.forbidden, "\(name) failed; see the node's log for details")
+        var failure = ActorError(.forbidden, "\(name) failed; see the node's log for details")
+        failure.isUndecided = true
         runner = HookRunner(name: name, failure: failure, logger: logger, timeout: timeout)
     }
 

@@ -47,6 +47,10 @@ package final class TypeProbe {
     /// Whether a type provides defaults for its missing fields. It is set only for `storedShape`.
     private var hasDefaults: ((any Any.Type) -> Bool)?
     private let recordsNames: Bool
+    /// Returns a valid value of a type, with which probing continues after that type rejects every sample.
+    package var defaultValue: (any Any.Type) -> Any? = { _ in nil }
+    /// Valid values by type, from the properties of default values.
+    private var knownValues: [ObjectIdentifier: Any] = [ObjectIdentifier(TimeZone.self): TimeZone.gmt]
 
     package init(recordsNames: Bool = false, hints: @escaping (any Any.Type) -> TypeHints? = { _ in nil }) {
         self.recordsNames = recordsNames
@@ -97,6 +101,7 @@ package final class TypeProbe {
         let earlier = incompleteTypes
         let references = referenceCount
         let hints = hints(type)
+        if let value = defaultValue(type) { remember(value) }
         var result = derive(type, hints)
         if let first = result.value, referenceNumbers[id] != nil, incompleteTypes != earlier {
             // Decoding stopped at a recursive field for lack of a value. Repeat it with the first result as
@@ -106,11 +111,12 @@ package final class TypeProbe {
             result = derive(type, hints)
         }
         result.value = result.value ?? hints?.example([], type).flatMap { $0 as? Value }
+        if hasDefaults == nil { result.value = result.value ?? knownValues[id].flatMap { $0 as? Value } }
         if let schema = hints?.schema {
             result.shape = .custom(schema)
             incompleteTypes = earlier
         }
-        if recordsNames, result.shape != .unknown {
+        if recordsNames {
             result.shape = .named(result.shape, String(reflecting: type))
         }
         if let number = referenceNumbers[id] { definitions[number] = result.shape }
@@ -118,11 +124,22 @@ package final class TypeProbe {
         return result
     }
 
-    /// Describes the scalars for which clients need more than the JSON type: timestamps, and numbers other
+    private func remember(_ value: Any) {
+        let id = ObjectIdentifier(type(of: value))
+        guard knownValues[id] == nil else { return }
+        knownValues[id] = value
+        for property in Mirror(reflecting: value).children { remember(property.value) }
+    }
+
+    /// Describes the scalars for which clients need more than the JSON type: times, and numbers other
     /// than `Int` and `Double`.
     private static func namedScalar<Value>(_ type: Value.Type) -> ProbeResult<Value>? {
         if type == Timestamp.self {
             return ProbeResult(shape: .formatted("date-time"), value: Timestamp(rawValue: 0) as? Value)
+        }
+        if type == Duration.self {
+            let halves: TypeShape = .array(.named(.integer, "Swift.Int128"))
+            return ProbeResult(shape: .named(halves, "Swift.Duration"), value: Duration.zero as? Value)
         }
         guard type != Int.self, type != Double.self, let builtIn = builtInTypes[ObjectIdentifier(type)],
             builtIn.shape == .integer || builtIn.shape == .number
@@ -136,6 +153,9 @@ package final class TypeProbe {
         if let constants = constants(of: type) { return constants }
         var result = enumCases(of: type, hints) ?? sample(type, hints)
         result.shape = finished(result.shape)
+        if recordsNames, let range = type as? any ProbedRange.Type {
+            result.shape = .array(range.boundShape(using: self))
+        }
         if let hasDefaults {
             if hasDefaults(type) { result.shape = result.shape.withDefaults }
         } else if let json = result.value.flatMap({ Self.encoded($0) }), !result.shape.matches(json.value) {
@@ -166,12 +186,22 @@ package final class TypeProbe {
         var values = type is any RawRepresentable.Type ? EnumCases.all(of: type) : nil
         // A stored value need not be in `allCases`.
         if hasDefaults == nil, let iterable = type as? any CaseIterable.Type { values = listed(iterable) }
+        if recordsNames, let counts = EnumCases.counts(of: type), let listed = values {
+            // A custom `allCases` can omit values that clients receive.
+            if counts.withPayload > 0 { return nil }
+            if listed.count != counts.empty { values = EnumCases.all(of: type) }
+        }
         guard let values, 1...1_000 ~= values.count else { return nil }
         let constants: [TypeShape.Constant] = values.compactMap { value in
             Self.encoded(value).map { TypeShape.Constant(name: "\(value)", value: $0.value, text: $0.text) }
         }
         let texts = constants.compactMap(\.value.string)
-        if texts.count == values.count { return ProbeResult(shape: .literals(texts), value: values.first) }
+        if texts.count == values.count {
+            let areWords = texts.allSatisfy(TypeShape.isWord)
+            let symbols: TypeShape = .symbols(texts, caseNames: constants.map(\.name))
+            return ProbeResult(
+                shape: recordsNames && !areWords ? symbols : .literals(texts), value: values.first)
+        }
         let areNumbers = constants.count { TypeShape.number.matches($0.value) } == values.count
         return areNumbers ? ProbeResult(shape: .numbers(constants), value: values.first) : nil
     }
@@ -201,14 +231,33 @@ package final class TypeProbe {
     private func sample<Value: Decodable>(_ type: Value.Type, _ hints: TypeHints?) -> ProbeResult<Value> {
         let (recorder, value) = decode(type, hints)
         if let value {
-            return ProbeResult(
-                shape: confirmedShape(recorder.shape, of: value, recorder.sample), value: value)
+            let shape = confirmedShape(recorder.shape, of: value, recorder.sample)
+            return ProbeResult(shape: completed(shape, of: value, keyCount: recorder.keyCount), value: value)
         }
+        // Decoding has stopped early, so only a struct with a field for each property is known completely.
+        let hasAllProperties = EnumCases.propertyCount(ofStruct: type).map { $0 <= recorder.fields.count }
+        if recordsNames, hasAllProperties != true { recorder.markIncomplete() }
         if recorder.fields.count < recorder.keyCount {
             incompleteTypes.append("\(type)")
             recorder.markIncomplete()
         }
         return ProbeResult(shape: recorder.shape)
+    }
+
+    /// Adds the properties that a type encodes without decoding them, such as `let id = 7`. Marks the shape
+    /// as incomplete if other properties are still missing, as when a decoder reads them conditionally.
+    private func completed<Value>(_ shape: TypeShape, of value: Value, keyCount: Int) -> TypeShape {
+        guard recordsNames, case .object(var fields, isWhole: true) = shape, fields.count < keyCount else {
+            return shape
+        }
+        func fieldShape<Property: Decodable>(_: Property) -> TypeShape { inferShape(of: Property.self).shape }
+        let json = Self.encoded(value)?.value
+        let properties = Mirror(reflecting: value).children
+        for case (let name?, let property as any Decodable) in properties where json?[name] != nil {
+            guard !fields.contains(where: { $0.name == name }) else { continue }
+            fields.append(.init(name: name, shape: fieldShape(property), isOptional: true))
+        }
+        return .object(fields, isWhole: fields.count >= min(keyCount, properties.count))
     }
 
     /// Tries each sample until the type decodes. If none does, returns the attempt that found most fields.
@@ -319,6 +368,23 @@ extension Dictionary: ProbedContainer where Key: Decodable, Value: Decodable {
         return (
             isObject ? .map(value) : .pairs(key: probe.inferShape(of: Key.self).shape, value: value), Self()
         )
+    }
+}
+
+/// A range, which is encoded as an array of its bounds.
+private protocol ProbedRange {
+    static func boundShape(using probe: TypeProbe) -> TypeShape
+}
+
+extension Range: ProbedRange where Bound: Decodable {
+    fileprivate static func boundShape(using probe: TypeProbe) -> TypeShape {
+        probe.inferShape(of: Bound.self).shape
+    }
+}
+
+extension ClosedRange: ProbedRange where Bound: Decodable {
+    fileprivate static func boundShape(using probe: TypeProbe) -> TypeShape {
+        probe.inferShape(of: Bound.self).shape
     }
 }
 

@@ -32,6 +32,9 @@ package indirect enum TypeShape: Hashable, Sendable {
     case formatted(String)
     /// One of a fixed set of strings.
     case literals([String])
+    /// Like `literals`, with the name of each Swift case. A probe produces it only with `recordsNames`, for
+    /// strings from which no identifier can be derived.
+    case symbols([String], caseNames: [String])
     /// One of a fixed set of numbers.
     case numbers([Constant])
     /// An enum that is encoded as an object with one member, which is named after the case.
@@ -53,6 +56,20 @@ package indirect enum TypeShape: Hashable, Sendable {
     /// A JSON Schema that the type declares itself.
     case custom([UInt8])
 
+    /// Whether a readable identifier can be derived from an enum's raw value.
+    package static func isWord(_ text: String) -> Bool {
+        text.first?.isLetter == true && text.allSatisfy(\.isASCII)
+    }
+
+    /// Whether generated types can say nothing about the value.
+    package var isUntyped: Bool {
+        switch self {
+        case .unknown, .reference: true
+        case .named(let shape, _): shape.isUntyped
+        default: false
+        }
+    }
+
     /// Whether the value matches this shape.
     package func matches(_ json: JSONValue) -> Bool {
         switch (self, json) {
@@ -66,7 +83,8 @@ package indirect enum TypeShape: Hashable, Sendable {
             elements.enumerated().allSatisfy { ($0.isMultiple(of: 2) ? key : value).matches($1) }
         case (.integer, .integer), (.integer, .large), (.number, .integer), (.number, .large): true
         case (.integer, .number(let value)): value.rounded() == value
-        case (.literals(let texts), .string(let text)): texts.contains(text)
+        case (.literals(let texts), .string(let text)), (.symbols(let texts, _), .string(let text)):
+            texts.contains(text)
         case (.optional(let shape), _): shape.matches(json)
         case (.array(let shape), .array(let elements)): elements.allSatisfy(shape.matches)
         case (.map(let shape), .object(let members)): members.values.allSatisfy(shape.matches)

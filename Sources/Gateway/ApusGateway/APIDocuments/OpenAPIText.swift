@@ -134,10 +134,10 @@ package struct OpenAPIText {
         case .scalar(_, "base64"): return ["type": "string", "description": "Base64"]
         case .scalar("string", let format?): return ["type": "string", "format": .string(format)]
         case .scalar(let type, _): return ["type": .string(type)]
-        case .strings(let texts): return ["enum": .array(texts.map(JSONValue.string))]
+        case .strings(let texts, _): return ["enum": .array(texts.map(JSONValue.string))]
         case .numbers(let constants): return ["type": "number", "enum": .array(constants.map(\.value))]
         case .union(let schemas): return ["anyOf": .array(schemas)]
-        case .array(let element): return ["type": "array", "items": element]
+        case .array(let element, _): return ["type": "array", "items": element]
         case .pairs(let key, let value):
             return [
                 "type": "array", "items": ["anyOf": [key, value]],

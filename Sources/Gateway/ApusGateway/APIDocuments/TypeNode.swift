@@ -6,15 +6,25 @@ enum TypeNode<Rendered> {
     case unknown
     /// A scalar or `null`, with the type name and the format that it has in JSON Schema.
     case scalar(String, format: String? = nil)
-    case strings([String])
+    /// `caseNames` has the name of each Swift case if the strings are not words.
+    case strings([String], caseNames: [String]? = nil)
     case numbers([TypeShape.Constant])
     case union([Rendered])
-    case array(Rendered)
+    /// `swiftType` is the name of a standard type that is encoded as this array, such as `Swift.Range`.
+    case array(Rendered, swiftType: String? = nil)
     /// An array of alternating keys and values.
     case pairs(key: Rendered, value: Rendered)
     case map(Rendered)
     case object([(name: String, type: Rendered, isOptional: Bool)], isWhole: Bool)
     case schema([UInt8])
+}
+
+/// How generated enums treat a case that the server adds later.
+package enum EnumStyle: Sendable {
+    /// An unknown case is an error.
+    case closed
+    /// An unknown case keeps its value.
+    case open
 }
 
 extension TypeShape {
@@ -41,7 +51,10 @@ extension TypeShape {
             return write(.object(members, isWhole: isWhole), name)
         }
         return switch self {
-        case .unknown, .reference, .optional(.unknown), .optional(.reference): write(.unknown, nil)
+        case .unknown, .reference: write(.unknown, nil)
+        case .optional(let wrapped) where wrapped.isUntyped: write(.unknown, nil)
+        case .named(.array(let element), let type) where type.hasPrefix("Swift."):
+            write(.array(nested(element, "item"), swiftType: String(type.prefix { $0 != "<" })), nil)
         case .named(.integer, let type): write(.scalar("integer", format: Self.numberFormats[type]), nil)
         case .named(.number, let type): write(.scalar("number", format: Self.numberFormats[type]), nil)
         case .named(let shape, let type): shape.render(named: Self.withoutModules(type), with: write)
@@ -51,6 +64,7 @@ extension TypeShape {
         case .boolean, .integer, .number, .string: write(.scalar("\(self)"), nil)
         case .formatted(let format): write(.scalar("string", format: format), nil)
         case .literals(let texts): write(.strings(texts), name)
+        case .symbols(let texts, let names): write(.strings(texts, caseNames: names), name)
         case .numbers(let constants): write(.numbers(constants), name)
         case .optional(let wrapped): write(.union([nested(wrapped), write(.scalar("null"), nil)]), nil)
         case .array(let element): write(.array(nested(element, "item")), nil)
@@ -63,7 +77,7 @@ extension TypeShape {
     }
 
     /// Reduces `Shop.(unknown context at $1f).Page<Shop.Order.Item>` to `Page Order Item`.
-    private static func withoutModules(_ type: String) -> String {
+    static func withoutModules(_ type: String) -> String {
         type.split { "<,".contains($0) }.flatMap { $0.split(separator: ".").dropFirst() }
             .filter { !$0.hasPrefix("(") }.joined(separator: " ")
     }

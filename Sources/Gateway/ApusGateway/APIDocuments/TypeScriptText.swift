@@ -1,20 +1,22 @@
 import ApusBase
 
 /// Generates the TypeScript type argument for `createClient` in the `apus` package.
-package enum TypeScriptText {
-    package static func render(_ kinds: [DeclaredKind]) -> String {
+package struct TypeScriptText {
+    private let enums: EnumStyle
+
+    package static func render(_ kinds: [DeclaredKind], enums: EnumStyle = .closed) -> String {
         """
         /** A program's actors: `createClient<Actors>(url)` checks names, inputs and outputs by it. */
         export type Actors = ActorsWith<number>
 
         /** Use `ActorsWith<number | bigint>` if a Swift `Int` of the program can reach 2^53. */
         export type ActorsWith<_Int> = {
-        \(kinds.map(render).joined(separator: "\n"))
+        \(kinds.map(Self(enums: enums).render).joined(separator: "\n"))
         }
         """
     }
 
-    private static func render(_ kind: DeclaredKind) -> String {
+    private func render(_ kind: DeclaredKind) -> String {
         var lines = ["state: \(render(kind.state, 4))"]
         if let input = kind.input { lines.append("input: \(render(input, 4))") }
         var groups = [
@@ -38,31 +40,33 @@ package enum TypeScriptText {
         return "  \(quotedIfNeeded(kind.name)): {\n    \(lines.joined(separator: "\n    "))\n  }"
     }
 
-    private static func payload(_ event: DeclaredKind.Member) -> String {
+    private func payload(_ event: DeclaredKind.Member) -> String {
         "\(quotedIfNeeded(event.name)): \(render(event.output ?? .unknown, 6))"
     }
 
-    private static func method(_ member: DeclaredKind.Member, _ parameter: String) -> String {
+    private func method(_ member: DeclaredKind.Member, _ parameter: String) -> String {
         let input = member.input.map { "\(parameter): \(render($0, 6))" } ?? ""
         return
             "\(quotedIfNeeded(member.name)): (\(input)) => \(member.output.map { render($0, 6) } ?? "void")"
     }
 
     /// Renders a type that starts on a line indented by `indent` spaces.
-    private static func render(_ shape: TypeShape, _ indent: Int) -> String {
+    private func render(_ shape: TypeShape, _ indent: Int) -> String {
         shape.render(named: "") { node, name in render(node, named: name) }
             .replacing("\n", with: "\n" + String(repeating: " ", count: indent))
     }
 
-    private static func render(_ node: TypeNode<String>, named name: String?) -> String {
+    private func render(_ node: TypeNode<String>, named name: String?) -> String {
         switch node {
         case .unknown, .schema: return "unknown"
         case .scalar(let type, let format): return scalar(type, format: format)
-        case .strings(let texts):
-            return texts.isEmpty ? "never" : texts.map(\.sourceLiteral).joined(separator: " | ")
-        case .numbers(let constants): return constants.map(\.text).joined(separator: " | ")
-        case .union(let types): return types.joined(separator: " | ")
-        case .array(let element): return "Array<\(element)>"
+        // Unlike a plain `string`, the intersection keeps the known cases in an editor's suggestions.
+        case .strings(let texts, _): return enumeration(texts.map(\.sourceLiteral), other: "(string & {})")
+        case .numbers(let constants): return enumeration(constants.map(\.text), other: "(number & {})")
+        // Only the union of an optional has no name.
+        case .union(let types) where name == nil: return types.joined(separator: " | ")
+        case .union(let types): return enumeration(types, other: "object")
+        case .array(let element, _): return "Array<\(element)>"
         case .pairs(let key, let value): return "Array<\(key) | \(value)>"
         case .map(let value): return "Record<string, \(value)>"
         case .object(var fields, let isWhole):
@@ -79,7 +83,12 @@ package enum TypeScriptText {
         }
     }
 
-    private static func scalar(_ type: String, format: String?) -> String {
+    private func enumeration(_ cases: [String], other: String) -> String {
+        let all = enums == .open ? cases + [other] : cases
+        return all.isEmpty ? "never" : all.joined(separator: " | ")
+    }
+
+    private func scalar(_ type: String, format: String?) -> String {
         switch format {
         case "int64", "uint64", "int128", "uint128": "number | bigint"
         // The last alternative is the client's `Decimal`. Spelling it out keeps the file free of imports.
@@ -90,7 +99,7 @@ package enum TypeScriptText {
         }
     }
 
-    private static func quotedIfNeeded(_ name: String) -> String {
+    private func quotedIfNeeded(_ name: String) -> String {
         name.wholeMatch(of: /[A-Za-z_][A-Za-z0-9_]*/.matchingSemantics(.unicodeScalar)) == nil
             ? name.sourceLiteral : name
     }

@@ -37,6 +37,11 @@ extension AccessGate {
         return true
     }
 
+    /// Whether the caller may read everything about an actor, without a decision of `authorize`.
+    func mayRead(_ actor: ActorAddress, _ caller: Caller) -> Bool {
+        caller.may(.read, at: actor) && !needsKindAuthorization(of: caller, for: .read, at: actor)
+    }
+
     /// Whether the kind's `authorize` function must approve this caller's request.
     func needsKindAuthorization(of caller: Caller, for scope: AccessScopes, at actor: ActorAddress) -> Bool {
         policy.authorizers[actor.kind.name] != nil && !caller.bypassesAuthorize(for: scope)

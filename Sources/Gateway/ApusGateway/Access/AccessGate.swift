@@ -32,7 +32,7 @@ final class AccessGate: Sendable {
         guard let table = registry.table else { throw .tokensNotLoaded }
         if let jwt = credentials.jwt {
             guard let jwtCallers else { throw .jwtDisabled }
-            return try jwtCallers.caller(jwt, table, now: now)
+            return try jwtCallers.caller(jwt, table, isAtMCP: credentials.isAtMCP, now: now)
         }
         // Clients give up after a 401, so only a current table may report a token as unknown.
         guard let grant = table[digest] else { throw isStale ? .tokensNotLoaded : .tokenUnknown }
@@ -63,17 +63,6 @@ final class AccessGate: Sendable {
             return error.is(.unauthenticated)
         }
         return false
-    }
-
-    /// Filters an event for a subscriber. A change event is reduced to its `FollowerView` unless the caller
-    /// has the `read` scope. Other events are returned unchanged.
-    /// - Returns: The event to send, or `nil` for a change event if authentication fails.
-    func visiblePart(of event: EventDelivery, to credentials: ClientAuth) -> EventDelivery? {
-        guard event.event == ClientWire.changesEvent, event.ending == nil else { return event }
-        guard let caller = try? authenticate(credentials) else { return nil }
-        var event = event
-        if !caller.scopes.contains(.read) { event.payload = FollowerView.filterChanges(event.payload) }
-        return event
     }
 
     /// Checks a request's permissions and rate limits, and throws if it is rejected.
@@ -165,6 +154,8 @@ final class AccessGate: Sendable {
 struct ClientAuth: Sendable {
     /// Whether the connection comes from the node's own machine.
     var isLocal: Bool
+    /// Whether the request is for `/mcp`.
+    var isAtMCP: Bool = false
     /// The peer's IPv4 address, or its IPv6 network prefix, because one client can use many IPv6 addresses.
     let address: [UInt8]
     /// The SHA-256 digest of the client's token, or `nil` if the client sent no token.

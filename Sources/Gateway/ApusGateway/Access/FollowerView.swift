@@ -5,15 +5,10 @@ import ApusProtocol
 /// The filter is an allowlist, so members that are added to descriptions later stay hidden.
 enum FollowerView {
     private static let actorMembers = ["kind", "key", "createdAt", "awake", "state"]
+    /// The members that never contain an error's text. Add any other member in `filterRun`.
     private static let runMembers = [
-        "status", "since", "startedAt", "waitingFor", "activity", "output", "failure",
+        "status", "since", "startedAt", "waitingFor", "activity", "step", "output",
     ]
-
-    /// Removes the members that the `follow` scope does not allow from a `describe` reply.
-    static func filterReply(_ reply: ActorReply) -> ActorReply {
-        guard case .document(let document) = reply else { return reply }
-        return .document(filterActor(document))
-    }
 
     /// Filters the actor description in a change event, and removes the event's history entries.
     static func filterChanges(_ event: Payload) -> Payload {
@@ -25,7 +20,7 @@ enum FollowerView {
     /// Filters an actor in a search result. Search attributes are kept, because they are derived from the
     /// state, which the caller may see.
     static func filterSearchHit(_ actor: Payload) -> Payload {
-        .object(actor.members(actorMembers + ["attributes"]) + ["run": actor["run"]?.members(runMembers)])
+        .object(actor.members(actorMembers + ["attributes"]) + ["run": actor["run"].map(filterRun)])
     }
 
     /// Throws if a search filters or groups by a field that the `follow` scope may not see.
@@ -38,8 +33,21 @@ enum FollowerView {
         }
     }
 
-    private static func filterActor(_ actor: Payload) -> Payload {
+    static func filterActor(_ actor: Payload) -> Payload {
         actor == .null
-            ? actor : .object(actor.members(actorMembers) + ["run": actor["run"]?.members(runMembers)])
+            ? actor : .object(actor.members(actorMembers) + ["run": actor["run"].map(filterRun)])
+    }
+
+    private static func filterRun(_ run: Payload) -> JSONMembers {
+        let failure = run["failure"].map { filterFailure($0, stepErrorType: run["error"]?["type"]?.string) }
+        return run.members(runMembers) + ["failure": failure]
+    }
+
+    /// Reduces a `FailureDocument` to its `PublicFailure`.
+    private static func filterFailure(_ failure: Payload, stepErrorType: String?) -> JSONMembers {
+        let visible = PublicFailure(
+            type: failure["type"]?.string ?? "", message: failure["message"]?.string ?? "",
+            stepErrorType: stepErrorType)
+        return ["type": visible.type, "message": visible.message]
     }
 }

@@ -56,17 +56,13 @@ final class GatewayContext: Sendable {
             }
             request.setCaller(caller)
             auditDecision(in: request, by: caller, from: address())
-            if scope == .follow, !caller.scopes.contains(.read) {
-                return requestMonitor.submit(request) { reply($0.map(FollowerView.filterReply)) }
-            }
-            let mayReadActor =
-                caller.may(.read, at: request.target)
-                && !access.needsKindAuthorization(of: caller, for: .read, at: request.target)
+            let mayReadActor = access.mayRead(request.target, caller)
+            var reply = mayReadActor ? reply : Self.hidingDescription(reply)
+            if scope == .follow { reply = presenting(request, to: caller, reply) }
             if case .describe = request.operation, mayReadActor, caller.may(.read, at: nil) {
-                return requestMonitor.submit(
-                    request, reply: LimitHolders.addingHolders(from: service, to: reply))
+                reply = LimitHolders.addingHolders(from: service, to: reply)
             }
-            return requestMonitor.submit(request, reply: mayReadActor ? reply : Self.hidingDescription(reply))
+            return requestMonitor.submit(request, mayReadActor: mayReadActor, reply: reply)
         }
         var entry = AuditTrail.Entry(
             caller: try access.authenticate(credentials).name ?? "", clientAddress: address(),
@@ -75,16 +71,19 @@ final class GatewayContext: Sendable {
         if case .steer(let steering) = request.operation, !access.policy.requiresTokens {
             entry.caller = steering.by.prefix(bytes: 512)
         }
+        let caller: Caller
         do throws(ActorError) {
-            request.setCaller(try access.admit(credentials, for: scope, at: request.target, verdict: verdict))
+            caller = try access.admit(credentials, for: scope, at: request.target, verdict: verdict)
         } catch {
             entry.error = error
             trail.add(entry)
             throw error
         }
+        request.setCaller(caller)
         let asked = entry
         let progressMember: String? = Self.progressMember(of: request.operation)
-        return requestMonitor.submit(request) { result in
+        return requestMonitor.submit(request, mayReadActor: access.mayRead(request.target, caller)) {
+            result in
             // Audit only the last chunk of a database import or blob upload. Earlier chunks have no visible
             // effect, and would flood the log.
             if let progressMember, case .success(.output(let progress)) = result,
@@ -101,6 +100,21 @@ final class GatewayContext: Sendable {
             }
             trail.add(entry)
             reply(result)
+        }
+    }
+
+    /// Passes the description in a reply through the caller's view.
+    private func presenting(
+        _ request: ActorRequest, to caller: Caller,
+        _ reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
+    ) -> @Sendable (Result<ActorReply, ActorError>) -> Void {
+        let view = CallerView(of: caller, isHTTPRequest: request.context?.connection == nil, at: self)
+        return { [actor = request.target] result in
+            if case .success(.document(let description)) = result {
+                view.present(description, of: actor) { reply(.success(.document($0))) }
+            } else {
+                reply(result)
+            }
         }
     }
 

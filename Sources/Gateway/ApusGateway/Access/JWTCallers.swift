@@ -39,10 +39,16 @@ final class JWTCallers: Sendable {
 
     init(_ verifier: any JWTVerifier) { self.verifier = verifier }
 
-    func caller(_ jwt: PresentedJWT, _ table: AccessTable, now: Timestamp) throws(ActorError) -> Caller {
+    func caller(
+        _ jwt: PresentedJWT, _ table: AccessTable, isAtMCP: Bool, now: Timestamp
+    ) throws(ActorError) -> Caller {
         let entry = try verify(jwt, now: now)
         guard entry.token.grant.isUnexpired(at: now) else {
             throw ActorError(.unauthenticated, "the JWT has expired")
+        }
+        guard isAtMCP || !entry.token.isOnlyForMCP else {
+            throw ActorError(
+                .unauthenticated, "the JWT was issued only for /mcp; use a token for another --jwt-audience")
         }
         guard verifier.trusts(key: entry.token.keyID) else {
             throw ActorError(.unauthenticated, "the JWT's signing key has been revoked")

@@ -7,6 +7,7 @@ struct SearchAccess {
     private let service: any ActorService
     private let policy: AccessPolicy
     private let caller: Caller
+    private let view: CallerView
     private let scope: AccessScopes
 
     /// Authenticates the caller. Throws if authentication fails or the caller exceeds its rate limit.
@@ -17,6 +18,7 @@ struct SearchAccess {
         policy = gateway.access.policy
         self.scope = scope
         caller = try gateway.access.admit(credentials, for: [])
+        view = CallerView(of: caller, isHTTPRequest: true, at: gateway)
     }
 
     private func forbidden(_ scope: AccessScopes) -> ActorError {
@@ -68,8 +70,8 @@ struct SearchAccess {
 
     func page(_ asked: ActorSearch) async throws(ActorError) -> ActorPage {
         var page = try await fullPage(asked)
-        if isFollower {
-            page.actors = page.actors.map { ($0.address, FollowerView.filterSearchHit($0.description)) }
+        for (index, hit) in page.actors.enumerated() {
+            page.actors[index].description = await view.present(searchHit: hit.description, of: hit.address)
         }
         return page
     }

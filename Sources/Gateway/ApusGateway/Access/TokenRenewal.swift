@@ -4,8 +4,8 @@ import ApusProtocol
 extension AccessGate {
     /// Replaces the token of an open connection, so that its subscriptions and streams outlive the old token.
     ///
-    /// Open subscriptions are not authorized again. The old token must therefore still be valid, and the new
-    /// token must have the same name, permissions and claims.
+    /// Open requests keep their caller, and `AccessReview` repeats only `authorize`. The old token must
+    /// therefore still be valid, and the new token must have the same name, permissions and claims.
     /// - Returns: The frame to send to the client. It includes `expiresInMs` if the new token has an expiry.
     func renew(_ credentials: inout ClientAuth, as renewed: ClientAuth, id: UInt64) -> ServerFrame {
         let old: Caller
@@ -22,6 +22,7 @@ extension AccessGate {
             return .error(id: id, ActorError(.forbidden, message))
         }
         credentials = renewed
+        credentials.markAccepted()
         guard let expiry = new.grant?.expiresAt else { return .reply(id: id, .document(Payload("{}"))) }
         let millis = (expiry.rawValue - min(expiry.rawValue, now.rawValue)) / 1_000
         return .reply(id: id, .document(Payload(#"{"expiresInMs":\#(millis)}"#)))

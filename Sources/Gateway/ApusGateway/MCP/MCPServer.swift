@@ -47,9 +47,8 @@ package struct MCPServer: Sendable {
         }
     }
 
-    /// Handles one JSON-RPC message. `body` must be valid JSON. `isVisible` returns whether to list a kind's
-    /// tools for the caller.
-    func handle(_ body: Payload, _ headers: HTTPHeaders, isVisible: (ActorKind) -> Bool) -> Outcome {
+    /// Handles one JSON-RPC message. `body` must be valid JSON.
+    func handle(_ body: Payload, _ headers: HTTPHeaders, from caller: Caller) -> Outcome {
         guard let message = body.members, message["jsonrpc"]?.string == "2.0" else {
             let text = "expected one JSON-RPC 2.0 object; batches are not supported"
             return .response(MCPCall().failure(.invalidRequest, text))
@@ -70,7 +69,7 @@ package struct MCPServer: Sendable {
             return .response(rejection)
         }
         guard method == "tools/call" else {
-            return .response(respond(to: method, parameters, call, isVisible))
+            return .response(respond(to: method, parameters, call, caller))
         }
         guard let name = parameters["name"]?.string, let index = toolIndices[name] else {
             let text = "unknown tool \(parameters["name"]?.text.prefix(100) ?? "null"); see tools/list"
@@ -83,8 +82,16 @@ package struct MCPServer: Sendable {
                 trace: meta["traceparent"]?.string.flatMap {
                     TraceContext(traceparent: $0, tracestate: meta["tracestate"]?.string ?? "")
                 })
+            if !caller.may(.call, at: request.target) { call.advice = Self.keyRule(of: caller) }
             return .call(call, request, timeout: timeout)
         } catch { return .response(call.result(from: GatewayResponse(error))) }
+    }
+
+    /// Tells a model which keys the caller's token allows. Returns nil if it allows all.
+    private static func keyRule(of caller: Caller) -> String? {
+        guard let patterns = caller.grant?.keys.nonEmpty else { return nil }
+        let list = patterns.map { Payload(encoding: $0.readableParts).text }.joined(separator: " or ")
+        return "The key must match \(list), where * is any text."
     }
 
     /// Returns an error response if the protocol version is unsupported or the MCP headers disagree with the
@@ -121,7 +128,7 @@ package struct MCPServer: Sendable {
     }
 
     private func respond(
-        to method: String, _ parameters: [String: Payload], _ call: MCPCall, _ isVisible: (ActorKind) -> Bool
+        to method: String, _ parameters: [String: Payload], _ call: MCPCall, _ caller: Caller
     ) -> GatewayResponse {
         switch (method, call.usesCurrentVersion) {
         case ("initialize", false):
@@ -137,8 +144,9 @@ package struct MCPServer: Sendable {
                 ["supportedVersions": Self.versions, "capabilities": Self.capabilities, "_meta": meta],
                 isCacheable: true)
         case ("tools/list", _):
-            return call.success(
-                ["tools": tools.filter { isVisible($0.kind) }.map(\.definition)], isCacheable: true)
+            let rule = Self.keyRule(of: caller)
+            let visible = tools.filter { caller.covers(kind: $0.kind.name) }
+            return call.success(["tools": visible.map { $0.definition(keyRule: rule) }], isCacheable: true)
         default: return call.failure(.methodNotFound, "unknown method \(method.prefix(100))")
         }
     }
@@ -156,6 +164,8 @@ struct MCPCall {
     /// `initialize`.
     var usesCurrentVersion = false
     var startsRun = false
+    /// A further text for the result, which helps the model to correct a rejected call.
+    var advice: String?
 
     /// Converts an HTTP API response into an MCP tool result.
     ///
@@ -168,7 +178,9 @@ struct MCPCall {
         if group == "node" || failedAuthentication { return answer }
         let body =
             startsRun && !isError ? Array(#"{"created":\#(answer.status == .created)}"#.utf8) : answer.body
-        let content: [JSONMembers] = [["type": "text", "text": Payload(body).text]]
+        let content: [JSONMembers] = [Payload(body).text, advice].compactMap { $0 }.map {
+            ["type": "text", "text": $0]
+        }
         let structured = isError ? nil : Payload(body).verbatim
         return success(["content": content, "structuredContent": structured, "isError": isError])
     }

@@ -27,6 +27,7 @@ package struct MCPSignIn: Sendable {
     static let metadataSegments: [String] = [".well-known", "oauth-protected-resource"]
 
     private var issuers: [String] = []
+    private var scopes: [String] = []
     private let audiences: [Location]
     private let servesTLS: Bool
 
@@ -40,12 +41,30 @@ package struct MCPSignIn: Sendable {
         if issuers.isEmpty { return nil }
     }
 
+    /// Whether an audience is the URL of an MCP endpoint.
+    package static func isEndpoint(_ audience: String) -> Bool {
+        audience.contains("/mcp") && Location(audience)?.isEndpoint == true
+    }
+
+    /// Sets the scopes that clients request. An entry can list several, separated by spaces or commas.
+    package mutating func advertise(_ lists: [String]) throws(SetupError) {
+        scopes = lists.flatMap { $0.split { $0.isWhitespace || $0 == "," } }.map(String.init)
+        // These are the characters of RFC 6749 section 3.3, which need no escaping in a header.
+        for scope in scopes
+        where scope.wholeMatch(of: /[!#-\[\]-~]+/.matchingSemantics(.unicodeScalar)) == nil {
+            throw SetupError(
+                "\(scope.debugDescription) is not a valid OAuth scope; use ASCII without quotes"
+            )
+        }
+    }
+
     /// Returns the `WWW-Authenticate` header for a request with these headers.
     func challenge(for headers: HTTPHeaders) -> String? {
         guard var location = resource(for: headers) else { return nil }
         let suffix = location.isOrigin ? "" : location.path
         location.path = "/\(Self.metadataSegments.joined(separator: "/"))\(suffix)"
-        return "Bearer resource_metadata=\"\(location.text)\""
+        let scope = scopes.isEmpty ? "" : ", scope=\"\(scopes.joined(separator: " "))\""
+        return "Bearer resource_metadata=\"\(location.text)\"" + scope
     }
 
     /// Returns the metadata for a request with these headers.
@@ -55,7 +74,7 @@ package struct MCPSignIn: Sendable {
         }
         let document = Payload.object([
             "resource": resource.text, "authorization_servers": issuers,
-            "bearer_methods_supported": ["header"] as [String],
+            "bearer_methods_supported": ["header"] as [String], "scopes_supported": scopes.nonEmpty,
         ])
         var response = GatewayResponse(status: .ok, body: document.bytes)
         // The document depends on the Host header, which a cache may not include in its key.

@@ -85,9 +85,11 @@ package struct MCPTool: Sendable {
     // MARK: Definition
 
     /// The names and JSON schemas of the tool's arguments other than `input`.
-    private var options: [(name: String, schema: String)] {
+    private func options(keyRule: String? = nil) -> [(name: String, schema: String)] {
+        let sentences = ["Identifies the actor. Use an array for a key with several parts.", keyRule]
+        let description = Payload(encoding: sentences.compactMap { $0 }.joined(separator: " "))
         let key = """
-            {"description":"Identifies the actor. Use an array for a key with several parts.",\
+            {"description":\(description.text),\
             "anyOf":[{"type":"string"},{"type":"array","items":{"type":"string"}}]}
             """
         let identity = """
@@ -103,11 +105,12 @@ package struct MCPTool: Sendable {
     }
 
     /// The tool's entry in `tools/list`.
-    var definition: JSONMembers {
+    func definition(keyRule: String?) -> JSONMembers {
         func object(_ properties: JSONMembers) -> JSONMembers {
             ["type": "object", "properties": properties]
         }
-        let properties = JSONMembers(pairs: options.map { ($0.name, Payload($0.schema).verbatim) })
+        let properties = JSONMembers(
+            pairs: options(keyRule: keyRule).map { ($0.name, Payload($0.schema).verbatim) })
         let input = object(properties + ["input": inputSchema.map { Payload($0).verbatim }])
         let required = inputSchema != nil && operation != .startRun ? ["key", "input"] : ["key"]
         return [
@@ -126,7 +129,7 @@ package struct MCPTool: Sendable {
         guard let members = arguments == nil ? [:] : arguments?.members else {
             throw .validation("the arguments must be an object", field: "arguments")
         }
-        let known = options.map(\.name) + (inputSchema == nil ? [] : ["input"])
+        let known = options().map(\.name) + (inputSchema == nil ? [] : ["input"])
         if let name = members.keys.filter({ !known.contains($0) }).min() {
             let list = known.joined(separator: ", ")
             throw .validation("unknown argument \"\(name.prefix(40))\"; expected \(list)", field: "arguments")

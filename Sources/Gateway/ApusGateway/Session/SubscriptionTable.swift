@@ -18,6 +18,10 @@ package struct SubscriptionTable: Sendable {
         var request: SubscriptionRequest
         /// The token of the subscription, or `nil` while it is paused.
         var token: RequestToken?
+        /// The ticket of the change event whose state is being decoded.
+        var decoding: UInt64?
+        /// The end of the last change event in the connection's `ChangeWindow`.
+        var sentMark: UInt64 = 0
     }
 
     package enum EventDecision: Hashable, Sendable {
@@ -33,6 +37,8 @@ package struct SubscriptionTable: Sendable {
     private var subscriptions: [UInt64: Subscription] = [:]
     /// The subscriptions that resume when the client has read the pending output.
     private var pausedIDs: Set<UInt64> = []
+    private var lastTicket: UInt64 = 0
+    var window: ChangeWindow = ChangeWindow()
 
     package var count: Int { subscriptions.count }
     package func contains(_ id: UInt64) -> Bool { subscriptions[id] != nil }
@@ -60,19 +66,47 @@ package struct SubscriptionTable: Sendable {
         guard event.event == ClientWire.changesEvent else {
             return outbound.isFull ? .close(.slowReader) : .send
         }
-        if !outbound.isFull { subscriptions[id]?.request.lastPosition = event.position }
-        guard outbound.isFull || event.isPartial else { return .send }
+        let sends = !outbound.isFull && !isBusy(id)
+        if sends { subscriptions[id]?.request.lastPosition = event.position }
+        guard !sends || event.isPartial else { return .send }
         subscriptions[id]?.token = nil
         pausedIDs.insert(id)
-        return .pause(token, sends: !outbound.isFull)
+        return .pause(token, sends: sends)
+    }
+
+    /// Whether the previous change is still being decoded, or is delayed by a slow link (A233).
+    private func isBusy(_ id: UInt64) -> Bool {
+        guard let subscription = subscriptions[id] else { return false }
+        return subscription.decoding != nil || window.isBlocked(after: subscription.sentMark)
+    }
+
+    /// Records that a change is sent only after its state is decoded, and returns a ticket for `endDecoding`.
+    mutating func beginDecoding(_ id: UInt64) -> UInt64 {
+        lastTicket += 1
+        subscriptions[id]?.decoding = lastTicket
+        return lastTicket
+    }
+
+    /// Returns false if the subscription has ended in the meantime.
+    mutating func endDecoding(_ id: UInt64, ticket: UInt64) -> Bool {
+        guard subscriptions[id]?.decoding == ticket else { return false }
+        subscriptions[id]?.decoding = nil
+        return true
+    }
+
+    /// Records a change that a WebSocket sends, and returns the pings to send before and after it.
+    mutating func recordChange(_ id: UInt64, bytes: Int) -> (before: UInt64?, after: UInt64?) {
+        let pings = window.recordEvent(bytes: bytes)
+        subscriptions[id]?.sentMark = window.sentBytes
+        return pings
     }
 
     /// Returns the paused subscriptions, which the caller must resubscribe. Returns none while unwritten
     /// output exceeds half of its limit.
     package mutating func takeResumable(_ outbound: OutboundBudget) -> [SubscriptionRequest] {
         guard !pausedIDs.isEmpty, outbound.isLow else { return [] }
-        let ready = pausedIDs.sorted()
-        pausedIDs = []
+        let ready = pausedIDs.filter { !isBusy($0) }.sorted()
+        pausedIDs.subtract(ready)
         return ready.compactMap { id in
             subscriptions[id]?.request.pauseCount += 1
             return subscriptions[id]?.request

@@ -15,6 +15,7 @@ struct WebSocketCodec {
         /// A message that cannot be decoded. `reply` rejects only its request, if it has an ID.
         case invalid(reply: ServerFrame?, CloseReason)
         case ping([UInt8])
+        case pong([UInt8])
         case close(CloseReason)
     }
 
@@ -53,11 +54,10 @@ struct WebSocketCodec {
         case .fragment:
             WebSocketBytes.appendPayload(of: frame, to: &message)
             return .nothing
-        case .ping:
+        case .ping, .pong:
             var payload: [UInt8] = []
             WebSocketBytes.appendPayload(of: frame, to: &payload)
-            return .ping(payload)
-        case .pong: return .nothing
+            return decision == .ping ? .ping(payload) : .pong(payload)
         case .peerCloses: return .close(WebSocketBytes.reply(toClose: frame))
         case .close(let reason): return .close(reason)
         }

@@ -5,7 +5,7 @@ import NIOWebSocket
 
 /// Reads, writes and closes one WebSocket on its event loop, as `WebSocketConnectionState` decides.
 /// `WebSocketDispatcher` performs the frames that it reads.
-final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, TokenHolder {
+final class WebSocketConnectionHandler: ChannelDuplexHandler, ReviewedConnection, TokenHolder {
     typealias InboundIn = WebSocketFrame
     typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -19,6 +19,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     private(set) var context: ChannelHandlerContext?
     var state = WebSocketConnectionState<ClientFrame>()
     var session: ClientSession
+    var review: AccessReview?
     var requestState: WebSocketRequests.State = WebSocketRequests.State()
     private var codec: WebSocketCodec
     private var progress: TransferProgress?
@@ -57,7 +58,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             self.close(reason == .handshakeTimedOut ? .helloTimedOut : reason)
         }
         activity.timer.onPing = { [unowned self] in
-            self.append(opcode: 9, [])
+            self.appendPing([])
             self.flush()
         }
         activity.timer.recordUpgrade()
@@ -80,7 +81,17 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
 
     func checkToken() { if credentials.isInvalidated(at: gateway.access) { close(.tokenExpired) } }
 
+    var currentCredentials: ClientAuth? { credentials }
+
+    func end(_ holder: PermitHolder, with error: ActorError) {
+        switch holder {
+        case .subscription(let id): subscriptions.end(id, with: error)
+        case .request(let id): requests.end(id, with: error)
+        }
+    }
+
     private func releaseResources() {
+        review?.close()
         inbox.tokenWatch.remove(self)
         for token in session.end() { gateway.service.abandon(token) }
         requests.releaseAll()
@@ -106,6 +117,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         case .invalid(let reply?, _) where session.hasReceivedHello: append(reply)
         case .invalid(_, let reason), .close(let reason): close(reason)
         case .ping(let payload): append(opcode: 10, payload)
+        case .pong(let payload): subscriptions.receive(pong: payload)
         }
     }
 
@@ -129,7 +141,11 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         if !input.resize(to: bytes, .input, in: gateway.buffers) { close(.buffersFull) }
     }
 
-    func receive(_ delivery: Delivery) { if state.isOpen { dispatcher.receive(delivery) } }
+    func receive(_ delivery: Delivery) {
+        guard state.isOpen else { return }
+        let isIntercepted = review?.intercept(delivery) ?? false
+        if !isIntercepted { dispatcher.receive(delivery) }
+    }
 
     func batchEnded() { flush() }
 
@@ -140,6 +156,8 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             close(CloseReason(code: 1011, text: "cannot encode a response as CBOR: \(error)"))
         }
     }
+
+    func appendPing(_ payload: [UInt8]) { append(opcode: 9, payload) }
 
     private func append(opcode: UInt8, _ payload: [UInt8]) {
         session.outbound.recordWrite(bytes: codec.append(opcode: opcode, payload))

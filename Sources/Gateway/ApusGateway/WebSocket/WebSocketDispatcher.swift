@@ -19,12 +19,14 @@ struct WebSocketDispatcher {
         case .part(let id, let part): connection.requests.receive(part, for: id)
         case .map(let id, let result): connection.requests.receiveMap(result, for: id)
         case .event(let id, let pauses, let event): connection.subscriptions.receive(event, id, pauses)
+        case .decoded(let id, let ticket, let event):
+            connection.subscriptions.receive(decoded: event, id, ticket: ticket)
         case .verdict(let verdict, let then):
             connection.state.awaitsAuth = false
             then.value(verdict)
             while let held = connection.state.takeHeldFrame() { perform(held.frame, bytes: held.bytes) }
             connection.reserveInput()
-        case .document, .response, .result: break
+        case .document, .response, .result, .review: break
         }
     }
 
@@ -39,8 +41,10 @@ struct WebSocketDispatcher {
             renewed.setToken(token)
             return awaitKey(for: renewed) {
                 connection.append(access.renew(&connection.credentials, as: renewed, id: id))
+                connection.review?.checkAll()
             }
         case .cancel(let id): connection.requests.release(id)
+        case .unsubscribe(let id): connection.review?.remove(.subscription(id))
         default: break
         }
         switch connection.session.receive(frame, bytes: bytes) {

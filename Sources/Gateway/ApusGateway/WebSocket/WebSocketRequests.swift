@@ -58,6 +58,9 @@ struct WebSocketRequests {
             }
             connection.credentials.markAccepted()
             connection.session.recordSubmission(id: id, token: token)
+            if let permit = Permit(request, verdict), request.stream != nil || permit.operation == .awaitRun {
+                connection.add(.request(id), with: permit)
+            }
         } catch {
             logResult?(.failure(error))
             // Close on token expiry, so that the client reconnects with a new token and resends the request.
@@ -88,6 +91,7 @@ struct WebSocketRequests {
     }
 
     func release(_ id: UInt64) {
+        connection.review?.remove(.request(id))
         connection.requestState.channels.removeValue(forKey: id)?.close()
         if !connection.requestState.reservations.isEmpty { connection.requestState.reservations[id] = nil }
         if !connection.requestState.ignoredNames.isEmpty { connection.requestState.ignoredNames[id] = nil }
@@ -127,11 +131,11 @@ struct WebSocketRequests {
     }
 
     /// Ends the open streams with `moved`, so that the client resumes them on another node.
-    func endStreams() {
-        for id in connection.session.streams.openIDs {
-            if let token = connection.session.token(of: id) { gateway.service.abandon(token) }
-            finish(id, .failure(.moved))
-        }
+    func endStreams() { for id in connection.session.streams.openIDs { end(id, with: .moved) } }
+
+    func end(_ id: UInt64, with error: ActorError) {
+        if let token = connection.session.token(of: id) { gateway.service.abandon(token) }
+        finish(id, .failure(error))
     }
 
     // MARK: Routing maps

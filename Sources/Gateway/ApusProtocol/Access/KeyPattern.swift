@@ -61,6 +61,11 @@ package struct KeyPattern: Hashable, Sendable, CustomStringConvertible {
         return KeyPattern((["\(root)"] + rest).joined(separator: "/")).map { [$0] } ?? []
     }
 
+    /// The parts without percent-encoding, for messages.
+    package var readableParts: [String] {
+        parts.map { String(decoding: Array($0.joined(separator: "*".utf8)), as: UTF8.self) }
+    }
+
     private var matchesRemainingParts: Bool {
         parts.last.map { $0.allSatisfy(\.isEmpty) && $0.count > 1 } ?? false
     }

@@ -18,6 +18,8 @@ package struct VerifiedJWT: Sendable {
     /// The ID of the key that signed the token, used to reject the token if the issuer later revokes that
     /// key.
     package var keyID: UInt64
+    /// Whether the token was issued only for `/mcp`, so that no other route accepts it.
+    package var isOnlyForMCP: Bool = false
 
     package init(grant: AccessGrant, claims: Claims, operations: Set<String>?, key: UInt64) {
         self.grant = grant

@@ -24,6 +24,16 @@ extension Payload {
 
     package subscript(name: String) -> Payload? { try? allMembers()[name] }
 
+    /// Returns the object with a member set, or removed if `value` is nil. Other members keep their order.
+    package func setting(_ name: String, to value: Payload?) -> Payload {
+        var pairs: [(String, (any Encodable)?)] = JSONSlice.orderedMembers(of: bytes.span).map { member in
+            let kept: Payload? = member.name == name ? value : Payload(Array(bytes[member.value.range]))
+            return (member.name, kept?.verbatim)
+        }
+        if !pairs.contains(where: { $0.0 == name }) { pairs.append((name, value?.verbatim)) }
+        return .object(JSONMembers(pairs: pairs))
+    }
+
     /// Returns the object's members with the given names, in the order of `names`.
     package func members(_ names: [String]) -> JSONMembers {
         let all = try? allMembers()

@@ -13,7 +13,7 @@ extension ActorService {
     ) throws(ActorError) -> RequestToken {
         // Check the name here, so that clients get the error even while the actor's partition has no owner.
         let known: [String] = try events(of: actor.kind)
-        guard known.contains(event) || event == ClientWire.changesEvent else {
+        guard known.contains(event) || event == ClientWire.changesEvent || event == AccessNotice.event else {
             throw .eventUnknown(event, kind: actor.kind, known: known)
         }
         var request: ActorRequest = ActorRequest(target: actor, operation: .subscribe(event: event))

@@ -17,7 +17,12 @@ struct Link {
         case leaving
     }
 
+    /// The progress of a token from the client's provider.
+    enum TokenStage { case unconfirmed, accepted, refreshing }
+
     let address: NodeAddress
+    /// Nil if the client has no token provider.
+    var token: TokenStage?
     /// The start time of the connection attempt.
     let startedAt: Duration
     var phase = Phase.connecting

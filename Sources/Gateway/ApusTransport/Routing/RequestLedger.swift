@@ -31,9 +31,14 @@ package struct RequestLedger {
         /// The callback for streamed values, or `nil` if the caller expects a single reply.
         var onValue: ValueHandler?
         var progress = StreamProgress.none
+        var observer: StreamFlow.Observer?
         /// The event's name if the request is a subscription. A subscription uses only the target and the
         /// position of `frame`.
         var event: String?
+
+        func report(_ flow: StreamFlow, _ effects: inout [RoutingCore.Effect]) {
+            if let observer { effects.append(.flow(observer, flow)) }
+        }
 
         func cancellation(id: UInt64) -> ClientFrame { event == nil ? .cancel(id: id) : .unsubscribe(id: id) }
     }

@@ -10,6 +10,8 @@ extension RoutingCore {
         recordProgress(on: id, now: now)
         switch frame {
         case .welcome(let version, _): handleWelcome(id, version, now, &effects)
+        case .reply(Self.tokenFrameID, _): tokenAccepted(on: id, now, &effects)
+        case .error(Self.tokenFrameID, let error): tokenFailed(error, on: id, now, &effects)
         case .reply(let number, let reply):
             guard number == link.mapRequest else { return handleReply(number, reply, from: id, &effects) }
             links[id]?.mapRequest = nil

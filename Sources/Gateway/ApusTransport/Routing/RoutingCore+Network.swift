@@ -10,6 +10,7 @@ extension RoutingCore {
     /// Checks every connection now, and ends all reconnection delays.
     package mutating func refresh(now: Duration, _ effects: inout [Effect]) {
         for address in addressStates.keys { addressStates[address]?.retryAt = .zero }
+        awaitRefreshedTokens(now)
         suspectOpenLinks(now, &effects)
         let stalledAttempts = links.filter { _, link in
             !link.isEstablished && now - link.liveness.lastContactAt >= settings.probeInterval

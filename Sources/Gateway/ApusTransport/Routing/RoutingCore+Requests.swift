@@ -39,6 +39,7 @@ extension RoutingCore {
     /// Sends an unassigned request or subscription on the best connection, or queues it if there is none.
     mutating func dispatch(_ id: UInt64, _ now: Duration, _ effects: inout [Effect]) {
         guard let request = ledger.pending[id], request.link == nil else { return }
+        request.report(.interrupted(nil), &effects)
         guard request.progress != .unresumable else {
             return abandon(id, .actor(.streamInterrupted), now: now, &effects)
         }
@@ -123,6 +124,7 @@ extension RoutingCore {
             return dispatch(id, now, &effects)
         }
         if next == .elsewhere { return dispatch(id, now, &effects) }
+        request.report(.interrupted(nil), &effects)
         ledger.pending[id]?.retryCount += 1
         // The redirect was stale. Use up the redirect limit, so that the retry is forwarded instead.
         if error.is(.notOwner) { ledger.pending[id]?.redirectCount = settings.redirectsMax }

@@ -1,6 +1,15 @@
 import ApusBase
 import ApusProtocol
 
+/// Whether a node is delivering the values of a stream or a subscription.
+package enum StreamFlow: Hashable, Sendable {
+    package typealias Observer = @Sendable (StreamFlow) -> Void
+
+    case opened
+    /// The client will resume the request. An outage has no error.
+    case interrupted(ActorError?)
+}
+
 /// Streamed replies. A pending request's frame is kept up to date with the unused credit and the last value's
 /// position, so resending the frame resumes the stream.
 extension RoutingCore {
@@ -36,6 +45,11 @@ extension RoutingCore {
         return id
     }
 
+    /// Reports to `observer` whenever a stream or a subscription opens or is interrupted.
+    package mutating func observe(_ id: UInt64, with observer: StreamFlow.Observer?) {
+        ledger.pending[id]?.observer = observer
+    }
+
     /// Allows the node to send `credit` more values on stream `id`.
     package mutating func grant(_ credit: UInt64, to id: UInt64, _ effects: inout [Effect]) {
         guard let request = ledger.pending[id], let unused = request.frame.credit else { return }
@@ -49,6 +63,7 @@ extension RoutingCore {
         guard var request = ledger.pending[id], request.link == link, let receive = request.onValue else {
             return
         }
+        if case .opened = part { request.report(.opened, &effects) }
         request.progress.advance(by: part)
         request.deadline = nil
         request.redirectCount = 0

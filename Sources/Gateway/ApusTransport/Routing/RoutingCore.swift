@@ -52,6 +52,7 @@ package struct RoutingCore {
         case close(ClientLinkID)
         case answer(RequestLedger.Reply, Result<ActorReply, ClientError>)
         case value(RequestLedger.ValueHandler, Payload, position: String?)
+        case flow(StreamFlow.Observer, StreamFlow)
         case status(ConnectionStatus)
         /// A message to log.
         case note(String)
@@ -87,6 +88,8 @@ package struct RoutingCore {
     var hasEverConnected = false
     /// Whether the client opens no connections until `resume`.
     var isSuspended: Bool = false
+    /// Nil unless the latest new connection had its token rejected.
+    var tokenRejections: TokenRejections?
     private var nextLink: UInt64 = 1
     /// Whether a redirect is ignored unless it is newer than the cached map (A60). Only the simulator
     /// disables this check, to verify that the check is necessary.
@@ -137,8 +140,12 @@ package struct RoutingCore {
     /// Recomputes the `ConnectionStatus`, and emits an effect if it has changed.
     mutating func updateStatus(_ now: Duration, _ effects: inout [Effect]) {
         guard isActive else { return }
+        func isConnected(_ link: Link) -> Bool {
+            let mayBeRejected = tokenRejections != nil && link.token == .unconfirmed
+            return link.phase == .open && link.isTrusted && !mayBeRejected
+        }
         let new: ConnectionStatus =
-            if links.values.contains(where: { $0.phase == .open && $0.isTrusted }) {
+            if links.values.contains(where: isConnected) {
                 .connected
             } else if links.values.contains(where: { $0.phase != .leaving }) {
                 .connecting
@@ -190,7 +197,8 @@ package struct RoutingCore {
         guard let first = free.map({ addressStates[$0]?.retryAt ?? .zero }).min(),
             links.count < settings.connectionsMax
         else { return nil }
-        return max(first, latestAttemptStart.map { $0 + settings.staggerDelay } ?? .zero)
+        let staggered: Duration = latestAttemptStart.map { $0 + settings.staggerDelay } ?? .zero
+        return max(first, staggered, tokenRejections?.retryAt ?? .zero)
     }
 
     /// Connects to a node, unless it is already connected or in backoff.
@@ -203,6 +211,7 @@ package struct RoutingCore {
 
     mutating func open(_ address: NodeAddress, _ now: Duration, _ effects: inout [Effect]) {
         guard !isSuspended, links.count < settings.connectionsMax else { return }
+        if let tokenRejections, now < tokenRejections.retryAt { return }
         let link = ClientLinkID(rawValue: nextLink)
         nextLink += 1
         links[link] = Link(address, at: now)
@@ -218,6 +227,7 @@ package struct RoutingCore {
     ) -> Bool {
         guard links[link]?.phase == .connecting else { return false }
         links[link]?.phase = .greeting
+        if token != nil { links[link]?.token = .unconfirmed }
         recordProgress(on: link, now: now)
         effects.append(
             .send(

@@ -38,6 +38,12 @@ struct CallArguments: ParsableArguments {
         return text
     }
 
+    /// Warns if a command without `--input` appears to have an input elsewhere.
+    func warnOfUnusedInput() {
+        Self.warnIfInputIsPiped()
+        if let misplacedInput { Console.printError("warning: \(misplacedInput)") }
+    }
+
     /// A diagnostic if the last key part is a JSON object, array or string, which can be a misplaced input.
     var misplacedInput: String? {
         guard let part = target.key.last, let first = part.first(where: { !$0.isWhitespace }),
@@ -108,12 +114,8 @@ extension ActorsCommand {
             transform: CallArguments.json)
         var input: Payload?
 
-        func validate() throws {
-            if input == nil, let problem = call.misplacedInput { throw ValidationError(problem) }
-        }
-
         func run() async throws {
-            if input == nil { CallArguments.warnIfInputIsPiped() }
+            if input == nil { call.warnOfUnusedInput() }
             try await call.send(.PUT, to: "", body: input) { [input] response, node in
                 guard let input, input != .null else { return }
                 // A caller that may not read the actor receives at most `inputDiscarded`.
@@ -146,10 +148,7 @@ extension ActorsCommand {
         var input: Payload?
 
         func run() async throws {
-            if input == nil {
-                CallArguments.warnIfInputIsPiped()
-                if let problem = call.misplacedInput { Console.printError("warning: \(problem)") }
-            }
+            if input == nil { call.warnOfUnusedInput() }
             try await call.send(.POST, to: "/actions/" + ActorKey.percentEncoded(action), body: input)
         }
     }

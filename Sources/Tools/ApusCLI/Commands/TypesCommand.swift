@@ -6,31 +6,40 @@ struct TypesCommand: AsyncParsableCommand {
         discussion: """
             apus types > actors.d.ts
             apus types --python > actors.py
-            apus types --swift > Actors.swift
+            apus types --swift --open-enums > Actors.swift
 
             With --json, the command prints an OpenAPI document instead, for use with other languages.
             """)
 
     @Flag(help: "Print a module for the Python client.") var python: Bool = false
     @Flag(help: "Print a registry for the Swift client.") var swift: Bool = false
+    @Flag(help: "Generate enums that accept cases which the server adds later. Needs a node of release 0.8.")
+    var openEnums: Bool = false
     @OptionGroup var common: CommonOptions
 
     func run() async throws {
         guard [python, swift, common.json].count(where: { $0 }) <= 1 else {
             throw ValidationError("specify only one of --python, --swift and --json")
         }
+        if openEnums, common.json { throw ValidationError("--open-enums does not apply to --json") }
+        let stem: String = openEnums ? "actors.open" : "actors"
         let file: String =
             if python {
-                "actors.py"
+                stem + ".py"
             } else if swift {
-                "actors.swift"
+                stem + ".swift"
             } else if common.json {
                 "openapi.json"
             } else {
-                "actors.d.ts"
+                stem + ".d.ts"
             }
         try await common.perform { node in
-            Console.print(String(decoding: try await node.get("/api/" + file), as: UTF8.self))
+            let text = String(decoding: try await node.get("/api/" + file), as: UTF8.self)
+            Console.print(text)
+            let comment = python ? "# " : "// "
+            for line in text.split(separator: "\n") where line.hasPrefix(comment + "warning: ") {
+                Console.printError(String(line.dropFirst(comment.count)))
+            }
         }
     }
 }

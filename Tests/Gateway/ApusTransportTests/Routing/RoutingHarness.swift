@@ -62,6 +62,7 @@ struct RoutingHarness {
                 if let failure { failures.append(failure) } else { replies.append(result) }
             case .value(_, let value, _): deliveredEvents.append(value.text)
             case .status(let status): statuses.append(status)
+            case .flow(let observer, let flow): observer(flow)
             case .note: break
             }
         }

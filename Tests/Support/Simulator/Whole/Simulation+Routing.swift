@@ -51,6 +51,7 @@ extension Simulation {
             closeSession(ClientEnd(client: client, link: link), machine)
         case .answer(let reply, let result): reply(result)
         case .value(let receive, let value, let position): receive(value, position)
+        case .flow(let observer, let flow): observer(flow)
         case .note(let text): checker.fail("client \(client): \(text)")
         case .status: break
         }
