@@ -26,6 +26,16 @@ struct ToolTests {
         #expect(effects.count("unpay") == 1)
     }
 
+    @Test("A230: a failed answer does not quote an unexpected error")
+    func answerHidesUnexpectedError() async throws {
+        struct Outage: Error { var url: String = "postgres://secret" }
+        let node = try await TestNode(model: ScriptedModel(.text("Hello."))) {
+            $0.extraTools = [.set("crm", list: { () -> Int in throw Outage() }, tools: { _ in [] })]
+        }
+        let answer = try await node.ask("Go").answer
+        #expect(answer.status == .failed && answer.error?.contains("secret") == false)
+    }
+
     @Test("Calls run in parallel, and their results keep the order of the calls")
     func parallelResultsKeepOrder() async throws {
         let (arrivals, arrive) = AsyncStream<Void>.makeStream()

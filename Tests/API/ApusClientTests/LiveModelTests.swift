@@ -62,7 +62,7 @@ private struct OutdatedBar: Registry {
         cluster.client.connection.suspend()
         try await other.client.tab("a").add(1)
         try await waitUntil("the suspension") { model.connectionStatus == .disconnected }
-        #expect(model.state?.total == 2)
+        #expect(model.state?.total == 2 && !model.isCurrent)
         cluster.client.connection.resume()
         try await waitUntil("the missed total") {
             model.state?.total == 3 && model.connectionStatus == .connected
@@ -89,12 +89,12 @@ private struct OutdatedBar: Registry {
         let second = Task { await model.follow(app.tab("b")) }
         await first.value
         try await waitUntil("a decoding error") { model.error is DecodingError }
-        #expect(model.state == nil)
+        #expect(model.state == nil && !model.isCurrent)
         try await node.client.tab("b").add(-100)
         try await waitUntil("the second actor") { model.state?.total == 100 && model.error == nil }
         await app.close()
         await second.value
-        #expect(model.connectionStatus == .closed)
+        #expect(model.connectionStatus == .closed && model.state == nil)
         await node.stop()
     }
 
@@ -151,6 +151,22 @@ private struct OutdatedBar: Registry {
         otherTask.cancel()
         try await waitUntil("one user") { Array(own.users.values) == ["Ada"] && other.users.isEmpty }
         ownTask.cancel()
+        await node.stop()
+    }
+
+    @Test("A model that outlasts the end of its stream follows a recreated actor")
+    func streamOutlastsEnd() async throws {
+        let node = try await TestNode(Bar())
+        let tab = node.client.tab("a")
+        try await tab.note("old")
+        let log = LiveStream<String>()
+        let task = Task { await log.follow(Tab.log, of: tab, untilEnd: false) }
+        try await waitUntil("the old note") { log.values == ["old"] && log.isCurrent }
+        try await tab.destroy()
+        try await waitUntil("the end") { log.end != nil }
+        try await tab.note("new")
+        try await waitUntil("the new note") { log.values == ["new"] && log.end == nil && log.isCurrent }
+        task.cancel()
         await node.stop()
     }
 }

@@ -35,4 +35,16 @@ struct MCPSignInTests {
         #expect(signIn.challenge(for: ["host": host]) == nil)
         #expect(signIn.metadata(for: ["host": host]).status == .badRequest)
     }
+
+    @Test("Advertised scopes appear in the metadata and in the challenge")
+    func scopesAreAdvertised() throws {
+        var signIn = try #require(MCPSignIn(issuers: ["https://a.example"], audiences: [], servesTLS: false))
+        try signIn.advertise(["mcp:tools, openid", "email"])
+        let document = Payload(signIn.metadata(for: ["host": "a.example"]).body)
+        #expect(document["scopes_supported"]?.strings == ["mcp:tools", "openid", "email"])
+        #expect(
+            signIn.challenge(for: ["host": "a.example"])?.hasSuffix(#"scope="mcp:tools openid email""#)
+                == true)
+        #expect(throws: (any Error).self) { try signIn.advertise(["a\"b"]) }
+    }
 }

@@ -49,6 +49,19 @@ struct ReplyTableTests {
         }
     }
 
+    @Test("Status 429 asks for compaction only if one request's input exceeds the whole limit")
+    func oversizedRequestIsTooLong() {
+        let cases: [String: ModelError.Code] = [
+            "Request too large for gpt-4o on tokens per min (TPM): Limit 30000, Requested 31000":
+                .contextTooLong,
+            "Rate limit reached for gpt-4o on tokens per min (TPM): Limit 30000, Used 29000": .rateLimited,
+        ]
+        for (message, code) in cases {
+            #expect(
+                error(#"{"code":"rate_limit_exceeded","message":"\#(message)"}"#, status: 429).code == code)
+        }
+    }
+
     @Test("An invalid attachment is recognized without a code")
     func invalidAttachmentIsContent() {
         for message in [

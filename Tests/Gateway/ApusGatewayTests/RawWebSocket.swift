@@ -70,8 +70,10 @@ struct RawWebSocket {
         return (head[0] & 0x0F, try await connection.take(count))
     }
 
+    /// Skips pings, with which the node measures how fast an observer reads.
     func takeText() async throws -> String {
         let (opcode, payload) = try await take()
+        if opcode == 9 { return try await takeText() }
         guard opcode == 1 else { throw ConnectionEnded(receivedText: "opcode \(opcode): \(payload)") }
         return String(decoding: payload, as: UTF8.self)
     }

@@ -93,6 +93,14 @@ struct Sample: Codable, Equatable {
         var parts: [Part] = []
     }
 
+    struct Zone: Codable, Equatable {
+        var id: Int = 1
+        var zone: TimeZone = .gmt
+        var action: Action = .less
+    }
+    enum Action: String, Codable, CaseIterable { case less = "<", greater = ">" }
+
+    var zone: Zone = Zone()
     var words: [Word] = Word.allCases
     var levels: [Level?] = [.low, nil, .high]
     var payments: [Payment] = [.cash, .card("visa", in: 3), .card("amex", in: nil), .voucher(code: "x")]

@@ -17,6 +17,10 @@ struct GeneratedApp {
         show("unchanged: \(try await shelf.isSample(shelf.sample()))")
         for try await number in shelf.repeat(7) { show("repeated: \(number)") }
 
+        #if OPEN_ENUMS
+        show("kept: \(try keepsUnknownCases())")
+        #endif
+
         let order = client.order("o-1")
         try await order.create()
         let app = GeneratedApp()
@@ -28,6 +32,24 @@ struct GeneratedApp {
             group.addTask { await app.presence.follow(order, parameters: "Ada") }
         }
     }
+
+    #if OPEN_ENUMS
+    private static func keepsUnknownCases() throws -> Bool {
+        func keeps(_ json: String, as type: (some Codable).Type) throws -> Bool {
+            try JSONEncoder().encode(JSONDecoder().decode(type, from: Data(json.utf8))) == Data(json.utf8)
+        }
+        return try keeps(#""lost""#, as: Actors.OrderStatus.self) && keeps("7", as: Actors.SampleLevel.self)
+            && keeps(#"{"gift":{"from":"Ada"}}"#, as: Actors.SamplePayment.self)
+    }
+    #else
+    /// Compiles only while closed enums have no additional case.
+    private static func isOpen(_ status: Actors.OrderStatus) -> Bool {
+        switch status {
+        case .new, .packed: true
+        case .shipped: false
+        }
+    }
+    #endif
 
     /// Prints the models, and does so again when Observation reports a change, as SwiftUI does for a view.
     private func render() {
@@ -45,3 +67,6 @@ struct GeneratedApp {
 
     private static func show(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
 }
+
+// An app's own conformance must not conflict with the generated one.
+extension Actors.SampleZone: Identifiable {}

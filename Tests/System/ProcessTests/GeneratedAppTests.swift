@@ -22,11 +22,14 @@ extension ProcessTests {
 
         private static let timeout: Duration = .seconds(120)
 
-        @Test("A63, A89: the app exchanges values unchanged, and follows an order through its node's death")
-        func appFollowsOrder() async throws {
+        @Test(
+            "A63, A89: the app exchanges values unchanged, and follows an order through its node's death",
+            .serialized, arguments: [false, true])
+        func appFollowsOrder(hasOpenEnums: Bool) async throws {
             try await ClusterFixture.with(.init(program: "AppBackend")) { fixture in
                 let urls = fixture.allMembers.map { "http://127.0.0.1:\($0.port)" }
-                let program = try await Self.compileApp(in: fixture.directory, node: urls[0])
+                let program = try await Self.compileApp(
+                    in: fixture.directory, node: urls[0], hasOpenEnums: hasOpenEnums)
                 try await fixture.waitUntilFullyReplicated(HTTPClient(), isSupervised: true)
                 try await fixture.waitUntilBalanced(HTTPClient())
                 let courier = try Client(Courier.self, nodes: urls)
@@ -36,6 +39,7 @@ extension ProcessTests {
                 defer { app.send(SIGKILL) }
                 try await Self.wait(for: "packed | waiting | - | packed | Ada | connected", from: app)
                 #expect(app.output.text.contains("unchanged: true\nrepeated: 7"))
+                #expect(app.output.text.contains("kept: true") == hasOpenEnums)
 
                 try await fixture.kill(owner)
                 let connection = try await order.openConnection("Grace")
@@ -55,10 +59,13 @@ extension ProcessTests {
         }
 
         /// Compiles the app outside the package, so that it sees only the public API.
-        private static func compileApp(in directory: String, node: String) async throws -> String {
+        private static func compileApp(
+            in directory: String, node: String, hasOpenEnums: Bool
+        ) async throws -> String {
             let types = directory + "/Actors.swift"
             try await run([
-                "sh", "-c", #""$0" types --swift --node "$1" > "$2""#, Programs.path("apus"), node, types,
+                "sh", "-c", #""$0" types --swift $3 --node "$1" > "$2""#, Programs.path("apus"), node, types,
+                hasOpenEnums ? "--open-enums" : "",
             ])
             // The worker links only the client's libraries.
             let list = try Programs.path("ScenarioWorker") + ".product/Objects.LinkFileList"
@@ -70,7 +77,7 @@ extension ProcessTests {
             // New Xcode projects use the main actor as the default isolation.
             let command = [
                 "swiftc", "-swift-version", "6", "-default-isolation", "MainActor", "-warnings-as-errors",
-                "-wmo",
+                "-wmo", hasOpenEnums ? "-DOPEN_ENUMS" : "-DCLOSED_ENUMS",
                 "-parse-as-library", source.path, types, "@\(directory)/objects", "-o", directory + "/App",
             ]
             try await run(command + BuildProducts.compilerFlags())

@@ -91,7 +91,6 @@ struct CommandLineTests {
             ["sql", "agent"], ["sql", "agent", "a", "SELECT 1", "--csv", "--json"],
             ["actors", "export", "agent", "x.db"], ["actors", "export", "agent/a"],
             ["actors", "show", "order/%f"],
-            ["actors", "create", "desk", "a", #"{"text":"x"}"#],
             ["actors", "create", "desk", "a", "--input", "@missing.json"],
             ["actors", "park"], ["actors", "release", "order"], ["actors", "park", "no/kind", "x"],
             ["runs", "recover", "order", "o-1", "--status", "failed"],

@@ -1,5 +1,5 @@
 import { backoff } from "./clock.js"
-import { ApusError, clientError, isTokenFailure, tell } from "./errors.js"
+import { ApusError, clientError, isTemporary, isTokenFailure, tell } from "./errors.js"
 
 /** @typedef {import("../types/index.js").ConnectionState} ConnectionState */
 /** @typedef {import("../types/index.js").ConnectionOptions} ConnectionOptions */
@@ -22,8 +22,8 @@ let lastNumber = 0
  * Whether the actor is only unreachable for now.
  * @param {ApusError} error
  */
-const isOutage = error => ["node", "cluster", "stream", "session"].includes(error.group)
-  || ["client.timed_out", "client.busy", "client.unreachable", "access.limited", "request.outcome_unknown",
+const isOutage = error => isTemporary(error) || ["node", "cluster", "stream", "session"].includes(error.group)
+  || ["client.timed_out", "client.busy", "client.unreachable", "request.outcome_unknown",
     "request.deadline_exceeded"].includes(`${error.group}.${error.code}`)
 
 /**

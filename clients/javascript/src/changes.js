@@ -23,7 +23,7 @@ export function merge(sight, { actor = sight.actor, entries, retained }) {
   const isSame = known && merged?.length === known.length
     && merged.every((entry, place) => entry === known[place])
   return {
-    actor: actor ?? undefined, isKnown: true, isCurrent: true, error: undefined,
+    actor: actor ?? undefined, isKnown: true, isCurrent: !actor?.stateUnreadable, error: undefined,
     entries: isSame ? known : merged,
   }
 }

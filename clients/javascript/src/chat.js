@@ -27,8 +27,8 @@ const answerID = promptID => `${promptID}-answer`
 const isUnfinished = ({ answer }) => !answer || ["queued", "running"].includes(answer.metadata?.status ?? "")
 
 /** Whether sending the request again can succeed without the user doing anything. @param {any} error */
-const isTransient = ({ group, code }) => isTemporary({ group, code }) || ["node", "stream"].includes(group)
-  || ["timed_out", "outcome_unknown", "deadline_exceeded", "limited"].includes(code)
+const isTransient = error => isTemporary(error) || ["node", "stream"].includes(error.group)
+  || ["timed_out", "outcome_unknown", "deadline_exceeded", "limited"].includes(error.code)
 
 /** A conversation with an agent. While it has subscribers, it mirrors the transcript and streams answers. */
 export class Chat {

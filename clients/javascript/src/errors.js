@@ -70,12 +70,13 @@ export function report(error) {
 
 /**
  * Whether a node cannot serve a request now, although the request itself is acceptable.
- * @param {{ group?: string, code?: string }} error
+ * @param {{ group?: string, code?: string, metadata?: Record<string, string> }} error
  * @returns {boolean}
  */
-export function isTemporary({ group, code }) {
+export function isTemporary({ group, code, metadata }) {
   return group === "node" && code !== "not_member"
     || ["access.limited", "cluster.unavailable"].includes(`${group}.${code}`)
+    || metadata?.reason === "authorize_failed"
 }
 
 /**

@@ -627,6 +627,8 @@ export interface Description<State = any> {
   /** Why the actor does not expire, although its kind has a retention policy. */
   expiryPreventedBy?: string
   state: State
+  /** Present if the node cannot decode the stored state. Without the `read` scope, `state` is then absent. */
+  stateUnreadable?: true
   input?: unknown
   /** Present if a creation passed an input to an actor that already existed without one. */
   inputDiscarded?: true

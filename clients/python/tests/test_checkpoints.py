@@ -186,3 +186,18 @@ def test_an_initializer_receives_the_python_names_of_a_dataclass() -> None:
         part: Part
 
     assert restored(Work(part=Part(7))) == Work(part=Part(7))
+
+
+@pytest.mark.parametrize(
+    ("union", "value"),
+    [
+        (dict[str, Any] | Progress, {"rowsDone": 3}),
+        (Progress | dict[str, int], {"rowsDone": 3, "other": 1}),
+        (Progress | dict[str, str], Progress(rows_done=3)),
+        (Progress | dict[str, Any], Progress(rows_done=3)),
+    ],
+)
+def test_a_custom_init_keeps_the_keys_of_a_dictionary_in_a_union(union: Any, value: object) -> None:
+    model = pydantic.create_model("Saved", __base__=Initialized, item=(union, ...), again=(union, ...))
+    saved = model(item=value, again=value)
+    assert restored(saved) == saved

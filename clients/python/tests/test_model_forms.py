@@ -219,14 +219,15 @@ def test_a_model_can_contain_a_dataclass_that_names_a_local_type() -> None:
     assert decode({"line": {"part": {"count": 1}}}, Order).line.part.count == 1
 
 
-def test_an_overridden_model_dump_can_call_model_dump_json() -> None:
+@pytest.mark.parametrize("to_json", [pydantic.BaseModel.model_dump_json, pydantic_core.to_json])
+def test_an_overridden_model_dump_can_serialize_to_json(to_json: Any) -> None:
     class File(pydantic.BaseModel):
         at: datetime
         data: bytes
         note: str | None = None
 
         def model_dump(self, **options: Any) -> Any:
-            return json.loads(self.model_dump_json(exclude_none=True))
+            return json.loads(to_json(self, exclude_none=True))
 
     file = File(at=datetime(2026, 7, 1, tzinfo=UTC), data=CONTENT)
     assert encode(file) == b'{"at":"2026-07-01T00:00:00Z","data":"+/8AAQ=="}'

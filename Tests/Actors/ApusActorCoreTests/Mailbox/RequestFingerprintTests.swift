@@ -15,6 +15,23 @@ import Testing
                 == fingerprint("{ \"b\": {\"d\": \"x, \\\"}\", \"c\": [1, 2 ]},\n \"a\" : 1 }"))
     }
 
+    @Test("Two numbers have the same fingerprint exactly if they have the same value")
+    func numbersAreComparedByValue() {
+        let groups: [[String]] = [
+            ["19.9", "19.90", "1.99e1", "199E-1", #""19.90""#], ["100", "1e2", "100.0", #""1E+2""#],
+            ["0", "0.00"], ["-19.9"], ["199"], ["7"], [#""007""#], ["9007199254740993"], ["9007199254740992"],
+            [#"{"1":0}"#], [#"{"1.0":0}"#],
+        ]
+        let fingerprints: [Set<RequestFingerprint>] = groups.map { spellings in
+            Set(
+                spellings.map {
+                    RequestFingerprint(names: [], json: Array($0.utf8), caller: nil, numbers: .byValue)
+                })
+        }
+        #expect(fingerprints.allSatisfy { $0.count == 1 })
+        #expect(Set(fingerprints).count == groups.count)
+    }
+
     @Test("Different requests have different fingerprints")
     func differentRequestsDiffer() {
         let bodies = [

@@ -64,4 +64,33 @@ struct NumberTextTests {
         #expect(DeployFinding.findings(in: json, as: Line.self, subject: "the message").isEmpty)
         #expect(throws: DecodingError.self) { try PayloadCoding.decode(Line.self, from: json) }
     }
+
+    private struct Tolerant: Decodable {
+        enum CodingKeys: CodingKey { case amount, tips }
+        var amount: Decimal
+        var tips: [Int] = []
+
+        init(from decoder: any Decoder) throws {
+            let container = try decoder.container(keyedBy: CodingKeys.self)
+            amount = (try? container.decode(Decimal.self, forKey: .amount)) ?? 0
+            guard var list = try? container.nestedUnkeyedContainer(forKey: .tips) else { return }
+            while !list.isAtEnd {
+                if let tip = try? list.decode(Int.self) {
+                    tips.append(tip)
+                } else {
+                    _ = try list.decode(Skipped.self)
+                }
+            }
+        }
+    }
+
+    private struct Skipped: Decodable { init(from decoder: any Decoder) {} }
+
+    @Test("A decoder that ignores errors receives the number instead of using its default")
+    func tolerantDecoderReceivesNumber() throws {
+        let json = #"[{"amount":"19.90","tips":["1","none",2,"3"]},{"amount":"free"},{"amount":4}]"#
+        let bookings = try input([Tolerant].self, json)
+        #expect(bookings.map(\.amount) == [Decimal(string: "19.9"), 0, 4])
+        #expect(bookings[0].tips == [1, 2, 3])
+    }
 }

@@ -19,14 +19,14 @@ import Testing
     @Test("A user's type does not hide a type that the generated code needs")
     func reservedNamesAreAvoided() {
         var table = SwiftTypeTable()
-        let type = table.type(of: .named(.literals(["today"]), "Shop.Date"), named: "", isSent: false)
+        let type = table.type(of: .named(.literals(["today"]), "Shop.Date"), named: "")
         #expect(type == "Actors.Date2")
     }
 
-    @Test("An object with unknown members is untyped if the app sends it", arguments: [true, false])
-    func incompleteObjectIsUntyped(isSent: Bool) {
+    @Test("An object with unknown members is untyped")
+    func incompleteObjectIsUntyped() {
         var table = SwiftTypeTable()
-        let type = table.type(of: .object([], isWhole: false), named: "cart", isSent: isSent)
-        #expect(type == (isSent ? "UntypedValue" : "Actors.Cart"))
+        let type = table.type(of: .object([], isWhole: false), named: "cart")
+        #expect(type == "UntypedValue")
     }
 }

@@ -13,6 +13,7 @@ struct Users: Feature {
         var sub: String
         var exp: Int
         var team: Int
+        var aud: [String]?
     }
 
     private static let secret = String(repeating: "fedcba9876543210", count: 2)
@@ -23,9 +24,9 @@ struct Users: Feature {
         return issuer
     }
 
-    static func token(for user: Int) throws -> String {
+    static func token(for user: Int, seconds: Int = 86_400, audiences: [String]? = nil) throws -> String {
         let payload = Payload(
-            sub: "user-\(user)", exp: Int(Date().timeIntervalSince1970) + 86_400, team: user)
+            sub: "user-\(user)", exp: Int(Date().timeIntervalSince1970) + seconds, team: user, aud: audiences)
         let parts = [Data(#"{"alg":"HS256","typ":"JWT"}"#.utf8), try JSONEncoder().encode(payload)]
         let signed = parts.map(base64URL).joined(separator: ".")
         let signature = HashFunction.sha256.hmac(Array(signed.utf8), key: Array(secret.utf8))
@@ -53,6 +54,12 @@ struct Users: Feature {
             followed.body["state"] != nil && followed.body["queues"] == nil,
             "a follower sees only state and run",
             "\(followed)")
+        guard let failure = followed.body["run"]?["failure"] else { return }
+        let type = failure["type"]?.string ?? ""
+        let message = failure["message"]?.string ?? ""
+        try verify(
+            ["ActorError", "StepFailure"].contains(type) || message.hasPrefix("the run "),
+            "a follower sees no unexpected error's text", "\(followed)")
     }
 
     static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {

@@ -47,6 +47,9 @@ final class Deployment {
     var addedMigrations = 0
     /// A registry to run instead of the default `Program`.
     var registry: (any Registry)?
+    /// The kinds of `registry` that the nodes serve as MCP tools.
+    var mcpKinds: [String] = []
+    var issuer: JWTIssuer = Users.issuer
     var formatVersion = FormatVersion.current
     /// Whether even small database changes are split across several records.
     var splitsDatabaseChanges = false
@@ -205,14 +208,14 @@ final class Deployment {
         configuration.gateway.tracer = slot.tracer
         configuration.diskReserveBytes = diskReserveBytes
         if let queueBytesMax { configuration.settings.queueBacklogBytesMax = queueBytesMax }
-        if registry == nil { configuration.mcpKinds = ["subject"] }
+        configuration.mcpKinds = registry == nil ? ["subject"] : mcpKinds
         configuration.formatVersion = formatVersion
         try configuration.gateway.access.require(operatorToken: Self.operatorToken)
         let program: any Registry = registry ?? program(client, isChanged: runsChangedCode)
         let logger =
             ProcessInfo.processInfo.environment["APUS_PRODUCT_LOG"] == nil
             ? Logger(label: "node") { _ in SwiftLogNoOpLogHandler() } : Logger(label: "node \(slot.port)")
-        configuration.gateway.access.jwtVerifier = try await TrustedIssuers([Users.issuer], logger: logger) {
+        configuration.gateway.access.jwtVerifier = try await TrustedIssuers([issuer], logger: logger) {
             _ in []
         }
         let report: @Sendable (String) -> Void = { [failures] text in

@@ -2,8 +2,11 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import { TestWorld, chances } from "../support/world.js"
 
-/** @param {string} name @returns {{ group: string, code: string }} */
-const failure = name => ({ group: name.split(".")[0], code: name.split(".")[1] })
+/** @param {string} name `GROUP.CODE` or `GROUP.CODE.REASON` @returns {object} */
+function failure(name) {
+  const [group, code, reason] = name.split(".")
+  return { group, code, metadata: { reason } }
+}
 
 /** A node with one counter, and a client with a token function. A token is `ROLE:GENERATION`. */
 class Scenario {
@@ -120,7 +123,8 @@ test("through generated failures, each view is current or reports that it is not
     const pick = items => items[Math.floor(random() * items.length)]
     const app = new Scenario(seed)
     const views = app.openViews()
-    const obstacles = [undefined, undefined, "access.limited", "node.overloaded", "node.moved"]
+    const obstacles = [undefined, undefined, "access.limited", "node.overloaded", "node.moved",
+      "access.forbidden.authorize_failed"]
     const events = [
       () => app.expire(),
       () => app.issue(),
@@ -243,4 +247,18 @@ test("refresh ends the pause of a denied client", async () => {
   app.client.refresh()
   await app.pass(0)
   assert.equal(app.client.status, "connected")
+})
+
+test("a view is not current while the node cannot decode the state", async () => {
+  const app = new Scenario()
+  let sight
+  app.actor.observe(next => { sight = next })
+  await app.pass(0)
+  const [id] = app.world.last.readers.keys()
+  app.world.last.say({ type: "event", id, payload: { actor: { stateUnreadable: true } } })
+  await app.pass(0)
+  assert.equal(sight.isCurrent, false)
+  app.increment()
+  await app.pass(0)
+  assert.deepEqual([sight.isCurrent, sight.actor.state], [true, 1])
 })

@@ -29,6 +29,8 @@ class ActorInfo:
     state: Any = None
     attributes: dict[str, Any] = field(default_factory=dict)
     run: Run | None = None
+    # Whether the node cannot decode the stored state. Without the `read` scope, `state` is then `None`.
+    state_unreadable: bool = field(default=False, metadata={"json": "stateUnreadable"})
 
 
 @dataclass(frozen=True)

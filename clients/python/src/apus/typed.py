@@ -289,7 +289,7 @@ class TypedActor(Generic[ClientType, State, Input, Output]):
         self: "TypedActor[AsyncClient, State, Input, Output]", *, timeout: float | None = None
     ) -> _Later[State]: ...
     def state(self, *, timeout: float | None = None) -> Any:
-        """Returns the stored state, without creating or waking the actor."""
+        """Returns the state, without creating or waking the actor."""
 
         async def read(actor: AsyncActor) -> Any:
             return decode((await actor.describe(timeout=timeout)).state, self._state)

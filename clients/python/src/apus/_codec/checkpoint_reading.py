@@ -3,6 +3,7 @@
 The reader bridges the difference, because stored checkpoints and `Job.checkpoint` have the dumped form.
 """
 
+import copy
 import json
 from collections.abc import Callable
 from contextlib import suppress
@@ -105,13 +106,28 @@ class CheckpointReader(ModelReader):
     def _as_input(self, root: Node, value: Any) -> Any:
         parts: list[tuple[Node, Slot]] = []
         result = self._edited(value, lambda *part: parts.append(part), root, is_selective=True)
+        saved = {slot.identity: copy.deepcopy(slot.value) for node, slot in parts if _mapping_choice(node)}
         # Inner parts change first, while their containers still have the dumped names.
         for node, slot in reversed(parts):
             if node["type"] == "json" and slot.exists:
                 slot.replace(_json_text(slot.value))
             elif has_fields(node) and isinstance(slot.value, dict):
                 self._rename(slot.value, node)
+            elif (mapping := _mapping_choice(node)) and self._reads_as_mapping(node, slot.value):
+                slot.replace(self._as_input(mapping, saved[slot.identity]))
         return result
+
+    def _reads_as_mapping(self, union: Node, value: object) -> bool:
+        """Whether Pydantic prefers the union's dictionary, whose keys must not be renamed for a model."""
+        from pydantic_core import SchemaValidator
+
+        definitions = self._schema.root.get("definitions", [])
+        # A named alias is also one of the definitions, which must be unique.
+        union = {key: part for key, part in union.items() if key != "ref"}
+        schema: Any = {"type": "definitions", "schema": union, "definitions": definitions}
+        with suppress(ValueError):
+            return isinstance(value, dict) and type(SchemaValidator(schema).validate_python(value)) is dict
+        return False
 
     def _rename(self, members: dict[str, Any], node: Node) -> None:
         names = self._names(node)
@@ -126,6 +142,13 @@ class CheckpointReader(ModelReader):
 
 checkpoint_reader_of: Callable[[ModelSchema, Any, Leaves], ModelReader]
 checkpoint_reader_of = lru_cache(maxsize=1024)(CheckpointReader)
+
+
+def _mapping_choice(node: Node) -> Node | None:
+    """Returns the member of a union that accepts an object with any keys."""
+    return next(
+        (choice for _, choice in children(node, "choices") if choice["type"] in ("dict", "any")), None
+    )
 
 
 def _ignoring_computed_fields(node: Node, scope: Scope) -> Node:

@@ -10,7 +10,6 @@ from contextvars import ContextVar
 from datetime import UTC, datetime
 from enum import Enum
 from functools import lru_cache, partial
-from types import SimpleNamespace
 from typing import Any, TypeAlias
 
 from .core_schemas import NO_LEAVES, Leaves, ModelSchema, Node, Scope, bytes_leaves, is_model, schema_of
@@ -79,15 +78,18 @@ def dumper(schema: ModelSchema, model_type: Any, texts: Leaves) -> Function:
     if serializer is model_type.__pydantic_serializer__:
         return lambda model: copy.copy(model).model_dump(mode="json", by_alias=True)
 
-    def original(twin: Any) -> Any:
+    def serialize_original(twin: Any, handler: Function) -> Any:
         model = copy.copy(twin)
         del vars(model)["__pydantic_serializer__"]
-        return model
+        return handler(model)
 
-    stand_in = SimpleNamespace(
-        to_python=lambda twin, **options: serializer.to_python(original(twin), **options),
-        to_json=lambda twin, **options: serializer.to_json(original(twin), **options),
-    )
+    def wrapping(root: Node, config: Any) -> Any:
+        wrapper = {"type": "function-wrap", "function": serialize_original, "schema": root}
+        node: Any = {"type": "any", "serialization": wrapper}
+        return SchemaSerializer(node, config)
+
+    # The functions of `pydantic_core` accept only a real serializer.
+    stand_in = schema.build(wrapping, partial(_adapted, texts))
 
     def call_override(model: Any) -> Any:
         # The user's `model_dump` runs on a copy, on which the inherited method finds the adapted serializer.
