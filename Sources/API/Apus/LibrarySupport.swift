@@ -98,7 +98,9 @@ extension Turn {
     }
 }
 
-extension Workflow {
-    /// Logs a warning about the run.
-    package func warn(_ message: String) { driver.warn(message) }
+/// Lets a library write to the node's log about a run.
+package enum RunLog {
+    package static func warn<Definition>(_ message: String, in workflow: borrowing Workflow<Definition>) {
+        workflow.driver.warn(message)
+    }
 }

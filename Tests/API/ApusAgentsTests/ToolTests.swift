@@ -32,7 +32,9 @@ struct ToolTests {
         let node = try await TestNode(model: ScriptedModel(.text("Hello."))) {
             $0.extraTools = [.set("crm", list: { () -> Int in throw Outage() }, tools: { _ in [] })]
         }
-        let answer = try await node.ask("Go").answer
+        let id = try await node.chat.prompt("Go")
+        try await node.advance(by: .minutes(1))
+        let answer = try await node.exchange(id).answer
         #expect(answer.status == .failed && answer.error?.contains("secret") == false)
     }
 

@@ -68,5 +68,8 @@ struct GeneratedApp {
     private static func show(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
 }
 
-// An app's own conformance must not conflict with the generated one.
+#if OPEN_ENUMS
+let identifiableType: any Identifiable.Type = Actors.SampleZone.self
+#else
 extension Actors.SampleZone: Identifiable {}
+#endif

@@ -64,7 +64,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         } catch let failure as StepFailure {
             ending = (.failed, workflow.publicMessage(of: failure))
         } catch let failure as BranchesFailed {
-            workflow.warn("an answer failed: \(failure.description.debugDescription)")
+            RunLog.warn("an answer failed: \(failure.description.debugDescription)", in: workflow)
             ending = (.failed, ActorError.internalError.message)
         }
         try await workflow.turn("end") { [self] turn in

@@ -1,5 +1,4 @@
 import ApusBase
-import ApusGateway
 import ApusProtocol
 
 /// Checks the claims of a correctly signed token, and derives its permissions.
@@ -51,7 +50,7 @@ struct ClaimRules {
             (claims[claim]?.strings ?? []).filter(issuer.audiences.contains)
         }
         let audiences = accepted("aud").nonEmpty ?? issuer.audienceClaims.flatMap(accepted)
-        return !audiences.isEmpty && audiences.allSatisfy(MCPSignIn.isEndpoint)
+        return !audiences.isEmpty && audiences.allSatisfy { $0.hasSuffix("/mcp") || $0.hasSuffix("/mcp/") }
     }
 
     /// Rejects logout, event, refresh and key-bound tokens by their claims, because not all providers

@@ -169,11 +169,9 @@ struct SwiftTypeTable {
         body += SwiftText.block("public init(\(parameters.joined(separator: ", ")))", assignments)
         body += Self.codingKeys(names)
         var conformances = Self.conformances
-        if fields.contains(where: { $0.name == "id" && !$0.isOptional }) {
-            // An app may declare `Identifiable` itself, which Swift allows beside an implied conformance.
-            let refinement = Declaration(
-                keyword: "nonisolated protocol", conformances: "Swift.Identifiable", body: [])
-            conformances += ", " + declare("apus identifiable", as: refinement)
+        // An app from before open enums may declare this conformance itself, and would stop compiling.
+        if enums == .open, fields.contains(where: { $0.name == "id" && !$0.isOptional }) {
+            conformances += ", Swift.Identifiable"
         }
         return declare(name, as: Declaration(keyword: "struct", conformances: conformances, body: body))
     }

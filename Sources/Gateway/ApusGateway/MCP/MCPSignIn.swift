@@ -41,11 +41,6 @@ package struct MCPSignIn: Sendable {
         if issuers.isEmpty { return nil }
     }
 
-    /// Whether an audience is the URL of an MCP endpoint.
-    package static func isEndpoint(_ audience: String) -> Bool {
-        audience.contains("/mcp") && Location(audience)?.isEndpoint == true
-    }
-
     /// Sets the scopes that clients request. An entry can list several, separated by spaces or commas.
     package mutating func advertise(_ lists: [String]) throws(SetupError) {
         scopes = lists.flatMap { $0.split { $0.isWhitespace || $0 == "," } }.map(String.init)

@@ -1,4 +1,3 @@
-#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusClient
@@ -6,7 +5,6 @@ import ApusProtocol
 import NIOHTTP1
 import Synchronization
 import TestSupport
-import TestTiers
 import Testing
 
 /// The permission service and the identity provider.
@@ -56,7 +54,7 @@ private struct Fund<State: FundState>: DurableActor {
     }
 }
 
-private struct FundServer<State: FundState>: Registry { let fund: Fund<State> }
+private struct FundServer<State: FundState>: Registry { var fund: Fund<State> = Fund(directory: Directory()) }
 
 /// The app's declarations, which can read both releases.
 private struct FundApp: Registry {
@@ -230,7 +228,7 @@ private final class AppScenario {
     }
 }
 
-@Suite("An app that runs for a long time", .systemTier, .serialized, .timeLimit(.minutes(10)))
+@Suite("An app that runs for a long time", .timeLimit(.minutes(10)))
 struct AppLifetimeTests {
     @Test("A231, A232: each view becomes current, or says that it is not", arguments: [1, 2] as [UInt64])
     func viewsAreHonest(seed: UInt64) async throws {
@@ -244,4 +242,3 @@ struct AppLifetimeTests {
         await deployment.remove()
     }
 }
-#endif

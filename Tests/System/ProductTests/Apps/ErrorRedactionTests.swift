@@ -1,4 +1,3 @@
-#if SYSTEM_TIER
 import Apus
 import ApusBase
 import ApusClient
@@ -6,7 +5,6 @@ import ApusProtocol
 import ApusServer
 import NIOHTTP1
 import TestSupport
-import TestTiers
 import Testing
 
 private let marker: String = "hunter2"
@@ -40,7 +38,7 @@ private struct Leaker: DurableActor {
 
 private struct Leakers: Registry { let leaker: Leaker = Leaker() }
 
-@Suite("What end users receive", .systemTier, .timeLimit(.minutes(5)))
+@Suite("What end users receive", .timeLimit(.minutes(5)))
 struct ErrorRedactionTests {
     private func withNode(issuer: JWTIssuer = Users.issuer, _ body: (World) async throws -> Void) async throws
     {
@@ -59,7 +57,7 @@ struct ErrorRedactionTests {
     private func responses(about key: String, for token: String, in world: World) async throws -> [String] {
         let path = "/v2/actors/leaker/user-1,\(key)"
         var texts: [String] = []
-        let reads = ["", "/history", "/queues", "/streams"].map { path + $0 } + ["/v2/actors?kind=leaker"]
+        let reads = ["", "/history", "/queues", "/streams"].map { path + $0 } + ["/actors?kind=leaker"]
         for read in reads { texts.append("\(try await world.get(read, token: token))") }
         texts.append("\(try await world.send(.PUT, path, token: token))")
         let hasEnded = !["retry", "park"].contains(key)
@@ -67,7 +65,7 @@ struct ErrorRedactionTests {
         if hasEnded {
             posts[path + "/await"] = ""
             posts[path + "/queues/jobs"] = #"{"body":1}"#
-            posts[path + "/run/cancel"] = "{}"
+            posts[path + "/cancel"] = "{}"
             posts["/mcp"] = """
                 {"jsonrpc":"2.0","id":1,"method":"tools/call",
                 "params":{"name":"leaker_await_run","arguments":{"key":["user-1","\(key)"]}}}
@@ -87,11 +85,11 @@ struct ErrorRedactionTests {
         await record { try await client.connection.describe(actor.address).text }
         await record { "\(try await actor.fail())" }
         await record {
-            try await client.connection.events(actor.address, "@changes").first { _ in true }?.text
+            try await client.connection.events(actor.address, "@changes").first { _ in true }?.payload.text
         }
         if hasEnded { await record { "\(try await actor.awaitRun())" } }
         if key == "step" {
-            await record { try await actor.events(Leaker.progress).reduce("") { $0 + "\($1)" } }
+            await record { try await actor.events(of: Leaker.progress).reduce("") { $0 + "\($1)" } }
         }
         await client.close()
         return texts
@@ -103,17 +101,18 @@ struct ErrorRedactionTests {
             let user = try Users.token(for: 1)
             var tokens: [String] = [user]
             for scope in ["call", "follow", "cancel"] {
-                tokens.append(try await world.createToken(#"{"scopes":["\#(scope)"]}"#).secret)
+                tokens.append(try await world.createToken(#"{"may":["\#(scope)"]}"#).secret)
             }
-            let reader = try await world.createToken(#"{"scopes":["read"]}"#).secret
+            let reader = try await world.createToken(#"{"may":["read","call"]}"#).secret
             for key in ["run", "turn", "step", "retry", "park", "cancel"] {
                 let path = "/v2/actors/leaker/user-1,\(key)"
                 _ = try await world.send(.PUT, path)
-                if let command = ["park": "/park", "cancel": "/run/cancel"][key] {
+                if let command = ["park": "/park", "cancel": "/cancel"][key] {
                     _ = try await world.send(.POST, path + command, #"{"reason":"\#(marker)"}"#)
                 }
                 try await world.deployment.settle()
-                #expect("\(try await world.get(path, token: reader))".contains(marker), "\(key)")
+                let whole = try await responses(about: key, for: reader, in: world)
+                #expect(whole.contains { $0.contains(marker) }, "\(key)")
                 for token in tokens {
                     let leaks = try await responses(about: key, for: token, in: world).filter {
                         $0.contains(marker)
@@ -134,7 +133,7 @@ struct ErrorRedactionTests {
         let audiences = ["https://shop.example/mcp", "shop"]
         var issuer = Users.issuer
         issuer.audiences = audiences
-        issuer.keys = ["{sub}/*"]
+        issuer.keyPatterns = ["{sub}/*"]
         try await withNode(issuer: issuer) { world in
             let token = try Users.token(for: 1, audiences: [audiences[0]])
             let list = #"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#
@@ -147,4 +146,3 @@ struct ErrorRedactionTests {
         }
     }
 }
-#endif
