@@ -104,7 +104,8 @@ extension ProcessTests {
         }
 
         private static let unshare = "/usr/bin/unshare"
-        private static let namespace = ["--map-root-user", "--pid", "--fork", "--kill-child"]
+        /// Like a container, the namespace needs its own `/proc`. Dispatch traps if its threads are missing.
+        private static let namespace = ["--map-root-user", "--pid", "--mount-proc", "--fork", "--kill-child"]
 
         @Test(
             "As process 1, the node exits after memory corruption even if its allocator is locked",
