@@ -81,8 +81,8 @@ struct RunMessages {
         // A stop message takes effect before all overdue events.
         let mayTakeNow = forkToStop != nil || !mustWait
         if mayTakeNow { offers.promoteDueMessages(of: batch, at: host.now) }
-        if mayTakeNow, expiry == .unfinished {
-            offers.continueLater(horizon: host.now)
+        if expiry == .unfinished {
+            offers.continueLater(horizon: mayTakeNow ? host.now : nil)
         } else if mayTakeNow, !offers.isCollecting(batch, at: host.now) {
             var pass = MessageSelector.Pass()
             let messages = offers.take(
