@@ -80,8 +80,8 @@ package final class OperationArguments {
     }
 
     package func integer(_ name: String, in range: ClosedRange<UInt64>? = nil) throws(ActorError) -> UInt64? {
-        try value(name, range.map { "between \($0.lowerBound) and \($0.upperBound)" } ?? "an integer") {
-            json in
+        let bounds: String? = range.map { "between \($0.lowerBound) and \($0.upperBound)" }
+        return try value(name, bounds ?? "an integer of at least 0") { json in
             let number =
                 json.integer ?? (acceptsQuotedValues ? json.string : urlValues[name]).flatMap { UInt64($0) }
             return number.flatMap { range?.contains($0) == false ? nil : $0 }

@@ -46,6 +46,18 @@ struct LifetimeTests {
         #expect(node.logLines(with: #"expired in queue "brief" of locker/a: 2"#).count == 1)
     }
 
+    @Test("A210: a sender that polls for a reply learns that its message expired", arguments: [false, true])
+    func pollReportsExpiry(staysAwake: Bool) throws {
+        let node: SteppedNode = try .lockers(staysAwake: staysAwake)
+        let poll: ActorRequest.Operation = .request(
+            queue: "briefAsks", body: Payload("1"), timeoutMillis: 0,
+            options: MessageOptions(deduplicationKey: "k"))
+        #expect(try node.perform(poll, on: "locker/a") == .timedOut)
+        try node.run(for: .hours(2))
+        let error = #expect(throws: ActorError.self) { try node.perform(poll, on: "locker/a") }
+        #expect(error?.is(.messageExpired) == true)
+    }
+
     @Test(
         "A211: a full period follows a scheduled action, and the progress of any branch",
         arguments: ["locker/ended", "locker/pair"], [false, true])

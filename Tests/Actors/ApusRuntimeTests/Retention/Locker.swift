@@ -19,6 +19,7 @@ struct Locker: DurableActor {
         let extras: Queue<Int> = Queue()
         let brief: Queue<Int> = Queue(capacity: 2, retention: .days(1))
         let asks: CompletableQueue<Int, Int> = CompletableQueue()
+        let briefAsks: CompletableQueue<Int, Int> = CompletableQueue(retention: .hours(1))
     }
 
     struct Actions: Declarations {

@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusCLI
+import ApusProtocol
 import ApusRuntime
 import NIOHTTP1
 
@@ -75,12 +76,25 @@ struct Expiry: Feature {
             return try verify(response.status == 404, "a deleted actor stays deleted", "\(response)")
         }
         guard response.status == 404 else {
+            try checkDescribedExpiry(response.body, lastUse: lastUse)
             let isMarked = response.body["kept"]?.boolean == true
             return try verify(isMarked == isKept, "the exemption is durable", "\(response)")
         }
         let idle = actor.deployment.clock.reading().wall.since(lastUse)
         try verify(!isKept && idle >= Ticket.period, "no actor expires early", "idle for \(idle)")
         self.lastUse = nil
+    }
+
+    private func checkDescribedExpiry(_ description: Payload, lastUse: Timestamp) throws {
+        guard description["run"]?["status"]?.string == "completed" else { return }
+        let reason = description["expiryPreventedBy"]?.string
+        try verify(
+            reason == (isKept ? "kept" : nil), "a description names what prevents expiry", "\(description)")
+        guard !isKept else { return }
+        let expiry = description["expiresAt"]?.string.flatMap { Instant($0) } ?? .zero
+        // Descriptions round times down to milliseconds.
+        let earliest = lastUse + (Ticket.period - .milliseconds(1))
+        try verify(expiry.micros > earliest.rawValue, "a described expiry is not early", "\(description)")
     }
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
