@@ -43,6 +43,22 @@ extension FailureRecord {
     /// Whether the step's commit turn has yet to run.
     package var isCommitPending: Bool { type == Self.commitPending }
 
+    private static let rollbackCommitFailed: String = "RollbackCommitFailed"
+
+    var isOfRollbackCommit: Bool { type == Self.rollbackCommitFailed }
+
+    /// Marks this failure as one that followed the success of a step's `rollback:`.
+    package func ofRollbackCommit() -> FailureRecord {
+        if isOfRollbackCommit { return self }
+        var marked: FailureRecord = self
+        marked.type = Self.rollbackCommitFailed
+        marked.message = """
+            the effect is already reversed, so do not reverse it again; only the rollback's commit is owed: \
+            \(type): \(message)
+            """
+        return marked
+    }
+
     var leavesOutcomeUnknown: Bool {
         [
             Self.interrupted, Self.timedOut, Self.unstorableResult, RunCore.crashFailureType, Self.workerLost,

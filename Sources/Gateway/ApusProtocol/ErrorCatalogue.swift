@@ -57,7 +57,8 @@ extension ActorError.Code {
         "Follow the message. `apus runs restart --rollback` starts the run over.")
     /// The command would repeat an operation whose rollback is owed.
     public static let rollbackOwed = Self(
-        "actor.rollback_owed", 409, "Run `apus runs recover` or `apus runs resolve`, or pass `--abandon`.")
+        "actor.rollback_owed", 409,
+        "Retry or resolve each rollback as the message advises, or pass `--abandon`.")
     /// A step that cannot be retried is in progress.
     public static let notPausable = Self(
         "actor.not_pausable", 409, "Repeat the command after the step finishes.")

@@ -26,7 +26,7 @@ export const problemTotalsPath = "actors/count?failing=true&group=status"
 export const attentionReasons = {
   owedRollback: {
     title: "Owed rollbacks", color: "failed", noun: "actor", condition: "with an owed rollback",
-    advice: "Recover the run, or reverse the work by hand and resolve it.", view: "state", intervalMs: 10_000,
+    advice: "Read the error. Retry the rollback, or finish it by hand and resolve it.", view: "state", intervalMs: 10_000,
   },
   failedAnswer: {
     title: "Failed answer", color: "failed", noun: "chat", condition: "with a failed answer",

@@ -112,7 +112,7 @@ struct MessageCommands {
         }
         let plan = run.plan(.redeliver(letters.map(TakenMessage.init), abandons: options.contains(.abandon)))
         let text = PlanText(plan)
-        if let refusal = text.refusal { throw refusal }
+        if let refusal = text.refusal(given: Rollbacks(in: run.history)) { throw refusal }
         let movable: [QueuedMessage] = zip(letters, plan.messages).filter { $1.fate == .returned }.map(\.0)
         func detail(moving count: Int) -> String {
             let subject = count == 1 ? "message \(movable[0].number)" : "\(count) messages"

@@ -51,19 +51,42 @@ struct PlanText {
         }
     }
 
-    var refusal: ActorError? {
+    func refusal(given rollbacks: Rollbacks) -> ActorError? {
         switch plan.refusal {
-        case nil: nil
-        case .rewind(let rejection): ActorError(.notRecoverable, rejection.description)
-        case .owed(let rollbacks):
-            ActorError(
-                .rollbackOwed,
-                """
-                the command would repeat work whose rollback is owed: \(Self.list(rollbacks)); retry the \
-                rollback with `recover`, record it as done by hand with `resolve`, or pass --abandon to \
-                repeat the work anyway
-                """)
+        case nil: return nil
+        case .rewind(let rejection): return ActorError(.notRecoverable, rejection.description)
+        case .owed(let owed):
+            let remedies: String = Self.joined([
+                Self.clause("retry these with `recover`, or `resolve` them", owed.filter(rollbacks.canRetry)),
+                Self.unreachable(owed.filter { !rollbacks.canRetry($0) }),
+                "pass --abandon to repeat the work anyway",
+            ])
+            return ActorError(
+                .rollbackOwed, "the command would repeat work whose rollback is owed" + remedies)
         }
+    }
+
+    /// Warns of the rollbacks that can be owed after a restart or a rewind has discarded their history.
+    func lostRetries(given rollbacks: Rollbacks, _ options: RepeatOptions) -> String {
+        func isLost(_ reference: RollbackReference) -> Bool {
+            let isDiscarded: Bool = plan.rewind?.recovery.deletedSequences.contains(reference.id) ?? true
+            return isDiscarded && rollbacks.canRetry(reference)
+        }
+        let lost: [RollbackReference] = (plan.owed + plan.abandoned).filter(isLost)
+        // Any other failure stalls the command, which keeps the history.
+        let atRisk: [RollbackReference] = plan.awaited.filter(isLost).filter { reference in
+            if options.abandons { return true }
+            return plan.rewind == nil && rollbacks.isOfConsumer(reference)
+        }
+        return Self.joined([
+            Self.clause("without --rollback, these rollbacks can never be retried", lost),
+            Self.clause("if these rollbacks fail, they can never be retried", atRisk),
+        ])
+    }
+
+    static func unreachable(_ rollbacks: [RollbackReference]) -> String? {
+        let remedy: String = "read their errors in `runs owed`, finish them by hand and use `resolve`"
+        return clause("a replay cannot reach these owed rollbacks, so \(remedy)", rollbacks)
     }
 
     private var owed: String? { Self.clause("these rollbacks stay owed", plan.owed) }

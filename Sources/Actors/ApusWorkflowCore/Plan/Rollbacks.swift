@@ -83,6 +83,11 @@ package struct Rollbacks {
         history.ancestors(of: node).prefix { $0 != scope }.contains { history.isHandler($0.index) }
     }
 
+    /// Whether a rollback reverses an operation in a body of `consume`.
+    package func isOfConsumer(_ reference: RollbackReference) -> Bool {
+        node(of: reference).map { isInHandler($0) } == true
+    }
+
     /// Whether a replay can reach a rollback. It needs the initial state of each enclosing iteration.
     package func canReplay(_ node: Node) -> Bool {
         history.finishedIterations(around: node).allSatisfy { iteration in
@@ -93,6 +98,19 @@ package struct Rollbacks {
             }
             return state.isEmpty
         }
+    }
+
+    /// Whether the history still has a rollback, and a replay can reach it.
+    package func canRetry(_ reference: RollbackReference) -> Bool {
+        node(of: reference).map(canReplay) == true
+    }
+
+    /// Whether a step's `rollback:` has succeeded, although its `rollbackCommit:` failed or made calls.
+    package func hasReversedEffect(_ node: Node) -> Bool {
+        guard history.parent(of: node).flatMap(history.recordedOperation)?.kind == .step,
+            case .rollback(_, _, let log, _)? = history.recordedOperation(at: node)
+        else { return false }
+        return log.failures.contains { $0.failure.isOfRollbackCommit } || !calls(of: node).isEmpty
     }
 
     /// Returns the calls of a rollback in their order. If there are any, its turn has committed.

@@ -112,11 +112,8 @@ struct RunPlanner {
     }
 
     private func restart(_ options: RepeatOptions, _ phase: Phase) -> RunPlan {
-        // A restart does not repeat the earlier messages of a consumer.
-        let failed = rollbacks.failed.filter {
-            !rollbacks.isInHandler($0) || history.finishedIterations(around: $0).isEmpty
-        }
-        var plan = discard(failed + pending, options, phase)
+        // Include a consumer's earlier messages, because no replay can reach their rollbacks afterward.
+        var plan = discard(rollbacks.failed + pending, options, phase)
         plan.messages = fates.atRestart(rollsBack: options.rollsBack, after: plan)
         let returning = Set(plan.messages(.returned, .returnedAfterRollback).map(\.message.firstNumber))
         listRepeats(of: entriesRepeatedByRestart(returning: returning), in: &plan)

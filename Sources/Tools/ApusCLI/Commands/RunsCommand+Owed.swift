@@ -20,14 +20,23 @@ extension RunsCommand {
 
         func run(on node: NodeConnection) async throws {
             var count: Int = 0
+            var retryableCount: Int = 0
             for address in try await addresses(at: node) {
                 var after: UInt64? = 0
+                var retained: Set<UInt64>?
                 while let last = after {
                     let (page, bytes) = try await node.read(ListOwedRollbacks(after: last), of: address)
                     count += page.rollbacks.count
                     after = page.more ? page.rollbacks.last?.id : nil
                     guard common.json else {
-                        for rollback in page.rollbacks { Console.print(rollback.lines(of: address)) }
+                        for rollback in page.rollbacks {
+                            if retained == nil {
+                                retained = try await sequences(inHistoryOf: address, at: node)
+                            }
+                            let isInHistory: Bool = retained?.contains(rollback.id) == true
+                            if isInHistory { retryableCount += 1 }
+                            Console.print(rollback.lines(of: address, isInHistory: isInHistory))
+                        }
                         continue
                     }
                     for rollback in Payload(bytes)["rollbacks"]?.elements ?? [] {
@@ -37,8 +46,18 @@ extension RunsCommand {
                 }
             }
             guard !common.json else { return }
-            let advice = "retry with `apus runs recover`, or reverse by hand and run `apus runs resolve`"
+            let retry: String =
+                retryableCount > 0 ? "retry \(retryableCount) with `apus runs recover`, or " : ""
+            let advice: String = "read each error, then \(retry)finish by hand and run `apus runs resolve`"
             Console.print(count == 0 ? "no rollbacks are owed" : "\(count) owed; \(advice)")
+        }
+
+        private func sequences(
+            inHistoryOf address: ActorAddress, at node: NodeConnection
+        ) async throws -> Set<UInt64> {
+            let history: HistoryDocument = try node.decode(
+                HistoryDocument.self, from: await node.fetchHistory(address))
+            return Set(history.entries.map(\.sequence))
         }
 
         private func addresses(at node: NodeConnection) async throws -> [ActorAddress] {
@@ -89,12 +108,15 @@ extension RunsCommand {
 }
 
 extension ListOwedRollbacks.Rollback {
-    fileprivate func lines(of address: ActorAddress) -> [String] {
+    fileprivate func lines(of address: ActorAddress, isInHistory: Bool) -> [String] {
+        // Print the whole error, because its end can contain the remedy.
+        let errorParts: [String] = [error.type, error.message, error.description].compactMap { $0 }
         let facts: KeyValuePairs<String, String?> = [
-            "error": RunText.failureSummary(error), "failed": Phrases.time(failedAt), "to": to,
+            "error": errorParts.joined(separator: ": "), "failed": Phrases.time(failedAt), "to": to,
             "input": input.map { Phrases.preview($0, 200) },
             "result": result.map { Phrases.preview($0, 200) },
             "step key": idempotencyKey,
+            "retry": isInHistory ? nil : "impossible, because the history no longer contains the operation",
         ]
         let details: [String] = facts.compactMap { title, value in
             value.map { ActorText.line(title, Phrases.oneLine($0), .automatic) }

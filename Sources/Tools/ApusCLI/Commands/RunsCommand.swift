@@ -39,7 +39,7 @@ struct RunsCommand: AsyncParsableCommand {
         @OptionGroup var target: ManagementArguments
 
         @Flag(
-            help: "Continue only the runs that a changed step input has stalled, with their recorded inputs.")
+            help: "Use the recorded step inputs to end a stall for a changed input, or to retry rollbacks.")
         var acceptInputs: Bool = false
 
         func run() async throws {

@@ -21,6 +21,7 @@ struct RecoveryCommands {
     private var shared: SharedRunState { run.shared }
     private var reset: RunReset { RunReset(run: run) }
     private var status: StoredRunStatus { shared.core.record.status }
+    private var acceptsInputs: Bool { request.steering.options.contains(.acceptInputs) }
     private var rollbacks: Rollbacks { Rollbacks(in: shared.core.history) }
 
     /// Returns the owed rollbacks, and loads the history if activation has not done so.
@@ -34,10 +35,11 @@ struct RecoveryCommands {
     /// Retries the failed rollbacks that a replay can reach, and then the operation that stopped the run.
     /// - Returns: nil if there is neither.
     func recover() throws -> Reopening? {
-        if request.steering.options.contains(.acceptInputs) { return acceptInputs() }
         let unreachable: String = try describeUnreachable()
         let failed: [RollbackReference] = rollbacks.failed.filter(rollbacks.canReplay).map(
             rollbacks.reference)
+        // A changed input ends a retry of owed rollbacks without a stall, so the option also applies to them.
+        if acceptsInputs, failed.isEmpty || host.formatVersion < .v8 { return endStallByInput() }
         let recovery: RunRecovery?
         do throws(RecoveryRejection) {
             recovery = try planRecovery()
@@ -56,7 +58,7 @@ struct RecoveryCommands {
             }
             // Like a restart, a retry must not interrupt a step that has only one attempt.
             _ = try commands.reasonToSkip(.restart)
-            clauses.append("the rollback of \(PlanText.list(failed.map(\.operation))) will be retried")
+            clauses.append(describeRetry(of: failed))
         }
         if let recovery, !recovery.reopenedPaths.isEmpty {
             clauses.append(Self.describe(recovery))
@@ -66,12 +68,13 @@ struct RecoveryCommands {
         guard !clauses.isEmpty else { return nil }
         let operations: [TurnOperation] = try recovery.map(apply) ?? []
         if retries { retry(failed) }
+        if acceptsInputs { shared.core.acceptRecordedInputs() }
         return (operations, clauses.joined(separator: "; ") + unreachable)
     }
 
     /// Responds to `recover` if it has nothing to reopen.
     func finishWithoutReopening() throws -> RunCommandResult {
-        if request.steering.options.contains(.acceptInputs) {
+        if acceptsInputs {
             return .unchanged(
                 detail: "the run is not known to be stalled by a changed input; use `recover` alone")
         }
@@ -113,7 +116,7 @@ struct RecoveryCommands {
         }
     }
 
-    private func acceptInputs() -> Reopening? {
+    private func endStallByInput() -> Reopening? {
         guard shared.core.record.isStalledByInput else { return nil }
         shared.core.acceptRecordedInputs()
         shared.core.resume(at: host.now)
@@ -199,10 +202,21 @@ struct RecoveryCommands {
 
     // MARK: Describing the outcome
 
+    private func describeRetry(of failed: [RollbackReference]) -> String {
+        let inputs: String = acceptsInputs ? " with the recorded inputs" : ""
+        let text: String =
+            "the rollback of \(PlanText.list(failed.map(\.operation))) will be retried\(inputs)"
+        guard !status.hasEnded, !status.isSuspended else { return text }
+        let steps = InterruptedSteps(in: shared.core.entriesIfInterrupted(at: host.now))
+        guard !steps.entries.isEmpty else { return text }
+        let lineage: RunLineage = shared.core.record.lineage
+        return text + steps.summary(runName: host.runName(lineage), lineage: lineage)
+            + "; their next attempts use the same keys"
+    }
+
     private func describeUnreachable() throws -> String {
-        let unreachable = try loadOwed().filter { rollbacks.node(of: $0).map(rollbacks.canReplay) != true }
-        let title = "a replay cannot reach these owed rollbacks, so reverse them by hand and use `resolve`"
-        return PlanText.joined([PlanText.clause(title, unreachable)])
+        let unreachable = try loadOwed().filter { !rollbacks.canRetry($0) }
+        return PlanText.joined([PlanText.unreachable(unreachable)])
     }
 
     /// Describes a recovery that has no operation to retry, and so helps only if the code has changed.

@@ -95,7 +95,7 @@ struct RunCommands {
     /// Ends the run. If `rollback` is true, a replay first compensates its finished steps.
     func cancel(rollback: Bool) throws -> RunCommandResult {
         // A cancellation withdraws a waiting restart, but does not abandon the rollback that it awaits.
-        let rollback: Bool = rollback || (status == .rollingBack && shared.core.record.isRollingBackWholeRun)
+        let rollback: Bool = rollback || (status == .rollingBack && isReversingAllWork)
         if let reason = try reasonToSkip(.cancel(rollback: rollback)) { return .unchanged(detail: reason) }
         let compensates: Bool = shared.core.decision(for: .cancel(rollback: rollback)) == .compensateFirst
         let plan: RunPlan = try reset.plan(.cancel(rollback: rollback))
@@ -121,6 +121,14 @@ struct RunCommands {
             execution.recordEnd(released + confirmation)
         }
         return .recorded
+    }
+
+    private var isReversingAllWork: Bool {
+        if shared.core.record.isRollingBackWholeRun { return true }
+        guard let command = shared.core.record.pendingCommand, case .restart = command.action else {
+            return false
+        }
+        return command.options.rollsBack
     }
 
     /// Ends the retry delays of all steps and compensations.
@@ -188,7 +196,7 @@ struct RunCommands {
         interrupted.keepOnly(rewind.recovery.deletedSequences)
         let discarded = entries.filter { rewind.recovery.deletedSequences.contains($0.sequence) }
         let outcome: String =
-            "rewound to \"\(rewind.target)\"" + describe(plan, interrupting: interrupted)
+            "rewound to \"\(rewind.target)\"" + lostRetries(plan) + describe(plan, interrupting: interrupted)
             + childRunSummary(for: discarded)
         return try perform(
             .rewind(to: "\(rewind.target)"), plan, isPostponed: !plan.awaited.isEmpty, outcome: outcome)
@@ -210,7 +218,7 @@ struct RunCommands {
         let outcome: String =
             "restarted" + (input == nil ? "" : " with new input")
             + (followsRollback ? " after its rollback" : "")
-            + childRunSummary(for: entries) + describe(plan, interrupting: interrupted)
+            + childRunSummary(for: entries) + lostRetries(plan) + describe(plan, interrupting: interrupted)
         let isPostponed: Bool = followsRollback || !plan.awaited.isEmpty || plan.refusal != nil
         return try perform(.restart(input: input), plan, isPostponed: isPostponed, outcome: outcome)
     }
@@ -257,6 +265,10 @@ struct RunCommands {
     }
 
     // MARK: Describing the outcome
+
+    private func lostRetries(_ plan: RunPlan) -> String {
+        PlanText(plan).lostRetries(given: Rollbacks(in: shared.core.history), repeatOptions)
+    }
 
     private func describe(_ plan: RunPlan, interrupting steps: InterruptedSteps) -> String {
         let lineage: RunLineage = shared.core.record.lineage

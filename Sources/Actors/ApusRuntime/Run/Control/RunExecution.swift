@@ -355,9 +355,7 @@ struct RunExecution: ExecutionControl {
             // A deploy need not be compatible with finished work, so that must not stall a healthy run.
             host.logger.error("\(host.address) cannot retry its owed rollbacks: \(reason)")
             run.interruptions.suspend()
-            let pending = shared.core.history.rollbacks(under: .root).map(
-                Rollbacks(in: shared.core.history).reference)
-            run.ledger.abandon(pending.filter { command.rollbacks.contains($0.id) }, because: reason)
+            run.ledger.failRetry(of: command.rollbacks, because: reason)
             endRetry(returningTo: saved)
             return
         }

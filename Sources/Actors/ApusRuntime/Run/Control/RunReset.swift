@@ -18,7 +18,7 @@ struct RunReset {
     /// Plans a command without changing the run. Throws if the command must not take effect.
     func plan(_ command: RunPlan.Command) throws -> RunPlan {
         let plan: RunPlan = try uncheckedPlan(command)
-        if let refusal = PlanText(plan).refusal { throw refusal }
+        if let refusal = PlanText(plan).refusal(given: Rollbacks(in: shared.core.history)) { throw refusal }
         if case .cancel = command { return plan }
         for letter in plan.messages(.deadLetter) {
             let queue: String = host.kind.deadLetters.queue(for: letter.message.queue)

@@ -3,6 +3,7 @@ import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 import Logging
+import Synchronization
 
 /// Runs the pending compensations of a scope (W51, W52, W152).
 struct RollbackRunner {
@@ -109,7 +110,7 @@ struct RollbackRunner {
         case .turn(let name, let rollback, let argument):
             turns().reverse(name, by: rollback, as: describe(operation) { argument })
         case .step(let handler):
-            let request: StepRequest = request(for: handler, reversing: operation, in: scope)
+            let request: StepRequest = request(for: handler, at: node, reversing: operation, in: scope)
             let recorded = shared.core.history.recordedOperation(at: node)
             steps.replayOrOpen(request, at: node, recorded: recorded, resuming: continuation)
         }
@@ -128,14 +129,19 @@ struct RollbackRunner {
     }
 
     private func request(
-        for handler: CompensationTable.StepHandler, reversing step: Node, in scope: Node
+        for handler: CompensationTable.StepHandler, at node: Node, reversing step: Node, in scope: Node
     ) -> StepRequest {
         let reversed: ReversedOperation = describe(step, computedInput: handler.rollback.computedInput)
+        // After a failed commit, an attempt repeats only the commit.
+        let isReversed: Mutex<Bool> = Mutex(Rollbacks(in: shared.core.history).hasReversedEffect(node))
         var commit: StepRollback.Commit?
         // Only a completed step has committed anything.
         if case .step(.completed(let value), _, _, _)? = shared.core.history.recordedOperation(at: step) {
             if let reverse = handler.rollback.commit {
-                commit = { _, now in try reversed.duringTurn { try reverse(.recorded(value), now) } }
+                commit = { _, now in
+                    isReversed.withLock { $0 = true }
+                    return try reversed.duringTurn { try reverse(.recorded(value), now) }
+                }
             } else if handler.hasCommit {
                 warnOfRemainingCommit(of: handler.name)
             }
@@ -143,6 +149,7 @@ struct RollbackRunner {
         var limit: StepLimit? = handler.limit
         limit?.group.isCompensation = true
         return StepRequest(compensating: handler.name, in: scope, limit: limit, commit: commit) {
+            if isReversed.withLock({ $0 }) { return }
             try await reversed.duringEffect(handler.body)
         }
     }

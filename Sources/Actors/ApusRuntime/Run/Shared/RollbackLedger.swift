@@ -1,3 +1,4 @@
+import Apus
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -32,6 +33,11 @@ struct RollbackLedger {
         )
     }
 
+    /// Whether a rollback is retried after a final error. A command with `--abandon` does not wait for that.
+    var retriesEveryError: Bool {
+        host.options.failedRollbacks == .retry && shared.core.record.pendingCommand?.options.abandons != true
+    }
+
     /// Stores the rollbacks at `nodes` as owed, or replaces their errors.
     func owe(_ nodes: [Node], because failure: FailureRecord) {
         guard host.formatVersion >= .v8 else { return }
@@ -50,10 +56,24 @@ struct RollbackLedger {
     /// Fails pending rollbacks without another attempt, so that they become owed.
     func abandon(_ references: [RollbackReference], because reason: String) {
         let nodes: [Node] = references.compactMap(rollbacks.node).filter(rollbacks.isPending)
-        let failure = FailureRecord(type: "Abandoned", message: reason)
+        let failure = FailureRecord(type: Self.abandonedType, message: reason)
         // A rollback that is already owed keeps its own error.
         owe(nodes.filter { !contains(rollbacks.reference(to: $0).id) }, because: failure)
         for node in nodes { set(node, to: .failed(failure, timedOut: false)) }
+    }
+
+    /// Ends the retry of owed rollbacks that the code cannot replay, and adds `reason` to their errors.
+    func failRetry(of ids: Set<UInt64>, because reason: String) {
+        for node in shared.core.history.rollbacks(under: .root) {
+            guard let entry = shared.core.history.entry(at: node), ids.contains(entry.sequence),
+                case .rollback(_, _, let log, _) = entry.operation
+            else { continue }
+            var failure: FailureRecord =
+                log.lastFailure ?? FailureRecord(type: Self.abandonedType, message: "no attempt has ended")
+            failure.message += "; the last retry could not replay the run: \(reason)"
+            owe([node], because: failure)
+            set(node, to: .failed(failure, timedOut: false))
+        }
     }
 
     /// Makes the failed rollbacks among `references` pending again. They stay owed until they succeed.
@@ -105,6 +125,7 @@ struct RollbackLedger {
         }
     }
 
+    private static let abandonedType: String = "Abandoned"
     private static let attentionID: [UInt8] = AttentionReason.owedRollback.itemID
 
     private func settle(_ id: UInt64) {
@@ -149,7 +170,8 @@ struct RollbackLedger {
     }
 
     private func describe(_ node: Node, as work: OwedWork, failure: FailureRecord) -> OwedRollback {
-        var owed = OwedRollback(work, failure: failure, at: host.now.rawValue)
+        let cause: FailureRecord = rollbacks.hasReversedEffect(node) ? failure.ofRollbackCommit() : failure
+        var owed = OwedRollback(work, failure: cause, at: host.now.rawValue)
         guard let parent = shared.core.history.parent(of: node),
             let entry = shared.core.history.entry(at: parent)
         else { return owed }

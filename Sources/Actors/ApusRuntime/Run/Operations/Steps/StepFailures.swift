@@ -45,7 +45,7 @@ struct StepFailures {
         permits.release(step, pause: delay)
         emitter.end(step, .failed)
         var isFinal: Bool = isFinal
-        if isFinal, step.request.isRollback, host.options.failedRollbacks == .retry {
+        if isFinal, step.request.isRollback, RollbackLedger(host, shared).retriesEveryError {
             isFinal = false
             RollbackLedger(host, shared).owe([step.node], because: failure)
         }
@@ -152,8 +152,7 @@ struct StepFailures {
         // `RunClosed` means that the stored result is undecodable. The resulting stall ends the step.
         if error is RunClosed { return }
         guard !step.request.isRollback else {
-            // The next attempt of a compensation repeats its effect with the same idempotency key.
-            attemptFailed(step, with: host.turns.failureRecord(of: error), isFinal: true)
+            attemptFailed(step, with: host.turns.failureRecord(of: error).ofRollbackCommit(), isFinal: true)
             return
         }
         let reason = RunTurns.stallReason(for: error, failsIfOversized: step.request.failsIfOversized)
