@@ -138,9 +138,12 @@ final class MeshEventRouter: Sendable {
             isLasting = dialFailures.withLock { $0.recordFailure(to: node, at: EventLoop.now) }
         }
         let name = node.map { "node \($0.rawValue)" } ?? "a node"
+        let hint: String =
+            isLasting && !reason.needsOperator
+            ? "; if all voters have new addresses, correct cluster/peers in each data directory" : ""
         logger.log(
             level: reason.needsOperator || isLasting ? .warning : .debug,
-            "cannot reach \(name) at \(address) on lane \(lane): \(reason)")
+            "cannot reach \(name) at \(address) on lane \(lane): \(reason)\(hint)")
     }
 
     private func handle(_ frame: Frame, from peer: MeshPeer, _ drivers: MemberDrivers) {

@@ -86,4 +86,36 @@ struct SalvageCommandTests {
             #expect(files.subpaths(atPath: old) == before)
         }
     }
+
+    @Test("D302: a report leads with omissions and doubts, which need no consent")
+    func reportLeadsWithOmissions() async throws {
+        let old: String = NSTemporaryDirectory() + "apus-salvage-\(UUID())"
+        let files: FileManager = .default
+        defer { try? files.removeItem(atPath: old) }
+        try await Notebook.serve(old) { try await $0.note("k").write("text") }
+        func expectReport(startingWith start: String, unproven: Int) throws {
+            let report: RecoveryReport = try Recovery(of: NodeSalvage(directory: old, backup: nil)).examine()
+            let lines: [String] = report.lines(listingStaleActors: true)
+            let complete: Int = max(0, report.partitions.count - unproven)
+            #expect(report.isComplete)
+            #expect(lines[0].hasPrefix(start), "\(lines)")
+            #expect(lines[1].hasPrefix("complete  \(complete) of"), "\(lines)")
+            #expect(lines[2].hasPrefix("unproven") == (unproven > 0), "\(lines)")
+        }
+        try expectReport(startingWith: "no data was found to be lost", unproven: 0)
+
+        try StoreFile.createDirectory(old + "/uncertain")
+        try StoreFile.replace(old + "/uncertain/0000.0000000000000001.json", with: Array("{}".utf8))
+        try expectReport(startingWith: "the result may omit the changes in \(old)/uncertain", unproven: 1)
+        #expect(try StoreExamination(of: old).tailPaths().count == 1)
+        try files.removeItem(atPath: old + "/uncertain")
+
+        let copy: String = old + "/set-aside/0000.0000000000000001"
+        try files.createDirectory(atPath: copy, withIntermediateDirectories: true)
+        try expectReport(startingWith: "the result may omit changes in \(copy)", unproven: 1)
+        try files.removeItem(atPath: copy)
+
+        try files.removeItem(atPath: old + "/lanes/0/witness")
+        try expectReport(startingWith: "the latest changes may be lost", unproven: .max)
+    }
 }

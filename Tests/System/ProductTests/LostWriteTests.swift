@@ -178,7 +178,10 @@ struct LostWriteTests {
                 let partitions = try examine(others + [old]).partitions
                 #expect(partitions.mapValues { $0.condition == .complete } == complete, "\(old)")
             }
-            let warnings: [String] = try examine(deployment.directories + [outdated]).warnings
+            let report: RecoveryReport = try examine(deployment.directories + [outdated])
+            let omissions = report.lines(listingStaleActors: false).prefix { $0.hasPrefix("the result ") }
+            #expect(omissions.contains { $0.contains(folder + copy) }, "\(omissions)")
+            let warnings: [String] = report.warnings
             #expect(warnings.contains { $0.hasPrefix(folder + copy) })
             #expect(warnings.contains { $0.hasPrefix(outdated) })
         } catch { Issue.record(error) }

@@ -64,6 +64,23 @@ struct RecoveryTests {
         await deployment.remove()
     }
 
+    @Test("A member without a witness is not complete")
+    func memberWithoutWitnessIsNotComplete() async throws {
+        do {
+            try await populate()
+            try await deployment.awaitReplicas()
+            await deployment.crash(deployment.nodes)
+            let first: String = deployment.directories[0]
+            let before: RecoveryReport = try Recovery(of: ClusterRecovery(directories: [first])).examine()
+            #expect(before.partitions.values.contains { $0.condition == .complete })
+            #expect(before.doubts.contains { $0.hasPrefix("if the absent nodes continued") })
+            try StoreFile.remove(first + "/lanes/0/witness")
+            let after: RecoveryReport = try Recovery(of: ClusterRecovery(directories: [first])).examine()
+            #expect(after.partitions.values.allSatisfy { $0.condition != .complete })
+        } catch { Issue.record(error) }
+        await deployment.remove()
+    }
+
     /// Changes the map of a stopped member, because a new cluster always has the newest format.
     private func saveMapOfVersion3(in directory: String) throws {
         let files = MemberFiles(directory)

@@ -64,6 +64,12 @@ package struct SurvivingMap {
     package var accessTokens: [UInt8]? { map?.access.encoded() }
     package var version: UInt64? { map?.version.rawValue }
 
+    /// Whether the map has members whose directories are absent, and which may therefore have a newer map.
+    package var lacksMembers: Bool {
+        let stores: Set<StoreID> = Set(nodes.compactMap { $0.identity?.store })
+        return map?.nodes.contains { !stores.contains($0.store) } ?? false
+    }
+
     /// Returns whether the map counts a directory as in sync. A kept copy, or a copy from before the node's
     /// last start (R15), has the member's IDs but not its later records.
     package func isInSync(_ source: RecoverySource, in partition: PartitionID, epoch: Epoch) -> Bool {

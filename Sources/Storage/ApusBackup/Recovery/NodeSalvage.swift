@@ -53,6 +53,14 @@ package struct NodeSalvage: RecoverySubject {
                 calls that wait for their actors fail
                 """)
         }
+        if !node.hasWitness, report.partitions.values.contains(where: { $0.condition == .complete }) {
+            report.unproven.formUnion(report.partitions.keys)
+            report.doubts.append(
+                """
+                the latest changes may be lost, because no intact witness confirms the end of the journal; \
+                compare the time of the newest record with that of the outage
+                """)
+        }
         guard let bytes = try node.readableBytes(of: "access") else { return nil }
         report.lacksTokens = (try? AccessTable.decode(bytes)) == nil
         return report.lacksTokens ? nil : bytes

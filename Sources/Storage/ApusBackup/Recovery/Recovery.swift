@@ -78,6 +78,7 @@ package struct Recovery {
             }
             if StoreFile.exists(path) { try onFile(partition, path) }
         }
+        report.addOmissions(from: sources.all)
         for source in sources.all where source.kind != .directory {
             let used: String? = report.phrase { $0.usedSources.contains(source.path) }
             if let used { report.notes.append("\(source.path) was used for \(used)") }

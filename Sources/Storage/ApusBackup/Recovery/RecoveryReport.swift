@@ -12,21 +12,71 @@ package struct RecoveryReport: Sendable {
     var onlyPartition: PartitionID?
     var messageLosses: [String] = []
     var lacksTokens: Bool = false
+    /// Possible losses that the sources neither prove nor rule out.
+    package var doubts: [String] = []
+    /// The partitions that must not be listed as complete.
+    var unproven: Set<PartitionID> = []
+    /// Changes that a source has, but the result may lack.
+    private(set) var omissions: [String] = []
 
+    /// Whether the result can be written without `--accept-data-loss`. Omissions and doubts need no consent,
+    /// because they also occur if no acknowledged change is lost.
     package var isComplete: Bool { !lacksTokens && partitions.values.allSatisfy(\.losses.isEmpty) }
 
     /// Returns the possible losses and their times, then the partitions' conditions, and then the details.
     package func lines(listingStaleActors: Bool) -> [String] {
         var lines: [String] = summary
-        lines += RecoveredPartition.Condition.allCases.flatMap(describe)
+        lines += conditionLines
         for fate in PartitionLosses.Fate.allCases where fate != .stale || listingStaleActors {
             lines += partitions.values.flatMap { actorLines(fate, in: $0) }.sorted()
         }
         return lines + messageLosses + notes
     }
 
+    /// Records the changes in `sources` that the recovered partitions may lack (D302).
+    mutating func addOmissions(from sources: [RecoverySource]) {
+        for source in sources {
+            guard let names = phrase(where: { $0.divergentSources.contains(source.path) }) else { continue }
+            let command: String = source.onlyPartition == nil ? "apus cluster recover" : "apus salvage"
+            omissions.append(
+                """
+                the result omits changes to \(names) in \(source.path), which may have been acknowledged; \
+                keep that directory, and pass it alone to `\(command)` to read them
+                """)
+        }
+        unproven.formUnion(partitions.filter { !$0.value.divergentSources.isEmpty }.keys)
+        for node in sources where node.kind == .directory {
+            do {
+                try addKeptChanges(of: node)
+            } catch {
+                omissions.append("the result may omit changes in \(node.path); keep that directory: \(error)")
+                unproven.formUnion(partitions.keys)
+            }
+        }
+    }
+
+    private mutating func addKeptChanges(of node: RecoverySource) throws {
+        // The contents of an unused copy can differ even if its log does not.
+        let covered: Set<String> = Set(
+            partitions.values.flatMap { $0.usedSources.union($0.divergentSources) })
+        let copies: [String] = try node.setAsideFolders().filter { !covered.contains($0) }
+        for copy in copies {
+            omissions.append(
+                "the result may omit changes in \(copy); keep it, and read it with `apus salvage`")
+        }
+        let tails: [String] = try node.tailPaths()
+        if !tails.isEmpty {
+            omissions.append(
+                """
+                the result may omit the changes in \(node.path)/uncertain; keep and check those files if a \
+                disk was restored or a promotion was forced
+                """)
+        }
+        unproven.formUnion((copies + tails).compactMap(OldCopies.partition(ofCopy:)))
+    }
+
     private var summary: [String] {
-        var lines: [String] = []
+        var lines: [String] = omissions
         let dated = partitions.values.filter { $0.condition == .stale }.compactMap(Self.lossStart)
         if let earliest = dated.min() {
             let count: String = "\(dated.count) of \(partitions.count) partitions"
@@ -54,9 +104,11 @@ package struct RecoveryReport: Sendable {
         if lacksTokens {
             lines.append("the access tokens are damaged; create the tokens and revocations again")
         }
-        guard lines.isEmpty else { return lines }
-        guard messageLosses.isEmpty else { return ["messages between partitions may be lost or repeated"] }
-        return ["no data was found to be lost"]
+        if isComplete, !messageLosses.isEmpty {
+            lines.append("messages between partitions may be lost or repeated")
+        }
+        lines += doubts
+        return lines.isEmpty ? ["no data was found to be lost"] : lines
     }
 
     private static func lossStart(_ partition: RecoveredPartition) -> UInt64? {
@@ -64,15 +116,25 @@ package struct RecoveryReport: Sendable {
         return time
     }
 
-    private func describe(_ condition: RecoveredPartition.Condition) -> [String] {
-        let selected = partitions.filter { $0.value.condition == condition }.sorted { $0.key < $1.key }
-        var line: String = Self.label("\(condition)") + "\(selected.count) of \(partitions.count) partitions"
-        if let newest = selected.map(\.value.end.time).max(), newest > 0 {
-            line += ", newest record at \(Timeline.formattedSecond(newest))Z"
-        }
-        guard condition != .complete, !selected.isEmpty else { return [line] }
-        let numbers: String = selected.map { String($0.key.rawValue) }.joined(separator: " ")
-        return [line, Self.label("") + numbers]
+    private var conditionLines: [String] {
+        let intact: [PartitionID: RecoveredPartition] = partitions.filter { $0.value.condition == .complete }
+        let doubted: [PartitionID: RecoveredPartition] = intact.filter { unproven.contains($0.key) }
+        var lines: [String] = [countLine("complete", intact.filter { !unproven.contains($0.key) })]
+        if !doubted.isEmpty { lines += describe("unproven", doubted) }
+        lines += describe("stale", partitions.filter { $0.value.condition == .stale })
+        return lines + describe("missing", partitions.filter { $0.value.condition == .missing })
+    }
+
+    private func countLine(_ name: String, _ selected: [PartitionID: RecoveredPartition]) -> String {
+        let line: String = Self.label(name) + "\(selected.count) of \(partitions.count) partitions"
+        guard let newest = selected.values.map(\.end.time).max(), newest > 0 else { return line }
+        return line + ", newest record at \(Timeline.formattedSecond(newest))Z"
+    }
+
+    private func describe(_ name: String, _ selected: [PartitionID: RecoveredPartition]) -> [String] {
+        guard !selected.isEmpty else { return [countLine(name, selected)] }
+        let numbers: String = RestoreReport.phrase(selected.keys.map { Int($0.rawValue) })
+        return [countLine(name, selected), Self.label("") + numbers]
     }
 
     private func actorLines(_ fate: PartitionLosses.Fate, in partition: RecoveredPartition) -> [String] {

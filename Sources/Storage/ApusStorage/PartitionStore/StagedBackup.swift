@@ -71,7 +71,7 @@ package struct StagedBackup {
         let isEmpty = identity == nil && !isUsed
         let isEarlierRestore = isAttempt && [ringPath, markerPath].contains(where: StoreFile.exists)
         guard isEmpty || isEarlierRestore else {
-            throw .configuration("\(dataDirectory) is not empty: restore a backup into an empty directory")
+            throw .configuration("\(dataDirectory) is not empty: pass a new or empty directory as --data")
         }
         StoreFile.close(try StoreFile.open(markerPath, O_WRONLY | O_CREAT | O_CLOEXEC, operation: "creating"))
         try StoreFile.syncDirectory(dataDirectory)

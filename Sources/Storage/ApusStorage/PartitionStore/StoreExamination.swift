@@ -31,6 +31,11 @@ package struct StoreExamination: Sendable {
         try OldCopies(directory: directory).findSetAsideCopies()
     }
 
+    /// The files of the node's uncertain tails (R270).
+    package func tailPaths() throws(StoreError) -> [String] {
+        try OldCopies(directory: directory).tailPaths()
+    }
+
     private let directory: String
     private let scratchDirectory: String
 

@@ -12,6 +12,7 @@ extension ClusterCommand {
                 gaps, also pass a directory from `apus backup restore`. The command combines all copies, \
                 reports what may be lost and since when, and lists each partition as:
                   complete  in sync when the surviving nodes last reached the cluster
+                  unproven  in sync, but a source has changes that the result may omit
                   stale     may lack acknowledged changes
                   missing   no intact copy survives; a damaged one is salvaged, if there is one
                 With --data, it writes the result to a new directory. Start a node on that directory, \

@@ -31,6 +31,13 @@ package struct ClusterRecovery: RecoverySubject {
     package func review(_ report: inout RecoveryReport) throws -> [UInt8]? {
         report.warnings += map.warnings + map.doubts(about: report.partitions)
         let partitions = report.partitions.values
+        if map.lacksMembers, partitions.contains(where: { $0.condition == .complete }) {
+            report.doubts.append(
+                """
+                if the absent nodes continued without these nodes, later changes are lost even in complete \
+                partitions; compare the time of the newest record with that of the outage
+                """)
+        }
         func newestTime(in source: RecoverySource) -> UInt64 {
             partitions.compactMap { $0.sourceEnds[source.path]?.time }.max() ?? 0
         }

@@ -51,8 +51,9 @@ struct DirectoryDiagnosis {
 
     private func summary(_ identity: StoreIdentity) -> [String] {
         let isMember: Bool = identity.role == .member
+        let nonMember: String = isKeptCopy ? "a member that kept this copy of a partition" : "a single node"
         let owner =
-            isMember ? "node \(identity.node.rawValue) of cluster \(identity.cluster)" : "a single node"
+            isMember ? "node \(identity.node.rawValue) of cluster \(identity.cluster)" : nonMember
         var lines = [
             "belongs to  \(owner)",
             """
@@ -78,6 +79,13 @@ struct DirectoryDiagnosis {
         } catch {
             lines.append("set aside   unknown: \(error)")
         }
+        do {
+            for path in try store.tailPaths() {
+                lines.append("uncertain   \(path) has changes that the cluster continued without")
+            }
+        } catch {
+            lines.append("uncertain   unknown: \(error)")
+        }
         return lines
     }
 
@@ -89,7 +97,10 @@ struct DirectoryDiagnosis {
         return ["contains a restored backup; \(nextStep)"]
     }
 
+    private var isKeptCopy: Bool { OldCopies.partition(ofCopy: directory) != nil }
+
     private var advice: [String] {
+        if isKeptCopy { return [Self.keptCopyAdvice] }
         if faults.isEmpty { return ["No problems found. You can start the node."] }
         if startBlocker != nil { return ["The node will not start until you have corrected this error."] }
         let isMember: Bool = member != .notMember
@@ -100,6 +111,10 @@ struct DirectoryDiagnosis {
         return [isMember ? Self.nodeRebuildAdvice : Self.salvageAdvice]
     }
 
+    private static let keptCopyAdvice: String = """
+        Do not start a node on this copy. Read it with `apus salvage`, and block the new node's access to \
+        your services and backups, because its runs resume.
+        """
     private static let partitionRebuildAdvice: String =
         "The cluster rebuilds each one that has an intact replica."
     private static let nodeRebuildAdvice: String = """

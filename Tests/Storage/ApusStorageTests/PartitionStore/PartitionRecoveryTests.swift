@@ -175,4 +175,17 @@ import Testing
         let result = try recover(sources("other", "new"))
         #expect(result.outcome.condition != .complete && result.versions[keys[1]] != 2)
     }
+
+    @Test("D302: a source of another history is named, but an older source is not")
+    func divergentSourceIsNamed() throws {
+        try ModeledStore(scratch.copy("data", to: "other")).write(keys[1], in: 0)
+        try write(keys[0])
+        scratch.copy("data", to: "old")
+        try saveBackup()
+        try write(keys[0])
+        scratch.copy("data", to: "new")
+        let result = try recover(sources("other", "old", "backup", "new"))
+        #expect(result.versions == acknowledged)
+        #expect(result.outcome.divergentSources == [scratch.subpath("other")])
+    }
 }

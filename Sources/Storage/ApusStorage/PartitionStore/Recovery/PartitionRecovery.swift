@@ -39,6 +39,7 @@ package struct PartitionRecovery {
             let copies: [PartitionCopy] = try openCopies(in: sources)
             let plan: RecoveryPlan = makePlan(copies, isInSync: isInSync)
             try replay(plan)
+            result.divergentSources = plan.divergentSources()
             // A backup without a file proves that the partition was empty at some time.
             let wasEmpty: Bool = copies.contains { $0.source.kind == .backup && $0.store == nil }
             if result.intactUntil?.position == .zero, !wasEmpty { result.intactUntil = nil }

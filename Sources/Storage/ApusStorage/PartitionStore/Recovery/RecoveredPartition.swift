@@ -3,7 +3,7 @@ import ApusBase
 /// The outcome of recovering one partition.
 package struct RecoveredPartition: Sendable {
     package enum Condition: CaseIterable, Sendable {
-        /// The partition provably has all acknowledged changes.
+        /// The partition has all changes of an in-sync source.
         case complete
         /// The partition may lack the changes after `intactUntil`.
         case stale
@@ -22,6 +22,8 @@ package struct RecoveredPartition: Sendable {
     package internal(set) var sourceEnds: [String: LogEnd] = [:]
     /// The paths of the sources whose state stores were used.
     package internal(set) var usedSources: Set<String> = []
+    /// The paths of the sources that have changes which are not part of the recovered log.
+    package internal(set) var divergentSources: Set<String> = []
     package internal(set) var warnings: [String] = []
 
     package var condition: Condition {

@@ -171,4 +171,36 @@ struct RecoveryPlan {
         let all: [Candidate] = (candidates + unreadable).sorted { LogEnd.isOlder($1.reach, than: $0.reach) }
         candidates = all.filter { $0.reach.link == head.link } + all.filter { $0.reach.link != head.link }
     }
+
+    // MARK: Other histories
+
+    /// Returns the paths of the sources that have changes which are not part of the chosen log.
+    func divergentSources() -> Set<String> {
+        var hashes: [LogPosition: UInt64] = [:]
+        if head.hash != LogMark.unknownHash { hashes[head.position] = head.hash }
+        for record in log.chain(through: head) { hashes[record.previous.position] = record.previousHash }
+        var epochs: [EpochStart] = []
+        for case (let copy, let end?) in zip(copies, ends)
+        where end.link == head.link || hashes[end.position] == end.hash {
+            epochs += copy.log?.epochs ?? []
+        }
+        let divergent: [PartitionCopy] = copies.filter { copy in
+            changes(in: copy).contains { change in
+                if change.position > head.position { return true }
+                if let hash = hashes[change.position] { return hash != change.hash }
+                // The journals have deleted this part of the log, so only epochs remain. A backup has none.
+                guard copy.source.kind != .backup else { return false }
+                return epochs.contains { $0.epoch > change.epoch && $0.firstPosition <= change.position }
+            }
+        }
+        return Set(divergent.map(\.source.path))
+    }
+
+    /// Returns the turns in a copy's journal, and the end of its state store.
+    private func changes(in copy: PartitionCopy) -> [LogEnd] {
+        let own: [SalvagedLog.Record] = copy.log?.records ?? []
+        let turns: [LogEnd] = own.filter { $0.bytes[1] == JournalRecord.Kind.turn.rawValue }.map(\.end)
+        guard let stored = copy.store?.end, stored.position > .zero else { return turns }
+        return turns + [stored]
+    }
 }

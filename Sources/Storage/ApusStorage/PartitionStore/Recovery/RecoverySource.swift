@@ -103,6 +103,11 @@ package struct RecoverySource {
         try OldCopies(directory: path).findSetAsideCopies()
     }
 
+    /// Lists the files of the node's uncertain tails (R270).
+    package func tailPaths() throws(StoreError) -> [String] {
+        try OldCopies(directory: path).tailPaths()
+    }
+
     /// Reads a small file, or returns nil if it does not exist. Unreadable blocks are returned as zeros.
     package func readableBytes(of name: String) throws(StoreError) -> [UInt8]? {
         guard StoreFile.exists(path + "/" + name) else { return nil }

@@ -23,7 +23,8 @@ struct SalvagedJournal {
         let witness = Witness(try RawFile(path: directory + "/witness").read(0..<Witness.byteCount))
         hasWitness = witness != nil
         if witness == nil {
-            faults.append("the witness is damaged, so a loss at the end of the journal would be undetected")
+            faults.append(
+                "the witness is missing or damaged, so a loss at the end of the journal would be undetected")
         }
         let newest: BatchHeader? = rows.keys.max().flatMap { rows[$0]?.header }
         var expected: UInt64 = newest?.oldestSequence ?? 1
@@ -40,7 +41,7 @@ struct SalvagedJournal {
         if let witness, witness.sequence >= expected {
             recordLoss(of: expected...witness.sequence)
         } else if witness == nil, newest == nil {
-            recordLoss("all rows of the journal are damaged")
+            recordLoss("all rows of the journal are missing or damaged")
         }
         if let witness, witness.sequence &+ 1 >= expected {
             adopt(summary, ifOfRow: witness.sequence, hash: witness.hash)

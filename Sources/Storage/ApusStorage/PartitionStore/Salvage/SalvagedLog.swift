@@ -25,7 +25,7 @@ struct SalvagedLog {
     private(set) var isEndCertain: Bool = true
     private(set) var hasLostRows: Bool = false
     /// The epochs that control entries describe, because the journal no longer has their first records.
-    private var epochs: [EpochStart] = []
+    private(set) var epochs: [EpochStart] = []
 
     /// The record at `end`, if the journal has it.
     var lastRecord: LogEnd? { records.last?.end.position == end ? records.last?.end : nil }

@@ -183,13 +183,17 @@ package final class OldCopies: Sendable {
         return warning
     }
 
+    func tailPaths() throws(StoreError) -> [String] {
+        try paths(in: tailFolder).filter { $0.hasSuffix(".json") }
+    }
+
     /// Returns the folders of all kept copies, including those whose move was interrupted.
     func allCopies() throws(StoreError) -> [String] {
         try paths(in: setAsideFolder) + paths(in: replacedFolder)
     }
 
     /// Returns the partition in the name of a kept copy or a received snapshot, or nil for any other path.
-    static func partition(ofCopy path: String) -> PartitionID? {
+    package static func partition(ofCopy path: String) -> PartitionID? {
         let parts: [Substring] = URL(filePath: path).standardized.lastPathComponent.split(separator: ".")
         guard parts.count >= 2, parts[0].count == 4, parts[1].count == 16, UInt64(parts[1], radix: 16) != nil
         else { return nil }
