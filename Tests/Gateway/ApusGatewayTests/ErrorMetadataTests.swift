@@ -6,6 +6,14 @@ import Testing
 
 @Suite("Error metadata")
 struct ErrorMetadataTests {
+    @Test("The error for a JWT that grants nothing names its claims instead of a scope")
+    func emptyClaimIsNamed() {
+        let error = ActorError.outOfScope(.call, Caller(claims: Claims(subject: "ann"), scopes: []))
+        #expect(error.typedCode == .forbidden)
+        #expect(error.message.contains("apus.keys"))
+        #expect(!error.requiresOnlyCallScope)
+    }
+
     @Test("A missing call scope is recognized without the error's message")
     func missingScopeIsTyped() {
         let reader = Caller(scopes: .read)

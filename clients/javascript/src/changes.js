@@ -1,3 +1,5 @@
+import { ApusError } from "./errors.js"
+
 /** @typedef {import("../types/index.js").Sight} Sight */
 /** @typedef {import("../types/index.js").Entry} Entry */
 
@@ -22,10 +24,15 @@ export function merge(sight, { actor = sight.actor, entries, retained }) {
   const merged = entries || retained ? mergeEntries(known ?? [], entries ?? [], retained) : known
   const isSame = known && merged?.length === known.length
     && merged.every((entry, place) => entry === known[place])
-  return {
-    actor: actor ?? undefined, isKnown: true, isCurrent: !actor?.stateUnreadable, error: undefined,
-    entries: isSame ? known : merged,
+  const common = { isKnown: true, entries: isSame ? known : merged }
+  if (!actor?.stateUnreadable) {
+    return { ...common, actor: actor ?? undefined, isCurrent: true, error: undefined }
   }
+  const error = new ApusError("actor", "state_unreadable",
+    "the node's code cannot decode the actor's stored state; see the node's log")
+  // A caller with the `read` scope receives the stored state, which it needs for an inspection.
+  const state = "state" in actor ? actor.state : sight.actor?.state
+  return { ...common, actor: { ...actor, state }, isCurrent: false, error }
 }
 
 /** @param {readonly Entry[]} known @param {readonly Entry[]} changed @param {Changes["retained"]} retained */

@@ -1,10 +1,13 @@
 import { backoff } from "./clock.js"
-import { ApusError, clientError, isTemporary, tell } from "./errors.js"
+import { ApusError, clientError, isTemporary, isUndecided, tell } from "./errors.js"
 import { Request, Subscription } from "./exchange.js"
 import { StreamRequest, interrupted } from "./reply-stream.js"
 
 /** @typedef {import("./exchange.js").Exchange} Exchange */
 /** @typedef {import("./link.js").Link} Link */
+
+/** How long a running stream or wait outlasts failures of `authorize`. @type {number} */
+const undecidedMsMax = 60_000
 
 /**
  * Brings requests and subscriptions to nodes, and says them again until they have their outcome.
@@ -265,6 +268,7 @@ export class Dispatcher {
     const orphans = [...link.exchanges.values()]
     for (const exchange of orphans) {
       exchange.wasAuthenticated ||= link.isAuthenticated
+      exchange.undecidedSince = undefined
       this.#leave(exchange)
     }
     const { lossesMax } = this.#world.settings
@@ -350,15 +354,21 @@ export class Dispatcher {
   #refused(exchange, link, error) {
     const next = this.#connections.atlas.next(error, exchange.address, link)
     const isResuming = exchange instanceof Request && exchange.isEstablished && exchange.isAwaited
-    const outlivesError = isTemporary(error) && (exchange instanceof Subscription || isResuming)
+    const now = this.#world.clock.now()
+    exchange.undecidedSince = isUndecided(error) ? exchange.undecidedSince ?? now : undefined
+    const mayWait = isResuming && now - (exchange.undecidedSince ?? now) < undecidedMsMax
+    const outlivesError = isTemporary(error) && (exchange instanceof Subscription || mayWait)
     if (!next && !outlivesError) return this.#fail(exchange, error)
+    exchange.wasAuthenticated ||= link.isAuthenticated
     this.#leave(exchange)
     if (exchange instanceof Request) exchange.refusedBy = link
     if (next === "follow") exchange.redirects++
     const { settings } = this.#world
     if (next === "follow" || next === "elsewhere") this.#place(exchange)
     else this.#placeLater(exchange, error, next ? settings.patience : settings.backoff)
-    this.#reportInterruption(exchange, next ? undefined : error)
+    // Report a failure of `authorize` as an outage, so that a member does not appear to be removed.
+    const isOutage = next || isUndecided(error) && exchange instanceof Subscription && exchange.hasStood
+    this.#reportInterruption(exchange, isOutage ? undefined : error)
   }
 
   /** @param {Exchange} exchange @param {ApusError} error @param {[number, number]} limits of the pause */

@@ -76,7 +76,16 @@ export function report(error) {
 export function isTemporary({ group, code, metadata }) {
   return group === "node" && code !== "not_member"
     || ["access.limited", "cluster.unavailable"].includes(`${group}.${code}`)
-    || metadata?.reason === "authorize_failed"
+    || isUndecided({ metadata })
+}
+
+/**
+ * Whether the kind's `authorize` has failed, instead of refusing the caller.
+ * @param {{ metadata?: Record<string, string> }} error
+ * @returns {boolean}
+ */
+export function isUndecided({ metadata }) {
+  return metadata?.reason === "authorize_failed"
 }
 
 /**

@@ -28,6 +28,8 @@ export class Exchange {
   mayEndNode = false
   /** Whether it has been sent on a connection with an accepted token. */
   wasAuthenticated = false
+  /** The time of the first of consecutive failures of `authorize`. @type {number | undefined} */
+  undecidedSince
 
   /**
    * @param {number} id

@@ -11,6 +11,17 @@ from servers import FakeNode, error_reply, event_reply, json_reply
 import apus
 
 REJECTION: Any = error_reply("access.unauthenticated", 401)
+UNDECIDED: Any = json_reply(
+    {
+        "error": {
+            "group": "access",
+            "code": "forbidden",
+            "message": "",
+            "metadata": {"reason": "authorize_failed"},
+        }
+    },
+    403,
+)
 PENDING: Any = json_reply({"status": "timedOut"})
 EXPIRY: str = 'event: error\ndata: {"group":"access","code":"unauthenticated","message":""}\n\n'
 END: str = "event: end\ndata: null\n\n"
@@ -94,7 +105,7 @@ def test_a_definite_rejection_ends_a_stream(fake: FakeNode, token: Any, replies:
     assert len(fake.requests) == len(replies)
 
 
-@pytest.mark.parametrize("reply", [REJECTION, event_reply(EXPIRY)])
+@pytest.mark.parametrize("reply", [REJECTION, UNDECIDED, event_reply(EXPIRY)])
 def test_a_stream_reports_a_lasting_rejection(
     fake: FakeNode, reply: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -102,3 +113,17 @@ def test_a_stream_reports_a_lasting_rejection(
     fake.replies = [event_reply(value(1) + EXPIRY), *[reply] * 20, event_reply(END)]
     with connect(fake, numbered()) as client, pytest.raises(apus.AccessError):
         list(client.actor("box", "a").call_stream("lines"))
+
+
+@pytest.mark.parametrize("token", ["fixed", numbered()])
+def test_only_running_requests_outlast_a_failure_of_authorize(fake: FakeNode, token: Any) -> None:
+    with connect(fake, token) as client:
+        actor = client.actor("box", "a")
+        fake.replies = [event_reply(value(1)), UNDECIDED, UNDECIDED, event_reply(value(2) + END)]
+        assert len(list(actor.stream("lines"))) == 2
+        for first in (PENDING, error_reply("node.unavailable", 503)):
+            fake.replies = [first, UNDECIDED, UNDECIDED, json_reply({"output": 7})]
+            assert actor.result() == 7
+        fake.replies = [UNDECIDED, json_reply({"output": 7})]
+        with pytest.raises(apus.AccessError):
+            actor.result()

@@ -173,7 +173,8 @@ export class ActorPage extends View {
         && h("p.lead", h("b", said.text), " ", said.end, said.to && [" ", actorLink(said.to)]),
       waitsForLimit(actor.run) && h("actor-limits", { ".actor": actor }),
       said.detail && h("p.error", said.detail),
-      error && client.online && h("p.notice", "This page is not updating: ", error.message),
+      error && client.online && error.code !== "state_unreadable"
+        && h("p.notice", "This page is not updating: ", error.message),
       h("div.buttons", offers.map(name => this.#offer(name)),
         !this.#hasWorkflow && may("call") && this.#actions.map(action =>
           h("button", { onclick: () => this.#begin("call", { action }) }, `${action}…`)),

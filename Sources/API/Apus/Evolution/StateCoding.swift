@@ -87,8 +87,7 @@ package final class StateCoding: Sendable {
     /// Decodes and migrates a stored state for read-only use. Members that the type does not decode are
     /// dropped.
     func decode<State: DurableState>(_: State.Type, from stored: [UInt8]) throws -> State {
-        let hasPendingMigrations = Self.version(of: stored) < migrations.count
-        if hasPendingMigrations {
+        if hasPendingMigration(stored) {
             return try load(State.self, from: stored).state
         }
         return try PayloadCoding.decode(State.self, from: withCurrentNames(stored))
@@ -265,9 +264,13 @@ package final class StateCoding: Sendable {
         return json
     }
 
+    package func hasPendingMigration(_ stored: [UInt8]) -> Bool {
+        !migrations.isEmpty && Self.version(of: stored) < migrations.count
+    }
+
     /// Whether a stored state has a pending migration or a removed property. Runs no user code.
     package func isOutdated(_ stored: [UInt8]) -> Bool {
-        if !migrations.isEmpty, Self.version(of: stored) < migrations.count { return true }
+        if hasPendingMigration(stored) { return true }
         guard !removals.isEmpty else { return false }
         let json = withCurrentNames(stored)
         return removals.contains { $0.hasValue(in: json) }

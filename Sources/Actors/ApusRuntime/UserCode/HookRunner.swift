@@ -254,6 +254,7 @@ final class HookRunner: Sendable {
                 return (true, hookCall)
             }
             guard isOver else { continue }
+            if hookCall != nil { logIfAtThreadLimit() }
             startWorkerIfNeeded()
             guard let hookCall else { return worker.parker.unpark() }
             let located = trap?.symbolized()
@@ -269,5 +270,12 @@ final class HookRunner: Sendable {
             }
             return hookCall.reply(failure)
         }
+    }
+
+    private func logIfAtThreadLimit() {
+        let count: Int = state.withLock { $0.abandonedCounts.values.reduce(0, +) }
+        guard count == Self.abandonedThreadsMax else { return }
+        logger.error(
+            "\(name) has lost \(count) threads and now rejects all calls; fix the code and restart the node")
     }
 }

@@ -20,14 +20,19 @@ package final class StateReader: StateReading {
     private let kind: any ActorKindDefinition
     private let isPaused: Bool
     private let logger: Logger
-    private let runner: HookRunner
+    private let decodingRunner: HookRunner
+    /// Has its own thread limits, so that a trapping migration cannot disable reads of current states.
+    private let migrationRunner: HookRunner
     private let cache: Mutex<Cache> = Mutex(Cache())
 
     package init(_ kind: any ActorKindDefinition, settings: HostSettings, logger: Logger) {
         self.kind = kind
         self.logger = logger
         isPaused = !settings.pausedKinds.isDisjoint(with: ["*", kind.name, kind.storedNames.label])
-        runner = HookRunner(
+        migrationRunner = HookRunner(
+            name: "migrating a state of \(kind.name)", failure: .stateUnreadable, logger: logger,
+            blockingLimit: .seconds(20))
+        decodingRunner = HookRunner(
             name: "decoding a state of \(kind.name)", failure: .stateUnreadable, logger: logger,
             blockingLimit: .seconds(20))
     }
@@ -44,6 +49,7 @@ package final class StateReader: StateReading {
             let current = try cached(stored, of: key) ?? decode(stored, of: key)
             outcome.state.withLock { $0 = current }
         }
+        let runner = kind.stateCoding.hasPendingMigration(stored.bytes) ? migrationRunner : decodingRunner
         runner.run(work, for: "\(key)") { [self] error in
             if let error, kind.stateCoding.markReported(path: "$read") {
                 logger.error("cannot show the state of \(kind.name) \(key) to a client: \(error.message)")

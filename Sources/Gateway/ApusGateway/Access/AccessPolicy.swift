@@ -100,6 +100,11 @@ extension ActorError {
     }
 
     static func outOfScope(_ scope: AccessScopes, _ caller: Caller) -> ActorError {
+        if caller.claims != nil, caller.scopes.isEmpty {
+            return ActorError(
+                .forbidden, "the token grants no access: its claim apus.may, apus.kinds or apus.keys is empty"
+            )
+        }
         let wider = ["follow": "read or follow", "cancel": "operate or cancel"]
         let missing = caller.scopes.allow(scope) ? [] : scope.names.map { wider[$0] ?? $0 }
         guard !missing.isEmpty else {

@@ -145,7 +145,7 @@ package struct MCPServer: Sendable {
                 isCacheable: true)
         case ("tools/list", _):
             let rule = Self.keyRule(of: caller)
-            let visible = tools.filter { caller.covers(kind: $0.kind.name) }
+            let visible = tools.filter { $0.isListed(for: caller) }
             return call.success(["tools": visible.map { $0.definition(keyRule: rule) }], isCacheable: true)
         default: return call.failure(.methodNotFound, "unknown method \(method.prefix(100))")
         }

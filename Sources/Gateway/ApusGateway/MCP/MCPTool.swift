@@ -84,6 +84,18 @@ package struct MCPTool: Sendable {
 
     // MARK: Definition
 
+    /// Whether the caller's token allows the tool's kind and operation.
+    func isListed(for caller: Caller) -> Bool {
+        let required: AccessRequest.Operation =
+            switch operation {
+            case .action(let name, _): .action(name)
+            case .send(let queue, _): .send(queue: queue)
+            case .startRun: .create
+            case .awaitRun: .awaitRun
+            }
+        return caller.covers(kind: kind.name) && caller.mayCall(required)
+    }
+
     /// The names and JSON schemas of the tool's arguments other than `input`.
     private func options(keyRule: String? = nil) -> [(name: String, schema: String)] {
         let sentences = ["Identifies the actor. Use an array for a key with several parts.", keyRule]

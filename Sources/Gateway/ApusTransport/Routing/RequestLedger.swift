@@ -36,6 +36,16 @@ package struct RequestLedger {
         /// position of `frame`.
         var event: String?
 
+        /// These retries take one to two minutes with the default backoff.
+        private static let undecidedRetriesMax: Int = 125
+
+        /// Whether the request is retried after `authorize` has failed. A new request reports the failure.
+        var outlastsUndecidedAccess: Bool {
+            // A node does not confirm a wait, so only an earlier retry shows that the wait is not new.
+            let isResuming: Bool = deadline == nil && (progress != .none || retryCount > 0)
+            return isResuming && (event != nil || retryCount < Self.undecidedRetriesMax)
+        }
+
         func report(_ flow: StreamFlow, _ effects: inout [RoutingCore.Effect]) {
             if let observer { effects.append(.flow(observer, flow)) }
         }

@@ -112,7 +112,10 @@ extension RoutingCore {
         _ id: UInt64, _ error: ActorError, from link: ClientLinkID, now: Duration, _ effects: inout [Effect]
     ) {
         guard let request = ledger.pending[id], request.link == link else { return }
-        guard let next = decideRetry(error, about: request.frame.target, at: link, now) else {
+        let awaitsDecision: Bool = error.isUndecided && request.outlastsUndecidedAccess
+        let decision: RetryDecision? =
+            awaitsDecision ? .later : decideRetry(error, about: request.frame.target, at: link, now)
+        guard let next = decision else {
             _ = finish(id)
             return effects.append(.answer(request.reply, .failure(.actor(error))))
         }

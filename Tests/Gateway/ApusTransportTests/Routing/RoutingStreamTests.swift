@@ -44,4 +44,45 @@ import Testing
         #expect(harness.takeSent(second).contains(.request(untouched, sequence: 1, epoch: nil)))
         #expect(harness.replies == [.failure(.actor(.streamInterrupted))])
     }
+
+    private var undecided: ActorError {
+        var error = ActorError(.forbidden, "`authorize` failed")
+        error.isUndecided = true
+        return error
+    }
+
+    @Test("Only running streams, subscriptions and waits outlast a failure of authorize")
+    func runningRequestsOutlastUndecidedAccess() throws {
+        for isRunning in [false, true] {
+            var (harness, link) = try RoutingHarness.connectedToFirst()
+            let actor = try RoutingHarness.actor(in: 0)
+            let streams = [try openStream(&harness), harness.subscribe(actor)]
+            let wait = harness.request(actor, .call(action: "apus:await-run", input: .null))
+            if isRunning {
+                for id in streams { harness.receive(.opened(id: id), from: link) }
+                harness.receive(.error(id: wait, ActorError(.nodeUnavailable, "try again")), from: link)
+                harness.advance(.milliseconds(120))
+            }
+            for id in streams + [wait] { harness.receive(.error(id: id, undecided), from: link) }
+            harness.advance(.milliseconds(120))
+            #expect(harness.core.ledger.pendingIDs(link).count == (isRunning ? 3 : 0))
+            let refusal = ActorError(.forbidden, "not a member")
+            for id in streams + [wait] { harness.receive(.error(id: id, refusal), from: link) }
+            #expect(harness.core.ledger.pending.isEmpty)
+        }
+    }
+
+    @Test("A stream reports a lasting failure of authorize")
+    func lastingUndecidedAccessEndsStream() throws {
+        var settings = RoutingCore.Settings()
+        settings.retryBackoff = Backoff(minimum: .milliseconds(1), maximum: .milliseconds(1))
+        var (harness, link) = try RoutingHarness.connectedToFirst(settings)
+        let id = try openStream(&harness)
+        harness.receive(.opened(id: id), from: link)
+        for _ in 0..<200 where harness.replies.isEmpty {
+            harness.receive(.error(id: id, undecided), from: link)
+            harness.advance(.milliseconds(10))
+        }
+        #expect(harness.replies == [.failure(.actor(undecided))])
+    }
 }

@@ -257,8 +257,32 @@ test("a view is not current while the node cannot decode the state", async () =>
   const [id] = app.world.last.readers.keys()
   app.world.last.say({ type: "event", id, payload: { actor: { stateUnreadable: true } } })
   await app.pass(0)
-  assert.equal(sight.isCurrent, false)
+  assert.deepEqual([sight.isCurrent, sight.actor.state, sight.error.code], [false, 0, "state_unreadable"])
   app.increment()
   await app.pass(0)
-  assert.deepEqual([sight.isCurrent, sight.actor.state], [true, 1])
+  assert.deepEqual([sight.isCurrent, sight.actor.state, sight.error], [true, 1, undefined])
+})
+
+test("a running stream outlasts failures of authorize for a minute, and a view for any time", async () => {
+  const app = new Scenario()
+  let sight
+  let error
+  app.actor.observe(next => { sight = next })
+  const read = async () => { for await (const value of app.actor.callStream("tail")) void value }
+  read().catch(thrown => { error = thrown })
+  await app.pass(0)
+  for (const [outageMs, code] of [[40_000, undefined], [40_000, undefined], [120_000, "forbidden"]]) {
+    app.obstacle = "access.forbidden.authorize_failed"
+    const socket = app.world.last
+    assert.equal(socket.readers.size, 2)
+    for (const id of socket.readers.keys()) {
+      socket.say({ type: "error", id, error: failure("node.unavailable") })
+    }
+    socket.readers.clear()
+    await app.pass(outageMs)
+    assert.deepEqual([error?.code, sight.isCurrent, sight.error], [code, false, undefined])
+    app.obstacle = undefined
+    await app.pass(60_000)
+    assert.equal(sight.isCurrent, true)
+  }
 })

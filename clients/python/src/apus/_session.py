@@ -31,7 +31,7 @@ from ._outgoing import Outgoing
 from ._paths import escaped_path, probe_paths
 from ._proxies import Proxies
 from ._routing import PartitionMap, Router
-from ._token_retry import TokenFunctionError, TokenRetry, needs_token
+from ._token_retry import TokenFunctionError, TokenRetry, is_undecided, needs_token
 from ._transport import Transport, UnusableProxyError
 
 Headers: TypeAlias = Mapping[str, str] | Callable[[], Mapping[str, str]]
@@ -221,7 +221,9 @@ class Session:
                 problem: Exception = TimeoutError("timed out")
                 was_sent, attempt_seconds, delay = True, FIRST_ATTEMPT_SECONDS, 0
             except ApusError as error:
-                if needs_token(error):
+                # A node can interrupt a wait during its first poll.
+                tokens.was_accepted |= is_undecided(error) and request.is_poll and was_sent
+                if needs_token(error) or is_undecided(error):
                     self.types.request_failed()
                     await self._pause(tokens.delay_after(error, deadline))
                     continue

@@ -1,4 +1,4 @@
-"""Decides whether a request is repeated after its token was rejected, or its token function failed."""
+"""Decides whether a request is repeated after a failure of its token, token function or `authorize`."""
 
 import math
 import random
@@ -22,6 +22,11 @@ class TokenFunctionError(ApusError):
 
 def needs_token(error: ApusError) -> bool:
     return isinstance(error, TokenFunctionError) or (error.group, error.code) == ("access", "unauthenticated")
+
+
+def is_undecided(error: ApusError) -> bool:
+    """Whether the kind's `authorize` has failed, instead of refusing the caller."""
+    return error.metadata.get("reason") == "authorize_failed"
 
 
 class TokenRetry:
@@ -50,7 +55,8 @@ class TokenRetry:
             self._failed_at = now
         may_retry = now - self._failed_at < GRACE_SECONDS if self.was_accepted else is_first_rejection
         delay = random.uniform(self._pause, 2 * self._pause)
-        if not self._has_token_function or not may_retry or now + delay >= deadline:
+        may_recover = self.was_accepted if is_undecided(error) else self._has_token_function
+        if not may_recover or not may_retry or now + delay >= deadline:
             raise error.cause if isinstance(error, TokenFunctionError) else error
         self._pause = min(2 * self._pause, LONGEST_PAUSE_SECONDS)
         return delay
