@@ -201,23 +201,3 @@ def test_a_custom_init_keeps_the_keys_of_a_dictionary_in_a_union(union: Any, val
     model = pydantic.create_model("Saved", __base__=Initialized, item=(union, ...), again=(union, ...))
     saved = model(item=value, again=value)
     assert restored(saved) == saved
-
-
-class Batches(Computed):
-    parts: list[Progress]
-
-
-@pytest.mark.parametrize(
-    "saved",
-    [
-        {"other": 1},
-        {"rowsDone": 3, "other": 1},
-        {"parts": [{"rowsDone": 3, "other": 1}]},
-        Progress(rows_done=3),
-        Batches(parts=[Progress(rows_done=3)]),
-    ],
-)
-def test_a_model_does_not_drop_the_keys_of_a_saved_dictionary(saved: object) -> None:
-    for mapping in (dict, dict[str, Any]):
-        assert restored(saved, Batches | Progress | mapping) == saved
-        assert restored([saved], list[Batches | Progress | mapping]) == [saved]

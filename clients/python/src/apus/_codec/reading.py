@@ -1,6 +1,5 @@
 """Converts parsed JSON to the type that the caller has asked for."""
 
-import copy
 import dataclasses
 import json
 from collections import OrderedDict
@@ -113,29 +112,9 @@ def _read_best(value: Any, alternatives: list[Any], place: str, swift: Schema) -
             continue
         for better in _better_alternatives(value, alternative, alternatives[index + 1 :]):
             with suppress(TypeError, ValueError):
-                result = read(value, better, place, swift)
-                break
-        if is_reading_checkpoint.get() and isinstance(value, dict):
-            return _keeping_saved_keys(value, result, alternatives[index + 1 :], place)
+                return read(value, better, place, swift)
         return result
     raise TypeError(", and ".join(problems))
-
-
-def _keeping_saved_keys(saved: dict[str, Any], result: Any, others: list[Any], place: str) -> Any:
-    """Prefers a union's dictionary if saving `result` again would lose a key of the checkpoint."""
-    for other in others:
-        with suppress(TypeError, ValueError):
-            if resolve(other).origin in MAPPINGS:
-                # Saving consumes the iterators of a value, and copying such a value raises a `TypeError`.
-                again = parse(encode_checkpoint(copy.deepcopy(result)))
-                return read(saved, other, place) if _loses_keys(saved, again) else result
-    return result
-
-
-def _loses_keys(saved: object, again: object) -> bool:
-    if isinstance(saved, dict) and isinstance(again, dict):
-        return any(key not in again or _loses_keys(item, again[key]) for key, item in saved.items())
-    return isinstance(saved, list) and isinstance(again, list) and any(map(_loses_keys, saved, again))
 
 
 def _better_alternatives(value: Any, accepted: Any, others: list[Any]) -> list[Any]:
