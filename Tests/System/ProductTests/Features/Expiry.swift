@@ -85,7 +85,7 @@ struct Expiry: Feature {
         self.lastUse = nil
     }
 
-    private func checkDescribedExpiry(_ description: Payload, lastUse: Timestamp) throws {
+    private func checkDescribedExpiry(_ description: JSONValue, lastUse: Timestamp) throws {
         guard description["run"]?["status"]?.string == "completed" else { return }
         let reason = description["expiryPreventedBy"]?.string
         try verify(
