@@ -1,4 +1,3 @@
-import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
@@ -134,11 +133,8 @@ extension LiveActor: QueueHost {
         }
         let deadline = timeoutMillis.map { (now + .milliseconds(Int64(clamping: $0))).rawValue }
         slot.queue.add(WaitQueue.Sender(request: request, message: message, timeout: deadline))
-        if timeoutMillis == 0 {
-            parts.queues.expire(in: kind.queues.keys.sorted(), self)
-            // The response waits until the message or its expiry is durable.
-            whenCommitted { [self] in expireWaiters(now.rawValue) }
-        }
+        // Even with a timeout of zero, the response waits until the message is durable.
+        if timeoutMillis == 0 { whenCommitted { [self] in expireWaiters(now.rawValue) } }
         armTimer()
     }
 

@@ -98,7 +98,10 @@ extension LiveActor {
             else { return false }
             wait(for: message, nil, request)
         case .answered: break
-        case .awaits(let message, let timeout): wait(for: message, timeout, request)
+        case .awaits(let message, let timeout):
+            let hasStoredError: Bool = parts.queues.expireIfDue(message, self)
+            if hasStoredError { return replyIfDuplicate(request) }
+            wait(for: message, timeout, request)
         }
         return true
     }

@@ -331,6 +331,13 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         return progress
     }
 
+    /// Drops a batch of each queue's expired messages, and returns whether message `number` was among them.
+    func expireIfDue(_ number: UInt64, _ host: any QueueHost) -> Bool {
+        guard nextExpiry(host) <= host.now.rawValue, mailbox.containsMessage(number) else { return false }
+        expire(in: host.kind.queues.keys.sorted(), host)
+        return !mailbox.containsMessage(number)
+    }
+
     /// Drops all expired messages in one job, for a caller that cannot continue later.
     func expireAll(in queues: [String], _ host: any QueueHost) {
         var progress = ExpiryProgress.unfinished
