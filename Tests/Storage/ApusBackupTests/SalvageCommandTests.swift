@@ -68,11 +68,11 @@ struct SalvageCommandTests {
         for name in ["/lanes", "/identity.lock"] { try files.removeItem(atPath: old + name) }
         let part: String = try #require(try StoreFile.fileNames(in: old + "/parts").first)
         let copy: String = part + ".0000000000000001"
-        var home: String = old + "/parts/" + part
+        let home: String = old + "/parts/" + part
         for folder in ["damaged/\(StoreID(high: 1, low: 2))", "set-aside/" + copy, "replaced/" + copy] {
             try files.createDirectory(atPath: "\(old)/\(folder)/parts", withIntermediateDirectories: true)
-            try files.moveItem(atPath: home, toPath: "\(old)/\(folder)/parts/\(part)")
-            home = "\(old)/\(folder)/parts/\(part)"
+            let kept: String = "\(old)/\(folder)/parts/\(part)"
+            try files.moveItem(atPath: home, toPath: kept)
             let before: [String]? = files.subpaths(atPath: old)
             let subjects: [any RecoverySubject] = [
                 try NodeSalvage(directory: old, backup: nil), try ClusterRecovery(directories: [old]),
@@ -84,6 +84,8 @@ struct SalvageCommandTests {
                 #expect(lines.contains { $0.hasPrefix("\(old)/\(folder) was used") })
             }
             #expect(files.subpaths(atPath: old) == before)
+            try files.moveItem(atPath: kept, toPath: home)
+            try files.removeItem(atPath: "\(old)/\(folder)")
         }
     }
 

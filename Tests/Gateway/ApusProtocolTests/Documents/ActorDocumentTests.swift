@@ -31,6 +31,7 @@ import Testing
             $0.previous = .string("k")
             $0.steering = [CommandDocument()]
             $0.strikes = [StrikeDocument()]
+            $0.owedRollbacks = 3
         }
         let actor = ActorDocument {
             $0.kind = "l"
