@@ -107,7 +107,11 @@ public struct ActorKey: Hashable, Comparable, Sendable, CustomStringConvertible 
     public static func == (a: Self, b: Self) -> Bool {
         a.parts.elementsEqual(b.parts) { first, second in
             var (first, second) = (first, second)
-            return first.withUTF8 { bytes in second.withUTF8 { $0.elementsEqual(bytes) } }
+            return first.withUTF8 { bytes in
+                second.withUTF8 {
+                    ValueEdit.isEqual(UnsafeRawBufferPointer($0), UnsafeRawBufferPointer(bytes))
+                }
+            }
         }
     }
 

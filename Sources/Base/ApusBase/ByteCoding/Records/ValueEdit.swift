@@ -29,10 +29,11 @@ package struct ValueEdit: Hashable, Sendable {
 
     /// Compares eight bytes at a time, which is faster than the bytewise `==` of arrays.
     package static func isEqual(_ one: [UInt8], _ other: [UInt8]) -> Bool {
-        guard one.count == other.count else { return false }
-        return one.withUnsafeBytes { one in
-            other.withUnsafeBytes { equalCount(one, 0, $0, 0, limit: one.count) == one.count }
-        }
+        one.withUnsafeBytes { one in other.withUnsafeBytes { isEqual(one, $0) } }
+    }
+
+    static func isEqual(_ one: UnsafeRawBufferPointer, _ other: UnsafeRawBufferPointer) -> Bool {
+        one.count == other.count && equalCount(one, 0, other, 0, limit: one.count) == one.count
     }
 
     /// Wraps a stored edit without validation. `applied(to:)` detects corruption.
