@@ -310,7 +310,8 @@ struct DeployVerdictTests {
             ("[804589200E+000]", [Timestamp].self, nil), (#"["2026-07-01T09:00:00Z"]"#, [Date].self, nil),
             ("[1,2,1]", Set<Int>.self, "value"), ("[5,4,3,2,1]", Set<Int>.self, nil),
             (#"{"rate":4}"#, Fixed.self, "rate"), (#"{ "rate": 5 }"#, Fixed.self, nil),
-            (#"{"count":"7"}"#, Lenient.self, "count"), (#"{"count":null}"#, Lenient.self, nil),
+            (#"{"count":"seven"}"#, Lenient.self, "count"), (#"{"count":null}"#, Lenient.self, nil),
+            (#"{"count":"7"}"#, Lenient.self, nil),
             ("[ \"\\u0061\"\n]", [String].self, nil), ("{}", NoInput.self, nil),
         ]
         for (json, type, path) in cells {
