@@ -21,7 +21,11 @@ public struct Hazard: DurableActor {
         /// Aborts inside the allocator, which then stays locked.
         let freeTwice = Action<NoInput, NoOutput> { _ in
             let blocks = [malloc(5_000), malloc(5_000)]
-            for _ in 0..<2 { free(blocks[Misdeed.one - 1]) }
+            // The optimizer removes an allocation whose address does not escape.
+            for block in blocks.reversed() {
+                Misdeed.sink.store(Int(bitPattern: block), ordering: .sequentiallyConsistent)
+            }
+            for _ in 0..<2 { free(blocks[0]) }
         }
         /// By default, glibc raises its threshold for separate mappings when such a block is freed. A
         /// configured threshold stays fixed.
