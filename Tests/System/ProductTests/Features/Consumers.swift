@@ -110,7 +110,8 @@ struct TillModel {
     }
 
     private func owed(beside actor: TestActor) async throws -> [Int] {
-        let page = try await actor.world.get("/actors/till/\(actor.key)/owed-rollbacks")
+        let page = try await actor.world.get("/v2/actors/till/\(actor.key)/owed-rollbacks")
+        try verify(page.isSuccess, "owed rollbacks can be listed", "\(page)")
         return page.body["rollbacks"]?.array?.compactMap { $0["id"]?.integer } ?? []
     }
 
