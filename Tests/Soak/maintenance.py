@@ -132,7 +132,9 @@ class Maintenance:
             self.await_readiness()
 
     def full_shutdown(self) -> None:
-        first, second, last = self.drill.nodes
+        # Only an owner journals writes alone, and a node that has just restarted may own nothing.
+        last = self.busiest_owner()
+        first, second = (node for node in self.drill.nodes if node is not last)
         self.stop(first)
         self.stop(second)
         self.journal_without_commit(last)
