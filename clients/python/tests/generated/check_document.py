@@ -63,6 +63,10 @@ def check(operation, name):
             case.query = {**(case.query or {}), "wait": "false"}
         elif "_send_" in name:
             case.body["timeoutMs"] = 0
+        # Random data rarely has both an ID and a reason.
+        if name == "actor_resolve_rollback":
+            case.body = {"id": 1, "reason": "refunded"}
+            case.media_type = "application/json"
         known = {"kind": kind, "key": name, "name": "progress", "queue": "uploads", "task": "caption"}
         for parameters in (
             case.path_parameters,
