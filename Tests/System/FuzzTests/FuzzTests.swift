@@ -163,6 +163,8 @@ struct FuzzTests {
         "Apus/Evolution/EvolvingValue": "JSONObject",
         // The following files need no target of their own, because they read only verified rows and records.
         "ApusBackup/Restore/MessageCount": "JournalRecord",
+        "ApusRuntime/UserCode/StateReader": "JSONObject",
+        "ApusStorage/PartitionStore/Recovery/RepairUndo": "JournalRecord",
         "ApusRuntime/MemoryStore/MemoryStore": "JournalRecord",
         "ApusRuntime/MemoryStore/NodeStore": "JournalRecord",
         "ApusStorage/PartitionStore/Formats/RowEntries": "RecordRun",
