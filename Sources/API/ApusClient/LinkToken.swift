@@ -115,6 +115,10 @@ final class LinkToken: Sendable {
         }
         guard !Task.isCancelled else { return }
         state.withLock { $0.renewal = nil }
-        if isLoaded { sendCurrentToken() } else { scheduleRenewal() }
+        if isLoaded {
+            sendCurrentToken()
+        } else {
+            scheduleRenewal()
+        }
     }
 }

@@ -30,7 +30,8 @@ package enum NodeFailure: Error, Sendable, CustomStringConvertible {
     }
 
     package var isRemoval: Bool {
-        if case .member(let failure) = self { failure.isRemoval } else { false }
+        guard case .member(let failure) = self else { return false }
+        return failure.isRemoval
     }
 
     package var exitCode: Int32 {

@@ -23,7 +23,8 @@ package enum MemberFailure: Error, Hashable, Sendable, CustomStringConvertible {
 
     /// Whether an operator has removed the node, which is not a fault.
     package var isRemoval: Bool {
-        if case .removed = self { true } else { false }
+        guard case .removed = self else { return false }
+        return true
     }
 
     package var description: String {

@@ -109,7 +109,8 @@ package struct SurvivingMap {
 
     private func isIncluded(_ node: RecoverySource, in result: RecoveredPartition) -> Bool {
         guard let end = result.sourceEnds[node.path] else { return false }
-        return end.position == .zero || end.epoch == result.end.epoch && end.position <= result.end.position
+        if end.position == .zero { return true }
+        return end.epoch == result.end.epoch && end.position <= result.end.position
     }
 }
 

@@ -16,7 +16,11 @@ struct WebSocketSubscriptions {
     /// Resumes the subscriptions that were paused for a slow reader.
     func resume() {
         for asked in connection.session.takeResumable() {
-            do { try subscribe(asked) } catch { end(asked.id, with: error) }
+            do {
+                try subscribe(asked)
+            } catch {
+                end(asked.id, with: error)
+            }
         }
     }
 

@@ -92,7 +92,11 @@ private struct BulkPreview {
         let heading =
             "\(targets.count) selected: \(plans.count) would change, \(rejectedCount) rejected the preview"
         for line in [heading] + totalLines {
-            if isJSON { Console.printError(line) } else { Console.print(line) }
+            if isJSON {
+                Console.printError(line)
+            } else {
+                Console.print(line)
+            }
         }
     }
 

@@ -20,7 +20,8 @@ struct PartitionCopy {
     /// Whether the store's pages may be from different times, or from a time that no record reveals.
     var isMixed: Bool {
         guard let store else { return false }
-        return store.isMixed || store.end == nil && log?.hasLostRows != false
+        if store.isMixed { return true }
+        return store.end == nil && log?.hasLostRows != false
     }
 
     /// Ignores the state store if it belongs to another partition or deployment.
