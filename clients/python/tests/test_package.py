@@ -12,6 +12,7 @@ from servers import TOKEN
 
 PACKAGE = Path(__file__).parents[1]
 PAGE = PACKAGE.parents[1] / "docs/clients/python.md"
+REFERENCE: Path = PACKAGE.parents[1] / "docs/reference/clients.md"
 
 
 def run(*command, cwd):
@@ -43,7 +44,8 @@ def test_the_installed_package_runs_the_manual(source, tmp_path, node, monkeypat
     assert list(tmp_path.glob("environment/lib/*/site-packages/apus/py.typed"))
     assert list(tmp_path.glob("environment/lib/*/site-packages/apus_client-*.dist-info"))
 
-    blocks = re.findall(r"(?<!<!-- excerpt -->\n)```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    manual: str = PAGE.read_text() + REFERENCE.read_text()
+    blocks = re.findall(r"(?<!<!-- excerpt -->\n)```python\n(.*?)```", manual, re.DOTALL)
     script = "\n".join(blocks)
     script = re.sub(r'"([a-z]-1)"', rf'"\1-{source.__name__}"', script)
     assert "7420" not in script
