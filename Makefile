@@ -273,7 +273,7 @@ bench: deps ## Run the speed and memory benchmarks (option: SECTIONS)
 	@$(call build_release,bench)
 	cd Benchmarks && "$(RELEASE)/bench" $(SECTIONS)
 
-bench-check: deps ## Check the instructions and allocations of a release build against their limits
+bench-check: deps ## Check the instructions, allocations and syncs of a release build against their limits
 	@$(call build_release,count-steps)
 	./Scripts/count-instructions --release "$(RELEASE)"
 

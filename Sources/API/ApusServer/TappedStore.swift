@@ -52,6 +52,14 @@ final class TappedStore: StoreOnDisk {
         store.append(records)
     }
 
+    var hasSingleJournal: Bool { store.hasSingleJournal }
+    func commitDeferred() { store.commitDeferred() }
+
+    func appendDeferred(_ records: [SealedRecord]) {
+        tap.append(records)
+        store.appendDeferred(records)
+    }
+
     func start(
         onEvents: @escaping @Sendable ([PartitionEvent]) -> Void,
         onFailure: @escaping @Sendable (StoreError) -> Void

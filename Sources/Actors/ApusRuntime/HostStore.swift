@@ -26,6 +26,13 @@ package protocol HostStore: AnyObject, Sendable {
         onFailure: @escaping @Sendable (StoreError) -> Void)
     /// Enqueues records in log order, without blocking. Records of an ended epoch are dropped.
     func append(_ records: [SealedRecord])
+    /// Whether all partitions commit through one journal and have no other possible owner. A commit then
+    /// includes the earlier records of every partition.
+    var hasSingleJournal: Bool { get }
+    /// Like `append`, but the records may wait briefly to share the commit of later records.
+    func appendDeferred(_ records: [SealedRecord])
+    /// Ends the wait of any deferred records.
+    func commitDeferred()
     /// Confirms that this node still owned the partition at the time of the call, so that a read is not stale
     /// (`docs/internals/decisions/0010-where-clocks-are-used.md`).
     /// - Parameter reply: called once, on any thread, possibly before this method returns.
@@ -107,6 +114,9 @@ extension StoredItem {
 }
 
 extension HostStore {
+    package var hasSingleJournal: Bool { false }
+    package func appendDeferred(_ records: [SealedRecord]) { append(records) }
+    package func commitDeferred() {}
     package func finishBackup() {}
     package func makePrefetcher() -> (any Prefetcher)? { nil }
     package func readablePosition(of partition: PartitionID) -> LogPosition { appliedPosition(of: partition) }

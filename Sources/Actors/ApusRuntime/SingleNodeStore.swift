@@ -20,6 +20,9 @@ package final class SingleNodeStore: StoreOnDisk {
         }
     }
 
+    /// Long enough for a nearby worker to respond to an offer, or to finish a trivial job.
+    private static let deferralMax: Duration = .milliseconds(5)
+
     package let base: PartitionStore
     package let formatVersion: FormatVersion
 
@@ -60,6 +63,13 @@ package final class SingleNodeStore: StoreOnDisk {
     }
 
     package func append(_ records: [SealedRecord]) { base.append(records) }
+
+    package var hasSingleJournal: Bool { true }
+    package func commitDeferred() { base.commitDeferred() }
+
+    package func appendDeferred(_ records: [SealedRecord]) {
+        base.append(records, deferringUpTo: Self.deferralMax)
+    }
 
     package var lostPartitions: [PartitionID] { base.damage.reasons.keys.sorted() }
 

@@ -16,6 +16,8 @@ struct CountSteps: ParsableCommand {
         case step
         case action
         case replicatedWrite = "replicated-write"
+        /// Prints the journal syncs of each sequential remote step. It runs without Valgrind.
+        case remoteStep = "remote-step"
     }
 
     struct TenSteps: DurableActor {
@@ -63,6 +65,11 @@ struct CountSteps: ParsableCommand {
     }
 
     private func runOnNodes() async throws {
+        if workload == .remoteStep {
+            let syncs: Double = try await RemoteStepSyncs.measure(steps: count, in: directory)
+            FileHandle.standardOutput.write(Data("\(syncs)\n".utf8))
+            return
+        }
         let nodes = try await CountedNodes(Kinds(), in: directory, isReplicated: workload == .replicatedWrite)
         // Wait while the script enables instrumentation, which would have made TLS handshakes time out.
         FileHandle.standardOutput.write(Data("ready\n".utf8))

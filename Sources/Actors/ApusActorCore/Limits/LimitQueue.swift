@@ -69,6 +69,12 @@ package struct LimitQueue: Sendable {
     /// Whether the key has no state, in memory or in storage.
     package var isIdle: Bool { storedHeader == nil && !needsStorage && !hasUnappliedBacklog }
 
+    /// Whether this is the queue of a task that only the slots of its workers limit.
+    package var isUnboundedTask: Bool {
+        guard case .offers = delivery else { return false }
+        return header.declaredRule.isEmpty && header.override.isEmpty && header.pausedUntil == 0
+    }
+
     private var hasSteps: Bool { !holders.isEmpty || waitingCount > 0 }
     private var hasUnappliedBacklog: Bool { waiting.backlog.items.changeCount > 0 }
 
@@ -173,9 +179,15 @@ package struct LimitQueue: Sendable {
         delivery.updateWorkers { $0.setSlots(slots, of: name, offerMicros: offerMicros) }
     }
 
-    /// Assigns a remote step to the worker that has started it.
-    package mutating func startJob(_ id: LimitEntry.ID, on worker: String, at now: UInt64) {
-        guard var entry = holders[id], entry.worker == nil else { return }
+    /// Assigns a remote step to the worker that has started it. The step may still be waiting here, if a
+    /// crash has lost the record of its offer (W230).
+    package mutating func startJob(_ id: LimitEntry.ID, on worker: String, at now: UInt64) throws {
+        guard var entry = try holders[id] ?? waiting.step(id), entry.worker == nil else { return }
+        if !entry.isHolder {
+            try waiting.remove(entry, because: .granted, dirtyIDs: &dirtyIDs)
+            entry.isHolder = true
+            reservedCosts.add(entry)
+        }
         entry.worker = worker
         entry.enteredAt = now
         holders[id] = entry

@@ -21,6 +21,8 @@ final class Limiter {
     private var workerStreams: [ActorAddress: [String: WorkerStream]] = [:]
     private var timers = TimerCore<ActorAddress>()
     private var timerDeadline: UInt64?
+    /// The position that must be committed before workers receive further events (W230).
+    private var workerGatePosition: LogPosition = .zero
     /// The number of steps that wait in memory, in all queues.
     private var residentCount: Int = 0
     /// The number of steps that may wait in memory even if other partitions have used up the shard's room.
@@ -101,7 +103,7 @@ final class Limiter {
         case .queueJob(let step, let demand, let secret):
             try acquire(
                 step, rule: demand.rule, cost: LimitDemand.defaultCost, demand: demand, secret: secret)
-        case .startJob(let number, let worker): queue.startJob(id(number), on: worker, at: now)
+        case .startJob(let number, let worker): try queue.startJob(id(number), on: worker, at: now)
         case .endJob(let number, let end): try queue.endJob(id(number), as: end, at: now)
         case .redeclare(let number, let demand): try queue.redeclare(id(number), as: demand, at: now)
         case .release(let number, let pause): try queue.release(id(number), pauseMicros: pause, at: now)
@@ -275,6 +277,7 @@ final class Limiter {
         partition.discardAppliedChanges(of: &queue.waiting.backlog.items)
         let now = now
         let oldCount = queue.residentCount
+        let wasUnboundedTask: Bool = queue.isUnboundedTask
         var operations: [TurnOperation] = []
         var readError: (any Error)?
         do {
@@ -286,18 +289,29 @@ final class Limiter {
         if let error = readError ?? progress.readError { partition.logReadFailure(error) }
         residentCount += queue.residentCount - oldCount
         if !queue.isIdle { queues[address] = queue }
-        carryOut(progress, of: address, after: operations)
+        // A bound must count every offer, even after a crash. In a cluster, the commit also proves ownership.
+        let mayDefer: Bool = wasUnboundedTask && queue.isUnboundedTask && shard.store.hasSingleJournal
+        carryOut(progress, of: address, after: operations, isDeferred: mayDefer && progress.grants.isEmpty)
     }
 
     /// Writes a queue's changes and grants in one record, notifies its workers, and sets its timer.
+    ///
+    /// Workers do not wait for a deferred record. If a crash loses it, the steps' partitions repeat their
+    /// messages, which were not acknowledged.
     private func carryOut(
-        _ progress: LimitQueue.Progress, of address: ActorAddress, after operations: consuming [TurnOperation]
+        _ progress: LimitQueue.Progress, of address: ActorAddress,
+        after operations: consuming [TurnOperation], isDeferred: Bool
     ) {
         operations += progress.operations
         for holder in progress.grants {
             operations.append(postGrant(to: holder, from: address))
         }
-        if !operations.isEmpty { partition.record(operations) }
+        if isDeferred {
+            if !operations.isEmpty { partition.recordDeferred(operations) }
+        } else {
+            if !operations.isEmpty { partition.record(operations) }
+            workerGatePosition = partition.position
+        }
         for (worker, event) in progress.workerEvents {
             sendAfterCommit(event, to: worker, of: address)
         }
@@ -317,11 +331,15 @@ final class Limiter {
         return partition.outbox.post(grant).operation
     }
 
-    /// Sends an event once the partition's records are committed. Drops it if the worker is not connected.
+    /// Sends an event once `workerGatePosition` is committed. Drops it if the worker is not connected.
     private func sendAfterCommit(_ event: WorkerPool.Event, to worker: String, of task: ActorAddress) {
         guard let stream = workerStreams[task]?[worker] else { return }
         if event == .disconnect { removeStream(of: worker, at: task) }
-        shard.whenCommitted(partition, .call { stream.send(event, to: worker) })
+        guard partition.committedPosition < workerGatePosition else {
+            stream.send(event, to: worker)
+            return
+        }
+        partition.holdUntilCommit(.call { stream.send(event, to: worker) }, at: workerGatePosition)
     }
 
     /// Sets the partition's timer to the earliest deadline of any queue, unless it already fires by then.

@@ -102,7 +102,9 @@ final class Inbox {
         }
         let result = BatchResult.received(
             through: core.lastApplied(from: batch.source, batch.flow), isHeld: isHeld)
-        shard.whenCommitted(partition, .callback { isCommitted in done(isCommitted ? result : .unavailable) })
+        // The sender ends a deferral if it needs the acknowledgement; see `Outbox.didCommit`.
+        let acknowledgement: Release = .callback { isCommitted in done(isCommitted ? result : .unavailable) }
+        shard.whenCommitted(partition, acknowledgement, isUrgent: false)
     }
 
     private func reportLoss(before batch: MessageBatch) {

@@ -157,7 +157,12 @@ final class Outbox {
 
     // MARK: Sending
 
-    func didCommit() { if !core.isEmpty { shard.courier.duePartitions.insert(partition.id) } }
+    func didCommit() {
+        guard !core.isEmpty else { return }
+        // New messages wait for the acknowledgement of the previous batch, whose records may be deferred.
+        shard.store.commitDeferred()
+        shard.courier.duePartitions.insert(partition.id)
+    }
 
     /// Sends the committed messages that are not in transit.
     func sendPending() {

@@ -155,6 +155,12 @@ final class OwnedPartition: @unchecked Sendable {
         _ = shard.append(body, to: self)
     }
 
+    /// Like `record`, but the record may wait to share a later commit, unless it also carries claim changes.
+    func recordDeferred(_ operations: [TurnOperation]) {
+        if !hasEnded, !claims.hasPendingChanges { shard.round.deferrableCount += 1 }
+        record(operations)
+    }
+
     /// Performs `release` when everything appended so far is committed.
     func holdUntilCommit(_ release: Release) {
         assert(shard.isOnShard)
@@ -165,6 +171,7 @@ final class OwnedPartition: @unchecked Sendable {
     /// Performs `release` when everything up to a position is committed.
     func holdUntilCommit(_ release: Release, at position: LogPosition) {
         assert(shard.isOnShard)
+        shard.round.isCommitAwaited = true
         var place = outputGate.endIndex
         while place > outputGate.startIndex, gatePositions[place - 1] > position { place -= 1 }
         outputGate.insert(release, at: place)

@@ -124,11 +124,8 @@ final class Shard: @unchecked Sendable {
         if gracefulStop.defersSteps { gracefulStop.advance(liveActors) }
         liveActors.capacity.endRound(of: self)
         courier.sendPending(on: self)
-        if !round.records.isEmpty {
-            store.append(round.records)
-            executor.expectsWork = settings.usesBusyPolling
-            round.records.removeAll(keepingCapacity: true)
-        }
+        let hasBegunCommit: Bool = round.sendRecords(to: store)
+        if hasBegunCommit { executor.expectsWork = settings.usesBusyPolling }
         if !round.applyRequests.isEmpty {
             store.requestApply(round.applyRequests.sorted())
             round.applyRequests.removeAll(keepingCapacity: true)
@@ -225,11 +222,12 @@ final class Shard: @unchecked Sendable {
     }
 
     /// Performs `release` when everything appended to the partition so far is committed (R17). Drops it if
-    /// the epoch ends first.
-    func whenCommitted(_ partition: OwnedPartition, _ release: Release) {
+    /// the epoch ends first. An urgent release ends the wait of deferred records.
+    func whenCommitted(_ partition: OwnedPartition, _ release: Release, isUrgent: Bool = true) {
         assert(isOnShard)
         if partition.hasEnded { return release.drop() }
         if partition.isCommitted || !settings.rules.contains(.outputGate) { return release.perform() }
+        if isUrgent { round.isCommitAwaited = true }
         partition.holdUntilCommit(release)
     }
 
@@ -253,8 +251,15 @@ final class Shard: @unchecked Sendable {
 
 /// The work that accumulates during one round of a shard.
 final class ShardRound {
+    /// A larger batch is worth a commit of its own, and its senders probably have more messages.
+    private static let deferredRecordsMax: Int = 16
+
     /// The next batch for the journal.
     var records: [SealedRecord] = []
+    /// How many of `records` may wait to share a later commit (W230).
+    var deferrableCount: Int = 0
+    /// Whether output has begun to wait for a commit in this round.
+    var isCommitAwaited: Bool = false
     /// Partitions whose records must be applied to the state store without delay.
     var applyRequests: Set<PartitionID> = []
     /// Timers that are due and have not been handled.
@@ -263,9 +268,30 @@ final class ShardRound {
     /// A reusable buffer for encoding.
     var scratch = ByteWriter()
 
+    /// Passes the round's records to the store, and returns whether their commit begins now.
+    func sendRecords(to store: any HostStore) -> Bool {
+        let isAwaited: Bool = isCommitAwaited || !applyRequests.isEmpty
+        isCommitAwaited = false
+        guard !records.isEmpty else {
+            if isAwaited { store.commitDeferred() }
+            return false
+        }
+        let mayWait: Bool =
+            !isAwaited && deferrableCount == records.count && records.count <= Self.deferredRecordsMax
+        if mayWait {
+            store.appendDeferred(records)
+        } else {
+            store.append(records)
+        }
+        records.removeAll(keepingCapacity: true)
+        deferrableCount = 0
+        return !mayWait
+    }
+
     /// Removes the unsent work of a partition whose epoch has ended.
     func withdraw(_ partition: PartitionID) {
         records.removeAll { $0.partition == partition }
+        deferrableCount = 0
         applyRequests.remove(partition)
     }
 }

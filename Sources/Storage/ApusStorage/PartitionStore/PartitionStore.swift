@@ -132,6 +132,15 @@ package final class PartitionStore: Sendable {
         journalWriter.append(records)
     }
 
+    /// Like `append`, but the records wait for up to `delay` to share the commit of later records.
+    package func append(_ records: [SealedRecord], deferringUpTo delay: Duration) {
+        guard failureLatch.error == nil else { return }
+        journalWriter.append(records, deferringUpTo: delay)
+    }
+
+    /// Ends the wait of any deferred records.
+    package func commitDeferred() { journalWriter.commitDeferred() }
+
     /// Ends a single node's epoch of a damaged partition, and allows the partition to recover. From now on,
     /// `append` drops the records of that epoch, because they may depend on a failed read (D100).
     package func endEpoch(_ epoch: Epoch, ofDamaged partition: PartitionID) {

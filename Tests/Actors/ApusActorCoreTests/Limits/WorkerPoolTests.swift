@@ -44,11 +44,11 @@ struct WorkerPoolTests {
             case 3, 4:
                 connect(worker, [nil, 0, 1, 3, 3].randomElement(using: &random) ?? nil)
                 queue.connectWorker(worker, slots: slots[worker], offerMicros: 10)
-            case 5...7 where queue.holders[id] != nil && running[step] == nil:
-                // Sometimes a worker starts an offer that has expired.
+            case 5...7 where open.contains(step) && running[step] == nil:
+                // Sometimes a worker starts an offer that has expired, or that a crash has lost.
                 running[step] =
                     offered.removeValue(forKey: step).flatMap { number % 4 == 0 ? nil : $0 } ?? worker
-                queue.startJob(id, on: running[step] ?? "", at: now)
+                try queue.startJob(id, on: running[step] ?? "", at: now)
             case 8, 9:
                 if number % 2 == 0 {
                     try queue.release(id, pauseMicros: 0, at: now)
@@ -118,7 +118,7 @@ struct WorkerPoolTests {
             let progress = queue.advance(at: now) { _ in true }
             queue.assertInvariants()
             for case (let worker, .offer(let job)) in progress.workerEvents {
-                queue.startJob(job.id, on: worker, at: now)
+                try queue.startJob(job.id, on: worker, at: now)
                 let isBroken = worker.hasPrefix("broken")
                 let micros = isBroken ? 1_000 : UInt64.random(in: 1_000_000...10_000_000, using: &random)
                 ends.append((now + micros, job, isBroken ? .failed : .finished))

@@ -15,6 +15,8 @@ final class HeldStore: HostStore {
         var failingRead: ReadKind?
         var failedReadCount = 0
         var heldEvents: [PartitionEvent] = []
+        var deferredRecords: [SealedRecord] = []
+        var commitCount: Int = 0
         var holdsDurable = false
         var holdsApplied = false
         var isLowOnDisk = false
@@ -26,7 +28,16 @@ final class HeldStore: HostStore {
     let base: MemoryStore
     private let state = Mutex(State())
 
-    init(_ base: MemoryStore = MemoryStore()) { self.base = base }
+    /// If true, deferred records wait without a time limit. Use this only with a host that has no threads.
+    let hasSingleJournal: Bool
+
+    init(_ base: MemoryStore = MemoryStore(), hasSingleJournal: Bool = false) {
+        self.base = base
+        self.hasSingleJournal = hasSingleJournal
+    }
+
+    var commitCount: Int { state.withLock { $0.commitCount } }
+    var hasDeferredRecords: Bool { state.withLock { !$0.deferredRecords.isEmpty } }
 
     func setLowOnDisk(_ isLow: Bool) { state.withLock { $0.isLowOnDisk = isLow } }
     func holdDurable() { state.withLock { $0.holdsDurable = true } }
@@ -122,7 +133,16 @@ final class HeldStore: HostStore {
         } ?? base.appliedPosition(of: partition)
     }
 
-    func append(_ records: [SealedRecord]) { base.append(records) }
+    func append(_ records: [SealedRecord]) {
+        let deferred: [SealedRecord] = state.withLock { held in
+            held.commitCount += 1
+            return exchange(&held.deferredRecords, with: [])
+        }
+        base.append(deferred + records)
+    }
+
+    func appendDeferred(_ records: [SealedRecord]) { state.withLock { $0.deferredRecords += records } }
+    func commitDeferred() { if hasDeferredRecords { append([]) } }
     func requestApply(_ partitions: [PartitionID]) { base.requestApply(partitions) }
     func actor(at address: ActorAddress, in partition: PartitionID) throws(StoreError) -> StoredActor? {
         try throwIfFailing(.actor(address))

@@ -154,11 +154,22 @@ struct RunWaits {
     /// the disk.
     func setRunsAhead(_ hasLead: Bool) { shared.waits.runAheadBudget = hasLead ? 4 : 0 }
 
+    /// False inside a fork. Branches must resume in record order, which decides a race (W42).
+    private var mayRunAhead: Bool { shared.core.forks.isEmpty && host.isAwake }
+
+    /// Like `afterRecord`, for a worker's result. The run's next operation then shares the result's commit.
+    func afterJobRecord(_ then: @escaping () -> Void) {
+        if mayRunAhead {
+            then()
+        } else {
+            host.whenCommitted(then)
+        }
+    }
+
     /// Calls `then` after the commit, or immediately if the run may proceed ahead of its commits. That is
     /// safe because steps, replies, events and messages still wait for the commit (R17).
     func afterRecord(_ then: @escaping () -> Void) {
-        // Never run ahead inside a fork. Branches must resume in record order, which decides a race (W42).
-        guard shared.waits.runAheadBudget > 0, shared.core.forks.isEmpty, host.isAwake else {
+        guard shared.waits.runAheadBudget > 0, mayRunAhead else {
             host.whenCommitted(then)
             return
         }

@@ -16,6 +16,8 @@ final class JournalWriter: Sendable {
         var retainedReads: [RetainedRead] = []
         /// The last ended epoch of each partition that a single node has stopped serving.
         var endedEpochs: [PartitionID: Epoch]?
+        /// When `entries` must be committed, or nil if any queued work cannot wait.
+        var deferredUntil: ContinuousClock.Instant?
         /// Whether the writer has stopped and serves no more reads.
         var isStopped = false
         var isAsleep = false
@@ -71,9 +73,11 @@ final class JournalWriter: Sendable {
     }
 
     /// Queues the records. Never waits for the disk.
-    func append(_ records: [SealedRecord]) {
+    /// - Parameter delay: How long the records may wait to share the commit of later records.
+    func append(_ records: [SealedRecord], deferringUpTo delay: Duration? = nil) {
         applier.addBacklog(records.reduce(0) { $0 + $1.bytes.count })
         let mustWake = workQueue.withLock { workQueue in
+            workQueue.limitDeferral(to: delay)
             if let ended = workQueue.endedEpochs {
                 let droppedBytes: Int = workQueue.add(records, after: ended)
                 applier.addBacklog(-droppedBytes)
@@ -84,6 +88,12 @@ final class JournalWriter: Sendable {
             return workQueue.isAsleep
         }
         if mustWake { wakeSignal.signal() }
+    }
+
+    /// Ends the wait of any deferred records.
+    func commitDeferred() {
+        let hasDeferredRecords: Bool = workQueue.withLock { $0.deferredUntil != nil }
+        if hasDeferredRecords { append([]) }
     }
 
     /// Makes `append` drop a partition's records of this and earlier epochs from now on.
@@ -147,6 +157,7 @@ final class JournalWriter: Sendable {
     private func enqueueUnlessStopped(_ add: (inout WorkQueue) -> Void) -> Bool {
         let (mustWake, isEnded) = workQueue.withLock { workQueue in
             if workQueue.isStopped { return (false, true) }
+            workQueue.deferredUntil = nil
             add(&workQueue)
             defer { workQueue.isAsleep = false }
             return (workQueue.isAsleep, false)
@@ -231,7 +242,10 @@ final class JournalWriter: Sendable {
         }
         work.dequeuedEntries.removeAll(keepingCapacity: work.dequeuedEntries.capacity < 65_536)
         work.nextIndex = 0
+        let deferral: Duration? = workQueue.withLock { $0.sleepIfDeferred() }
+        if let deferral { return .idle(deferral) }
         let (isClosing, read, retainedRead) = workQueue.withLock { workQueue in
+            workQueue.deferredUntil = nil
             swap(&workQueue.entries, &work.dequeuedEntries)
             work.batches = workQueue.batches
             workQueue.batches.removeAll()
@@ -321,6 +335,24 @@ final class JournalWriter: Sendable {
 }
 
 extension JournalWriter.WorkQueue {
+    /// Prepares for records that may wait for `delay`, if it is not nil. They never postpone earlier work.
+    fileprivate mutating func limitDeferral(to delay: Duration?) {
+        guard let delay else {
+            deferredUntil = nil
+            return
+        }
+        if entries.isEmpty, reads.isEmpty, retainedReads.isEmpty { deferredUntil = .now + delay }
+    }
+
+    /// If all queued work can still wait, marks the thread as asleep and returns the remaining time.
+    fileprivate mutating func sleepIfDeferred() -> Duration? {
+        guard let deferredUntil, !isClosing else { return nil }
+        let remaining: Duration = deferredUntil - .now
+        guard remaining > .zero else { return nil }
+        isAsleep = true
+        return remaining
+    }
+
     /// Adds the records of later epochs, and returns the size of the others.
     fileprivate mutating func add(_ records: [SealedRecord], after ended: [PartitionID: Epoch]) -> Int {
         var droppedBytes: Int = 0

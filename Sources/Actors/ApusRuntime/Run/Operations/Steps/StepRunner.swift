@@ -464,8 +464,12 @@ struct StepRunner {
             step.call.resume(.success(result))
             return
         }
-        host.record(turn, also: operations) { [call = step.call] in call.resume(.success(result)) }
+        let resume: () -> Void = { [call = step.call] in call.resume(.success(result)) }
+        // A worker keeps its result until the commit, as the sender of a message does (W4).
+        let isJob: Bool = step.request.job != nil
+        host.record(turn, also: operations, isJob ? {} : resume)
         if !turn.posts.isEmpty { outbox.refresh() }
+        if isJob { RunWaits(host, shared).afterJobRecord(resume) }
     }
 
     /// Ends a step and returns its final history entry, or nil if the step was already closed.
