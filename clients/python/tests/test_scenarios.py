@@ -286,12 +286,14 @@ def test_status_413_fails_an_attempt_only_if_small_requests_pass(fleet: Fleet) -
     relays = [fleet.enter_context(Relay(fleet.node.address)) for _ in range(2)]
     runs = []
     for relay, text in zip(relays, (b"/job/", b'","output":'), strict=True):
+        # A limit on the size of bodies does not apply to a WebSocket.
+        relay.rules = {b"GET /connect": (400, b"")}
         fleet.spawn(relay.url)
         runs.append(fleet.running("wait", retries=0))
-        relay.rules = {text: (413, b"")}
+        relay.rules = relay.rules | {text: (413, b"")}
     fleet.gate.touch()
     assert "413" in wait_until(lambda: failure(runs[1]))["message"]
-    wait_until(lambda: relays[0].rejections > REJECTION_SECONDS + 1)
+    wait_until(lambda: relays[0].rejections > REJECTION_SECONDS + 4)
     relays[0].rules = {}
     assert result(runs[0])["attempt"] == 1
 

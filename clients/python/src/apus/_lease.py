@@ -1,6 +1,7 @@
 """One job, from its offer to its outcome. All of this code runs on the worker's own event loop."""
 
 import asyncio
+import json
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -8,11 +9,12 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ._address import Address
-from ._codec import encode, encode_with_bytes
+from ._codec import encode_with_bytes
 from ._codec.schema import Location, Schema, schema_at
 from ._errors import AccessError, ApusError, RequestTimeoutError, UnexpectedResponseError, UnreachableError
 from ._job import Assignment, Outcome, failure, is_lease_lost, lease_lost, logger
 from ._job_blobs import BlobRoutes
+from ._pipeline import Pipelines
 from ._runners import Runner
 from ._session import Request, Session
 
@@ -46,12 +48,19 @@ class SuspectJob(Exception):
 
 class Lease:
     def __init__(
-        self, session: Session, task: str, offer: dict[str, Any], *, has_token_function: bool
+        self,
+        session: Session,
+        pipelines: Pipelines,
+        task: str,
+        offer: dict[str, Any],
+        *,
+        has_token_function: bool,
     ) -> None:
         self._session: Session = session
+        self._pipelines: Pipelines = pipelines
         self._task: str = task
         self._actor: Address = Address(offer["kind"], tuple(offer["key"]))
-        self._member: bytes = b'"lease":' + encode(offer["lease"])
+        self._member: bytes = b'"lease":' + json.dumps(offer["lease"]).encode()
         self._has_token_function: bool = has_token_function
         self._blobs: BlobRoutes = BlobRoutes(session, self._actor, offer["lease"], self._send_blob)
         self._outcome: Outcome | None = None
@@ -76,11 +85,12 @@ class Lease:
     async def start(self, *, declines_suspect: bool) -> Assignment | None:
         """Confirms the offer. Returns `None` if the offer was withdrawn, and can raise `SuspectJob`."""
         document, tried = None, 0
+        option = b'"declineSuspect":' + (b"true" if declines_suspect else b"false")
         # The node can withdraw an offer and repeat it while a request is in flight.
         while document is None and tried < self.offers and not self._is_cancelled:
             tried = self.offers
             try:
-                document = await self._send("start", b'"declineSuspect":' + encode(declines_suspect))
+                document = await self._send("start", option)
             except ApusError as error:
                 if (error.group, error.code) == ("lease", "suspect"):
                     raise SuspectJob from None
@@ -182,7 +192,7 @@ class Lease:
         return schema_at(self._session.types.document, location)
 
     async def _send_blob(self, members: dict[str, Any]) -> Any:
-        return await self._send("blob", encode_with_bytes(members)[1:-1])
+        return await self._send("blob", encode_with_bytes(members)[1:-1], may_pipeline=False)
 
     def _check_running(self) -> None:
         if self._is_cancelled or self.exited.is_set():
@@ -200,7 +210,8 @@ class Lease:
             members.append(b'"progress":true')
             self._progress_sent_at = time.monotonic()
         try:
-            await self._send("beat", *members)
+            # A pipeline repeats a request early, and a late duplicate would restore an older checkpoint.
+            await self._send("beat", *members, may_pipeline=batch.checkpoint is None)
             self._offset += len(batch.values)
         except ApusError as error:
             if batch.has_data and not is_lease_lost(error):
@@ -219,14 +230,20 @@ class Lease:
             if not is_lease_lost(error) and not is_last_try:
                 await self._finish(failure(error, self), is_last_try=True)
 
-    async def _send(self, operation: str, *members: bytes) -> Any:
+    async def _fetch(self, operation: str, body: bytes, *, may_pipeline: bool) -> Any:
+        reply = await self._pipelines.fetch(self._actor, operation, body) if may_pipeline else None
+        if reply is not None:
+            return reply["output"]
+        request = Request("POST", f"{self._actor.path}/job/{operation}", self._actor, body, is_job=True)
+        return (await self._session.fetch(request))["output"]
+
+    async def _send(self, operation: str, *members: bytes, may_pipeline: bool = True) -> Any:
         """Repeats a request through any outage, because a new owner grants each lease a full period."""
         body = b"{%s}" % b",".join((self._member, *members))
-        request = Request("POST", f"{self._actor.path}/job/{operation}", self._actor, body, is_job=True)
         rejections = 0
         while not self._is_lost:
             try:
-                return (await self._session.fetch(request))["output"]
+                return await self._fetch(operation, body, may_pipeline=may_pipeline)
             except ApusError as error:
                 # An offer that was withdrawn can return, so only `start` keeps the lease.
                 if is_lease_lost(error) and operation != "start":
@@ -240,7 +257,7 @@ class Lease:
                 elif isinstance(error, AccessError | UnexpectedResponseError):
                     if isinstance(error, UnexpectedResponseError):
                         # This renews the lease, and waits for as long as the proxy rejects every request.
-                        await self._send("beat")
+                        await self._send("beat", may_pipeline=False)
                     rejections += 1
                     is_outage = rejections <= REJECTION_SECONDS
                 if not is_outage and error.group not in ("cluster", "internal", "node"):

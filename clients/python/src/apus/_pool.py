@@ -1,4 +1,4 @@
-"""A small HTTP/1.1 client for asyncio, for the requests that are not streams.
+"""A small HTTP/1.1 client for asyncio.
 
 `httpx` needs about ten times as much CPU for each request, and more with many open connections. It would
 limit a worker to about 100 jobs per second. `test_transports.py` keeps the transports alike.
@@ -9,7 +9,7 @@ import select
 import ssl
 import time
 from collections import deque
-from collections.abc import AsyncGenerator, Iterable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable
 from dataclasses import dataclass
 from typing import SupportsIndex
 
@@ -26,19 +26,36 @@ IDLE_CONNECTIONS_MAX: int = 256
 IDLE_SECONDS: float = 30
 # The extra time in which `httpx` reports a connect timeout, which proves that a request was not sent.
 CONNECT_REPORT_SECONDS: float = 0.05
-_NEEDED_HEADERS: tuple[bytes, ...] = (b"content-type", b"content-encoding", b"retry-after")
+_NEEDED_HEADERS: tuple[bytes, ...] = (
+    b"content-type",
+    b"content-encoding",
+    b"retry-after",
+    b"x-keep-alive-ms",
+)
+_READ_ERRORS: tuple[type[Exception], ...] = (
+    OSError,
+    EOFError,
+    LookupError,
+    ValueError,
+    asyncio.LimitOverrunError,
+)
 
 
 class PooledTransport(Transport):
-    """Reads each response completely. It leaves streams, downloads and forward proxies to `httpx`."""
+    """Reads each response completely. It leaves streams, downloads and forward proxies to `httpx`.
 
-    def __init__(self, tls: ssl.SSLContext | None) -> None:
+    With `reads_events`, it also reads event streams, which must have small events, as a worker's do.
+    """
+
+    def __init__(self, tls: ssl.SSLContext | None, *, reads_events: bool = False) -> None:
         super().__init__(tls)
+        self._reads_events: bool = reads_events
         self._loops: ProcessLocal[asyncio.AbstractEventLoop, _LoopServers] = ProcessLocal()
 
     async def open(self, request: Outgoing) -> httpx.Response:
         server = await self._server(request.node)
-        if server.is_direct and not request.is_stream:
+        needs_httpx = request.is_stream and not self._reads_events
+        if server.is_direct and not needs_httpx:
             return await server.exchange(request, self._retired_at)
         if server.adapter is None:
             server.adapter = self._adapter(httpx.AsyncHTTPTransport, request.node.url)
@@ -100,7 +117,7 @@ class PooledTransport(Transport):
             own = loops[asyncio.get_running_loop()] = _LoopServers()
             await anext(own.lifetime)
         if node.origin not in own.servers:
-            tls = self._tls if node.url.scheme == "https" else None
+            tls = self.tls_for(node.url)
             own.servers[node.origin] = _Server(tls, is_direct=self.proxies.choose(node.url) is None)
         return own.servers[node.origin]
 
@@ -175,11 +192,18 @@ class _Server:
                 connection = connection or await self._connect(request.node.url)
                 connection.reader.progress = progress
                 progress.socket = connection.writer.get_extra_info("socket")
-                response, is_reusable = await _exchange(connection, message)
+                connection.writer.write(message)
+                head = await _read_head(connection.reader)
+                if request.is_stream and head.is_event_stream:
+                    events = _EventBody(connection, head, self._abort)
+                    # The body now owns the connection.
+                    connection = None
+                    return httpx.Response(head.status, headers=head.needed_headers, stream=events)
+                response, is_reusable = await _read_response(connection.reader, head)
                 return response
         except TimeoutError as error:
             raise (httpx.ReadTimeout if connection else httpx.ConnectTimeout)("timed out") from error
-        except (OSError, EOFError, LookupError, ValueError, asyncio.LimitOverrunError) as error:
+        except _READ_ERRORS as error:
             raise (httpx.ReadError if connection else httpx.ConnectError)(str(error)) from error
         finally:
             if connection and is_reusable and len(self._idle) < IDLE_CONNECTIONS_MAX and not self._is_closed:
@@ -221,33 +245,78 @@ class _Server:
         return connection
 
 
-async def _exchange(connection: _Connection, message: bytes) -> tuple[httpx.Response, bool]:
-    """Returns the response, and whether the connection can carry another request."""
-    reader = connection.reader
-    connection.writer.write(message)
+@dataclass
+class _Head:
+    status: int
+    # The names and the values are in lower case.
+    headers: dict[bytes, bytes]
+    keeps_alive: bool
+
+    @property
+    def is_event_stream(self) -> bool:
+        return self.headers.get(b"content-type", b"").startswith(b"text/event-stream")
+
+    @property
+    def is_chunked(self) -> bool:
+        return b"chunked" in self.headers.get(b"transfer-encoding", b"")
+
+    @property
+    def needed_headers(self) -> dict[bytes, bytes]:
+        return {name: self.headers[name] for name in _NEEDED_HEADERS if name in self.headers}
+
+
+class _EventBody(httpx.AsyncByteStream):
+    def __init__(self, connection: _Connection, head: _Head, abort: Callable[[_Connection], None]) -> None:
+        self._connection: _Connection = connection
+        self._head: _Head = head
+        self._abort: Callable[[_Connection], None] = abort
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        reader = self._connection.reader
+        try:
+            if self._head.is_chunked:
+                while chunk := await _read_chunk(reader):
+                    yield chunk
+            elif length := self._head.headers.get(b"content-length"):
+                yield await _read_exactly(reader, int(length))
+            else:
+                while chunk := await reader.read(1 << 16):
+                    yield chunk
+        except _READ_ERRORS as error:
+            raise httpx.ReadError(str(error)) from error
+
+    async def aclose(self) -> None:
+        self._abort(self._connection)
+
+
+async def _read_head(reader: asyncio.StreamReader) -> _Head:
     status = 100
     while status < 200:
         first, *lines = (await reader.readuntil(b"\r\n\r\n"))[:-4].lower().split(b"\r\n")
         status = int(first.split()[1])
     headers = {name: value.strip() for name, _, value in (line.partition(b":") for line in lines)}
-    is_reusable = first.startswith(b"http/1.1") and b"close" not in headers.get(b"connection", b"")
-    content_type = headers.get(b"content-type", b"")
-    if status in (204, 304):
+    keeps_alive = first.startswith(b"http/1.1") and b"close" not in headers.get(b"connection", b"")
+    return _Head(status, headers, keeps_alive)
+
+
+async def _read_response(reader: asyncio.StreamReader, head: _Head) -> tuple[httpx.Response, bool]:
+    """Returns the response, and whether the connection can carry another request."""
+    is_reusable = head.keeps_alive
+    if head.status in (204, 304):
         body = b""
-    elif content_type.startswith(b"text/event-stream"):
+    elif head.is_event_stream:
         # The session rejects an unexpected stream, which may never end.
         body, is_reusable = b"", False
-    elif b"chunked" in headers.get(b"transfer-encoding", b""):
+    elif head.is_chunked:
         body = await _read_chunks(reader)
-    elif b"content-length" in headers:
-        body = await _read_exactly(reader, int(headers[b"content-length"]))
+    elif b"content-length" in head.headers:
+        body = await _read_exactly(reader, int(head.headers[b"content-length"]))
     else:
         body, is_reusable = await reader.read(), False
     # `httpx` decompresses the body, in case a proxy has ignored `Accept-Encoding`.
-    needed = {name: headers[name] for name in _NEEDED_HEADERS if name in headers}
-    response = httpx.Response(status, headers=needed, content=body)
+    response = httpx.Response(head.status, headers=head.needed_headers, content=body)
     # A server can send 408 before it has seen the request, so another response may follow.
-    return response, is_reusable and status != 408
+    return response, is_reusable and head.status != 408
 
 
 async def _read_exactly(reader: asyncio.StreamReader, count: int) -> bytes:
@@ -264,10 +333,18 @@ async def _read_exactly(reader: asyncio.StreamReader, count: int) -> bytes:
     return b"".join(pieces)
 
 
+async def _read_chunk(reader: asyncio.StreamReader) -> bytes:
+    """Returns no bytes for the last chunk."""
+    size = int((await reader.readuntil(b"\r\n")).split(b";")[0], 16)
+    if size < 0:
+        raise ValueError("the chunk size is negative")
+    return (await reader.readexactly(size + 2))[:-2] if size else b""
+
+
 async def _read_chunks(reader: asyncio.StreamReader) -> bytes:
     chunks: list[bytes] = []
-    while size := int((await reader.readuntil(b"\r\n")).split(b";")[0], 16):
-        chunks.append((await reader.readexactly(size + 2))[:-2])
+    while chunk := await _read_chunk(reader):
+        chunks.append(chunk)
     # Skip the trailers.
     while await reader.readuntil(b"\r\n") != b"\r\n":
         pass

@@ -172,7 +172,7 @@ class Session:
     async def load_types(self, address: Address | None, deadline: float = math.inf) -> None:
         async def download(end: float) -> Any:
             try:
-                url = await self._route(address, end)
+                url = await self.route(address, end)
                 return (await self._exchange(url, Request("GET", "/api/openapi.json"), end)).document
             except (ApusError, httpx.RequestError, _ProxyError) as error:
                 if isinstance(error, TokenFunctionError) and not self.types.document:
@@ -185,7 +185,7 @@ class Session:
         """Makes one attempt, and returns `None` after any failure."""
         deadline = time.monotonic() + self._timeout
         with suppress(ApusError, httpx.RequestError, httpx.InvalidURL, _ProxyError):
-            url = await self._route(request.address, deadline)
+            url = await self.route(request.address, deadline)
             return await self._attempt(url, request, deadline, FIRST_ATTEMPT_SECONDS)
         return None
 
@@ -206,7 +206,7 @@ class Session:
             # One idempotency key has one body, even if the types arrive or change later.
             if request.make_body and not was_sent:
                 request = replace(request, body=request.make_body())
-            url = await self._route(request.address, deadline)
+            url = await self.route(request.address, deadline)
             delay = random.uniform(pause, 2 * pause)
             try:
                 if attempt_seconds > LINK_SILENCE_SECONDS:
@@ -267,7 +267,7 @@ class Session:
             if isinstance(error, httpx.TimeoutException):
                 raise
 
-    async def _route(self, address: Address | None, deadline: float) -> str:
+    async def route(self, address: Address | None, deadline: float) -> str:
         """Returns a trusted node, after reading its map if the node is new or the map is due."""
         asked: set[str] = set()
         while True:
@@ -388,7 +388,7 @@ class Session:
             raise httpx.ReadError("the connection closed before the content")
         return b"".join(chunks)
 
-    def _current_token(self) -> str:
+    def current_token(self) -> str:
         try:
             return self._token() if callable(self._token) else self._token or ""
         except Exception as error:
@@ -398,7 +398,7 @@ class Session:
             raise TokenFunctionError(error) from None
 
     def _headers(self, request: Request, seconds_left: float) -> dict[bytes, bytes]:
-        token = self._current_token().strip()
+        token = self.current_token().strip()
         interval = KEEP_ALIVE_MILLISECONDS if self.router.has_choice else SINGLE_NODE_KEEP_ALIVE_MILLISECONDS
         own = {
             "Accept-Encoding": "identity",

@@ -24,6 +24,7 @@ from ._errors import AccessError, ApusError, InvalidRequestError, error_from, un
 from ._hosting import Watchdog
 from ._job import logger
 from ._lease import REJECTION_SECONDS, Lease, SuspectJob
+from ._pipeline import Pipelines
 from ._runners import Runner
 from ._session import Request, Session, is_event_stream
 from ._slots import Slots
@@ -46,6 +47,7 @@ class Link:
 
     worker: str
     session: Session
+    pipelines: Pipelines
     has_token_function: bool
     # How long a cancelled handler keeps its slot.
     grace_seconds: float
@@ -174,8 +176,9 @@ class Subscription:
         elif event["type"] == "offer" and name in self._leases and not self._leases[name].has_ended:
             self._leases[name].offers += 1
         elif event["type"] == "offer" and not self._is_draining:
+            link = self._link
             self._leases[name] = Lease(
-                self._link.session, self._task, event, has_token_function=self._link.has_token_function
+                link.session, link.pipelines, self._task, event, has_token_function=link.has_token_function
             )
             job = asyncio.create_task(self._work(name, self._leases[name]))
             for members in (self.jobs, self._unstarted):

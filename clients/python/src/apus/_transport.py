@@ -83,6 +83,9 @@ class Transport(ABC):
     @abstractmethod
     async def close(self) -> None: ...
 
+    def tls_for(self, url: httpx.URL) -> ssl.SSLContext | None:
+        return self._tls if url.scheme == "https" else None
+
     @cached_property
     def _tls(self) -> ssl.SSLContext:
         """Loading the default authorities is slow, so it waits for the first `https` URL."""

@@ -17,6 +17,7 @@ from ._environment import router_for, tls_or_default, token_or_default
 from ._errors import UnreachableError
 from ._hosting import Watchdog, exit_now, print_whole_lines, reset_sigterm_in_forks
 from ._job import AsyncJob, Handler, Job, logger
+from ._pipeline import Pipelines
 from ._pool import PooledTransport
 from ._routing import Router
 from ._runners import Processes, directly, in_thread, on_loop
@@ -216,6 +217,7 @@ class Worker:
             await asyncio.gather(*listeners, return_exceptions=True)
             for processes in filter(None, (task.processes for task in self._tasks.values())):
                 processes.close()
+            link.pipelines.close()
             await link.session.close()
         if link.stuck in ended:
             if not self._owns_process:
@@ -248,9 +250,12 @@ class Worker:
     def _link(self) -> Link:
         host = re.sub(r"[^A-Za-z0-9._-]", "-", socket.gethostname())[:70]
         grace_seconds = max(self._drain_timeout, GRACE_SECONDS_MIN)
+        transport = PooledTransport(self._tls, reads_events=True)
+        session = Session(transport, self._router, self._current_token, REQUEST_SECONDS)
         return Link(
             worker=f"{host}-{os.getpid()}-{secrets.token_hex(4)}",
-            session=Session(PooledTransport(self._tls), self._router, self._current_token, REQUEST_SECONDS),
+            session=session,
+            pipelines=Pipelines(session),
             has_token_function=callable(self._token),
             grace_seconds=grace_seconds,
             watchdog=Watchdog(grace_seconds) if self._owns_process else None,
