@@ -152,7 +152,7 @@ let package = Package(
             "Apus", in: "API",
             [
                 "ApusActorCore", "ApusBase", "ApusIdentifiers", "ApusProtocol", "ApusWorkflowCore",
-                "ClientProtocol", "ScheduleCore", httpTypes,
+                "ClientProtocol", "ScheduleCore", httpTypes, logging,
             ]),
         module(
             "ApusAgents", in: "API",
@@ -403,7 +403,7 @@ if includesSystemTier {
         tool("FaultProxy", ["ApusMesh", argumentParser]),
         tool("RogueNode", ["ApusNode", "RogueActors"]),
         tool("ScenarioWorker", ["Apus", "ApusClient"]),
-        tool("SteeredShop", ["ApusHTTP", "ApusNode"], []),
+        tool("SteeredShop", ["ApusHTTP", "ApusNode", logging], []),
         tool("count-steps", ["ApusServer", "TestSupport", argumentParser]),
         tool("simulate", ["Simulator", argumentParser]),
         released("ReleasedProgram", "6164b99", []),

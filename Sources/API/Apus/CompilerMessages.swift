@@ -22,7 +22,7 @@ extension ActionsOf {
 }
 
 /// Unavailable overloads that produce a clear compiler error when a result is not `Codable`.
-extension Workflow {
+extension Workflow: StepCompilerMessages {
     @available(*, unavailable, message: "the result must be Codable")
     @discardableResult
     public mutating func step<Value>(
@@ -41,4 +41,44 @@ extension Workflow {
     ) async throws -> Value {
         throw Unretryable("the result must be Codable")
     }
+}
+
+/// Gives `Workflow` a clear compiler error for a `commit:` closure that expects a missing result.
+public protocol StepCompilerMessages: ~Copyable {
+    /// The actor's type.
+    associatedtype Definition: DurableActor
+}
+
+extension StepCompilerMessages where Self: ~Copyable {
+    @available(*, unavailable, message: "without a Codable result, `commit:` receives only the turn")
+    public mutating func step(
+        _ name: String, formerly: String? = nil, limit: StepLimit? = nil,
+        retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = nil, _ effect: () async throws -> Void,
+        commit: (inout Turn<Definition>, Void) throws -> Void, rollback: (() async throws -> Void)? = nil
+    ) async throws {}
+
+    @available(*, unavailable, message: "without a Codable result, `commit:` receives only the turn")
+    public mutating func step(
+        _ name: String, formerly: String? = nil, limit: StepLimit? = nil,
+        retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = nil, _ effect: (StepAttempt) async throws -> Void,
+        commit: (inout Turn<Definition>, Void) throws -> Void, rollback: (() async throws -> Void)? = nil
+    ) async throws {}
+
+    @available(*, unavailable, message: "without a Codable result, `commit:` receives only the turn")
+    public mutating func step<Input>(
+        _ name: String, formerly: String? = nil, input: Input, limit: StepLimit? = nil,
+        retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = nil, _ effect: (Input) async throws -> Void,
+        commit: (inout Turn<Definition>, Void) throws -> Void, rollback: (() async throws -> Void)? = nil
+    ) async throws {}
+
+    @available(*, unavailable, message: "without a Codable result, `commit:` receives only the turn")
+    public mutating func step<Input>(
+        _ name: String, formerly: String? = nil, input: Input, limit: StepLimit? = nil,
+        retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = nil, _ effect: (Input, StepAttempt) async throws -> Void,
+        commit: (inout Turn<Definition>, Void) throws -> Void, rollback: (() async throws -> Void)? = nil
+    ) async throws {}
 }

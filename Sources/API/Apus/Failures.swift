@@ -23,6 +23,9 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
     /// Reports to the deploy check that is replaying the run. It is nil in normal execution.
     let reportFinding: (@Sendable (DeployFinding) -> Void)?
 
+    /// The code of the last error, if that is an `ActorError`.
+    package var actorErrorCode: String? { FailureRecord(type: type, message: message).actorErrorCode }
+
     /// Returns the last error if it has this `Codable` type and is at most 16 KiB of JSON.
     ///
     /// ```swift

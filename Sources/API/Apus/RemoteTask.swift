@@ -165,7 +165,7 @@ extension RemoteJob {
                 rollback: erasure.compensation(rollback, of: name),
                 rollbackCommit: rollbackCommit.map { erasure.commit($0, of: name) }, limit: limit,
                 formerName: formerly,
-                job: replacement == nil ? self : nil, remoteInput: encodeInput))
+                job: replacement == nil ? self : nil, remoteInput: encodeInput, result: Output.self))
         return try workflow.recordReader(for: name).value(of: result, as: Output.self)
     }
 }

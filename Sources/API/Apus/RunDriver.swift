@@ -55,7 +55,7 @@ package protocol RunDriver: AnyObject, Sendable {
     @concurrent func nextIteration(
         of loop: WorkflowCore.Node, after iteration: UInt64, scope: WorkflowCore.Node, state: [UInt8],
         keepsIterations: Bool
-    ) async throws -> WorkflowCore.Node
+    ) async throws -> LoopEntryPoint
     @concurrent func endLoop(
         _ loop: WorkflowCore.Node, iteration: UInt64, scope: WorkflowCore.Node, result: [UInt8],
         keepsIterations: Bool
@@ -194,6 +194,8 @@ package final class StepRequest: Sendable {
     package let job: RemoteJob?
     /// The declared input of a local step.
     package let input: StepInput?
+    /// The type of the result, or nil for `Void`.
+    private let resultType: (any (Codable & Sendable).Type)?
 
     // Inlining removes the handling of the arguments that a plain step omits.
     @inline(__always)
@@ -203,8 +205,10 @@ package final class StepRequest: Sendable {
         commit: (@Sendable (OperationResult, Timestamp) throws -> TurnEffects)?,
         rollback: StepRollback.Effect? = nil, rollbackCommit: StepRollback.Commit? = nil,
         rollsBackFailure: Bool = false, limit: StepLimit? = nil, formerName: String? = nil,
-        job: RemoteJob? = nil, input: StepInput? = nil, remoteInput: (@Sendable () throws -> [UInt8])? = nil
+        job: RemoteJob? = nil, input: StepInput? = nil, remoteInput: (@Sendable () throws -> [UInt8])? = nil,
+        result: (any (Codable & Sendable).Type)? = nil
     ) {
+        resultType = result
         self.input = input
         self.job = job
         self.formerName = formerName
@@ -253,6 +257,31 @@ package final class StepRequest: Sendable {
         job = nil
         input = nil
         failsIfOversized = false
+        resultType = nil
+    }
+
+    /// Converts an operator's JSON to the step's result. It runs the user's decoder.
+    /// - Throws: A validation error if the JSON is missing or has the wrong type.
+    package func decodeResult(_ json: Payload?) throws(ActorError) -> RecordedValue {
+        guard let resultType else {
+            guard json == nil || json == Payload.null else {
+                throw .validation("step \"\(name)\" returns nothing; omit the result", field: "result")
+            }
+            return .void
+        }
+        let expectation: String = "step \"\(name)\" needs a result of the type \(resultType)"
+        guard json != nil || resultType is NoOutput.Type else {
+            throw .validation(expectation, field: "result")
+        }
+        func decode<Value: Codable & Sendable>(_ type: Value.Type) throws -> RecordedValue {
+            try RecordedValue(encoding: PayloadCoding.decodeInput(type, from: (json ?? .null).bytes))
+        }
+        do {
+            return try decode(resultType)
+        } catch {
+            let cause: String = (error as? ActorError)?.message ?? "\(error)"
+            throw .validation("\(expectation): \(cause)", field: "result")
+        }
     }
 }
 
@@ -359,6 +388,8 @@ package struct LoopEntryPoint: Sendable {
     package var iteration: UInt64
     package var state: [UInt8]
     package var result: [UInt8]?
+    /// Whether an operator has abandoned the iteration. Its code then runs only to register rollbacks.
+    package var isSkipped: Bool = false
     package init(
         loop: WorkflowCore.Node, scope: WorkflowCore.Node, iteration: UInt64, state: [UInt8], result: [UInt8]?
     ) {

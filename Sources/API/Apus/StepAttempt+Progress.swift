@@ -1,12 +1,14 @@
 import ApusActorCore
 import ApusBase
 import ApusProtocol
+import Logging
 import Synchronization
 
 /// The host operations that an attempt can call from any thread. Calls for an attempt that has ended are
 /// ignored.
 package protocol AttemptControl: AnyObject, Sendable {
     func heartbeat(attempt: Int)
+    func logger(for attempt: StepAttempt) -> Logger
     func delayHandover(upTo limit: Duration, attempt: Int)
     func pauseLimit(for delay: Duration, attempt: Int)
     /// Appends JSON to a stream. Throws if the attempt has ended.
@@ -20,6 +22,19 @@ package protocol AttemptControl: AnyObject, Sendable {
 extension StepAttempt {
     /// The maximum delay that `delayHandover(upTo:)` can request.
     public static let handoverDelayMax = Duration.seconds(120)
+
+    /// A logger whose lines appear beside the step in its history, and in the node's log with the actor, the
+    /// step and the attempt.
+    ///
+    /// ```swift
+    /// try await workflow.step("charge") { attempt in
+    ///     attempt.logger.info("calling the provider", metadata: ["order": "\(id)"])
+    /// }
+    /// ```
+    ///
+    /// The history keeps the step's last 50 lines of the level `info` and above, up to 4 KiB. They are stored
+    /// with the attempt's outcome, and reading them needs the scope `read`.
+    public var logger: Logger { control?.logger(for: self) ?? Logger(label: "apus") }
 
     /// Restarts the step's timeout, which then limits the time without progress instead of the whole attempt.
     ///

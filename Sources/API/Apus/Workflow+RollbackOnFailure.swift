@@ -26,7 +26,7 @@ extension Workflow {
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
                 ephemeral: ephemeral, effect: EffectErasure.effect(effect), commit: nil,
                 rollback: erasure.failureCompensation(rollback, of: name),
-                rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly))
+                rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly, result: Value.self))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
@@ -61,7 +61,7 @@ extension Workflow {
                 effect: EffectErasure.effect(effect), commit: erasure.commit(commit, of: name),
                 rollback: erasure.failureCompensation(rollback, of: name),
                 rollbackCommit: rollbackCommit.map { erasure.commit($0, of: name) },
-                rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly))
+                rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly, result: Value.self))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 

@@ -42,7 +42,7 @@ extension Workflow {
                 commit: commit.map { erasure.commit($0, of: name) },
                 rollback: erasure.compensation(rollback, of: name),
                 rollbackCommit: rollbackCommit.map { erasure.commit($0, of: name) }, limit: limit,
-                formerName: formerly, input: input))
+                formerName: formerly, input: input, result: Value.self))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
@@ -117,7 +117,8 @@ extension Workflow {
                 commit: commit.map { erasure.commit($0, of: name) },
                 rollback: erasure.failureCompensation(rollback, of: name),
                 rollbackCommit: rollbackCommit.map { erasure.commit($0, of: name) },
-                rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly, input: input))
+                rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly, input: input,
+                result: Value.self))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 

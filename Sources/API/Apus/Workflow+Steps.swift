@@ -30,7 +30,8 @@ extension Workflow {
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
                 ephemeral: ephemeral, effect: EffectErasure.effect(effect), commit: nil,
-                rollback: erasure.compensation(rollback, of: name), limit: limit, formerName: formerly))
+                rollback: erasure.compensation(rollback, of: name), limit: limit, formerName: formerly,
+                result: Value.self))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
@@ -69,7 +70,7 @@ extension Workflow {
                 effect: EffectErasure.effect(effect), commit: erasure.commit(commit, of: name),
                 rollback: erasure.compensation(rollback, of: name),
                 rollbackCommit: rollbackCommit.map { erasure.commit($0, of: name) }, limit: limit,
-                formerName: formerly))
+                formerName: formerly, result: Value.self))
         return try recordReader(for: name).value(of: result, as: Value.self)
     }
 

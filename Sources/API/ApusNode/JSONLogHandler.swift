@@ -11,7 +11,7 @@ import Logging
 /// far behind, lines are dropped and a warning gives their number.
 public struct JSONLogHandler: LogHandler {
     private let label: String
-    public var logLevel = Logger.Level.notice
+    public var logLevel = Logger.Level.info
     public var metadata: Logger.Metadata = [:]
     public var metadataProvider: Logger.MetadataProvider?
 
@@ -66,7 +66,6 @@ extension ApusNode {
     ///     metadataProvider: ApusNode.stepMetadata)
     /// ```
     public static let stepMetadata = Logger.MetadataProvider {
-        guard let attempt = StepAttempt.current else { return [:] }
-        return ["actor": "\(attempt.actor)", "step": "\(attempt.step)", "attempt": "\(attempt.number)"]
+        StepAttempt.current?.logMetadata ?? [:]
     }
 }

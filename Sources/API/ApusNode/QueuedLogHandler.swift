@@ -27,12 +27,48 @@ struct QueuedLogHandler: LogHandler {
             event.metadata = provided.merging(event.metadata ?? [:]) { $1 }
         }
         LogQueue.shared.add(
-            byteCount: event.message.description.utf8.count, write: { [event] in base.log(event: event) },
+            byteCount: event.message.description.utf8.count, write: { [event] in write(event) },
             reportDrops: { base.log(event: LogEvent(warning: $0)) })
+    }
+
+    private func write(_ event: LogEvent) {
+        // Any other handler is responsible for the escaping that its format needs.
+        let writesText: Bool = base is StreamLogHandler || base is DevelopmentLogHandler
+        base.log(event: writesText ? event.escapedForTerminal : event)
     }
 }
 
 extension LogEvent {
+    /// A copy whose texts can neither control a terminal nor imitate the start of another log line.
+    var escapedForTerminal: LogEvent {
+        var event: LogEvent = self
+        event.message = "\(Self.escaped(message.description))"
+        event.metadata = metadata.map { values in
+            let pairs: [(String, Logger.Metadata.Value)] = values.map {
+                (Self.escaped($0.key), .string(Self.escaped($0.value.description)))
+            }
+            return Logger.Metadata(pairs) { $1 }
+        }
+        return event
+    }
+
+    /// Spells out control characters, and indents continuation lines.
+    private static func escaped(_ text: String) -> String {
+        var result: String = ""
+        var isLineStart: Bool = false
+        for scalar in text.unicodeScalars {
+            let isSpacing: Bool = scalar == " " || scalar == "\t" || scalar == "\n"
+            if isLineStart, !isSpacing { result += "  " }
+            isLineStart = scalar == "\n"
+            if !isSpacing, scalar.properties.generalCategory == .control {
+                result += scalar.escaped(asASCII: true)
+            } else {
+                result.unicodeScalars.append(scalar)
+            }
+        }
+        return result
+    }
+
     init(warning text: String) {
         self.init(
             level: .warning, message: "\(text)", metadata: nil, source: nil, file: #fileID,

@@ -152,6 +152,7 @@ extension EntryDocument {
                 worker = origin.worker
             }
             add(state, runStatus: runStatus)
+            if let tail = log.tail { add(tail) }
         case .turn(.completed(let result)): value = .encoded(result)
         case .turn(.failed(let error)), .attempt(let error?): setFailure(error)
         case .sleep(let end, let done): (status, until) = (done ? status : "sleeping", end.instant)
@@ -159,11 +160,7 @@ extension EntryDocument {
             (status, deadline) = (
                 taken == nil ? "waiting" : taken?.isEmpty == true ? "timedOut" : status, end?.instant
             )
-            messages = taken?.map { message in
-                ReceivedMessage {
-                    ($0.id, $0.queue, $0.body) = (message.number, message.queue, .encoded(message.body))
-                }
-            }
+            messages = taken?.map(\.document)
         case .wait(let end, let state):
             deadline = end?.instant
             if state != .met { status = state == .waiting ? "waiting" : "timedOut" }
@@ -230,6 +227,18 @@ extension EntryDocument {
         }
     }
 
+    private mutating func add(_ tail: LogTail) {
+        omittedLogLines = tail.omittedCount > 0 ? tail.omittedCount : nil
+        log = tail.lines.map { line in
+            LogLine {
+                $0.at = line.time.instant
+                $0.attempt = line.attempt
+                $0.level = line.level
+                $0.message = line.text
+            }
+        }
+    }
+
     private mutating func setFailure(_ error: FailureRecord, as status: String = "failed") {
         (self.status, failure) = (status, error.document())
     }
@@ -237,15 +246,9 @@ extension EntryDocument {
 
 /// Helpers that determine which history entries belong to cancelled branches.
 enum BranchCancellation {
-    /// Returns the paths of the cancelled branches.
+    /// Returns the paths of the cancelled branches and the skipped iterations.
     static func cancelledBranches(_ entries: [HistoryEntry]) -> Set<[PathComponent]> {
-        var paths: Set<[PathComponent]> = []
-        for entry in entries {
-            for name in entry.operation.cancelledBranches {
-                paths.insert(entry.path.components + [.name(name)])
-            }
-        }
-        return paths
+        Set(entries.flatMap(\.cancelledScopes))
     }
 
     /// Whether the entry's path is nested inside any of the given branch paths.
@@ -270,10 +273,35 @@ extension FailureRecord {
         FailureDocument {
             ($0.path, $0.type, $0.message) = (path, type, message)
             ($0.startedAt, $0.endedAt) = (attempt?.startedAt.instant, attempt?.endedAt.instant)
+            $0.code = actorErrorCode
             $0.description = errorDescription
             $0.task = attempt?.job?.task
             $0.worker = attempt?.job?.worker
             $0.traceback = attempt?.job?.traceback
+        }
+    }
+}
+
+extension TakenMessage {
+    fileprivate var document: EntryDocument.ReceivedMessage {
+        EntryDocument.ReceivedMessage {
+            $0.id = number
+            $0.queue = queue
+            $0.body = .encoded(body)
+            $0.sender = sender.flatMap { try? RequestContext.decode($0) }?.name
+        }
+    }
+}
+
+extension DeliveryFailure {
+    var document: ListMessages.Failure {
+        ListMessages.Failure {
+            $0.error = FailureRecord(type: type, message: message, errorDescription: errorDescription)
+                .document()
+            $0.step = step?.path
+            $0.attempts = step?.attempts
+            $0.deliveries = deliveryCount
+            $0.decision = decision
         }
     }
 }

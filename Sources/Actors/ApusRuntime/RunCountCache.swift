@@ -10,7 +10,7 @@ import Logging
 /// Run counts come from the search index. Only partitions that have changed are read again.
 actor RunCountCache {
     /// The metrics of one partition, and the log position at which they were computed.
-    private struct PartitionCounts {
+    struct PartitionCounts {
         var position: LogPosition
         var runs: [String: [String: Int]] = [:]
         /// The number of actors that need attention, by kind and reason.
@@ -33,8 +33,8 @@ actor RunCountCache {
                     nextExpiry = min(nextExpiry, Timestamp(rawValue: queue.earliestArrival) + retention)
                 }
                 queuedMessages[name, default: [:]][queue.name, default: 0] += Double(queue.count)
-                // No run reads a default dead-letter queue, so its age is not a lag.
-                guard kind?.deadLetters.source(ofDefault: queue.name) == nil else { continue }
+                // Dead letters wait for an operator, so their age is not a lag.
+                guard kind?.deadLetters.contains(queue.name) != true else { continue }
                 let known = oldestMessages[name]?[queue.name] ?? .max
                 oldestMessages[name, default: [:]][queue.name] = min(known, queue.earliestArrival)
             }

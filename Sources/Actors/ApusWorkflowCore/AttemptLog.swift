@@ -1,9 +1,17 @@
 /// The data that a step's earlier attempts leave for the next one: their input, failures and checkpoint.
 package struct AttemptLog: Hashable, Sendable {
+    private struct Contents: Hashable {
+        var failures: [AttemptRecord] = []
+        var checkpoint: [UInt8]?
+        var origin: JobOrigin?
+        var input: [UInt8]?
+        var tail: LogTail?
+    }
+
     /// Keeps the log as small as a pointer, because each history entry has one and most are empty.
     private enum Storage: Hashable {
         case empty
-        indirect case filled([AttemptRecord], checkpoint: [UInt8]?, origin: JobOrigin?, input: [UInt8]?)
+        indirect case filled(Contents)
     }
 
     private var storage: Storage = .empty
@@ -11,53 +19,83 @@ package struct AttemptLog: Hashable, Sendable {
     package init() {}
 
     package init(
-        failures: [AttemptRecord], checkpoint: [UInt8]? = nil, origin: JobOrigin? = nil, input: [UInt8]? = nil
+        failures: [AttemptRecord], checkpoint: [UInt8]? = nil, origin: JobOrigin? = nil,
+        input: [UInt8]? = nil,
+        tail: LogTail? = nil
     ) {
-        guard !failures.isEmpty || checkpoint != nil || origin != nil || input != nil else { return }
-        storage = .filled(failures, checkpoint: checkpoint, origin: origin, input: input)
+        guard !failures.isEmpty || checkpoint != nil || origin != nil || input != nil || tail != nil else {
+            return
+        }
+        storage = .filled(
+            Contents(failures: failures, checkpoint: checkpoint, origin: origin, input: input, tail: tail))
+    }
+
+    private mutating func update(_ change: (inout Contents) -> Void) {
+        var new = Contents()
+        if case .filled(let contents) = storage { new = contents }
+        change(&new)
+        self = AttemptLog(
+            failures: new.failures, checkpoint: new.checkpoint, origin: new.origin, input: new.input,
+            tail: new.tail)
     }
 
     /// The most recent failed attempts, oldest first.
     package var failures: [AttemptRecord] {
-        guard case .filled(let failures, _, _, _) = storage else { return [] }
-        return failures
+        guard case .filled(let contents) = storage else { return [] }
+        return contents.failures
     }
 
     /// The JSON with which a worker can resume a remote step.
     package var checkpoint: [UInt8]? {
         get {
-            guard case .filled(_, let checkpoint, _, _) = storage else { return nil }
-            return checkpoint
+            guard case .filled(let contents) = storage else { return nil }
+            return contents.checkpoint
         }
-        set { self = AttemptLog(failures: failures, checkpoint: newValue, origin: origin, input: input) }
+        set { update { $0.checkpoint = newValue } }
     }
 
     /// The step's latest job, or nil if it has had none since format version 6.
     package var origin: JobOrigin? {
         get {
-            guard case .filled(_, _, let origin, _) = storage else { return nil }
-            return origin
+            guard case .filled(let contents) = storage else { return nil }
+            return contents.origin
         }
-        set { self = AttemptLog(failures: failures, checkpoint: checkpoint, origin: newValue, input: input) }
+        set { update { $0.origin = newValue } }
     }
 
     /// The JSON of a local step's input. Requires format version 7. A job's input is part of `origin`.
     package var input: [UInt8]? {
         get {
-            guard case .filled(_, _, _, let input) = storage else { return nil }
-            return input
+            guard case .filled(let contents) = storage else { return nil }
+            return contents.input
         }
-        set { self = AttemptLog(failures: failures, checkpoint: checkpoint, origin: origin, input: newValue) }
+        set { update { $0.input = newValue } }
     }
 
-    var hasInput: Bool {
-        guard case .filled(_, _, let origin, let input) = storage else { return false }
-        return input != nil || origin?.input != nil
+    /// The lines that the attempts have logged.
+    package var tail: LogTail? {
+        get {
+            guard case .filled(let contents) = storage else { return nil }
+            return contents.tail
+        }
+        set { update { $0.tail = newValue } }
+    }
+
+    /// The version of `HistoryEntry` that the tail or an input needs, if there is either.
+    var entryVersion: UInt8? {
+        guard case .filled(let contents) = storage else { return nil }
+        if contents.tail != nil { return 17 }
+        return contents.input != nil || contents.origin?.input != nil ? 15 : nil
     }
 
     var hasJobData: Bool {
-        guard case .filled(_, let checkpoint, let origin, _) = storage else { return false }
-        return checkpoint != nil || origin != nil
+        guard case .filled(let contents) = storage else { return false }
+        return contents.checkpoint != nil || contents.origin != nil
+    }
+
+    /// The most recent error, ignoring attempts that the node interrupted.
+    package var lastError: FailureRecord? {
+        failures.last { $0.failure.type != FailureRecord.interrupted }?.failure
     }
 
     package var lastFailure: FailureRecord? { failures.last?.failure }
@@ -77,14 +115,11 @@ package struct AttemptLog: Hashable, Sendable {
 
     /// Drops the oldest failure if the log is full.
     mutating func makeRoomForAttempt() {
-        self = AttemptLog(
-            failures: failures.suffix(HistoryEntry.failuresMax - 1), checkpoint: checkpoint, origin: origin,
-            input: input)
+        update { $0.failures = $0.failures.suffix(HistoryEntry.failuresMax - 1) }
     }
 
     mutating func append(_ attempt: AttemptRecord) {
         makeRoomForAttempt()
-        self = AttemptLog(
-            failures: failures + [attempt], checkpoint: checkpoint, origin: origin, input: input)
+        update { $0.failures.append(attempt) }
     }
 }

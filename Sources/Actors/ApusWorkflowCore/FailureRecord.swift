@@ -21,6 +21,12 @@ package struct FailureRecord: Hashable, Sendable {
         [type, message, errorDescription].compactMap { $0 }.joined(separator: ": ")
     }
 
+    /// The code of a recorded `ActorError`. The format stores it in the message, as `CODE: TEXT`.
+    package var actorErrorCode: String? {
+        guard type == "ActorError" else { return nil }
+        return String(decoding: message.utf8.prefix { $0 != UInt8(ascii: ":") }, as: UTF8.self)
+    }
+
     var withoutValue: FailureRecord {
         FailureRecord(type: type, message: message, errorDescription: errorDescription)
     }

@@ -9,8 +9,8 @@ package struct HistoryEntry: Hashable, Sendable {
     /// error values; 9, input digests; 10, message senders; 11, message origins; 12, fan-out items; 13,
     /// checkpoints of remote steps; 14, condition waits, job origins, tracebacks and error descriptions;
     /// 15, step inputs, and the error values of commit turns; 16, the arguments of calls, and processed
-    /// messages.
-    package static let version: UInt8 = 16
+    /// messages; 17, the log lines of steps.
+    package static let version: UInt8 = 17
     /// How many failed attempts a step's entry keeps.
     package static let failuresMax = 20
 
@@ -38,6 +38,17 @@ package struct HistoryEntry: Hashable, Sendable {
     var isRollbackCall: Bool {
         guard case .call = operation, case .iteration? = path.components.last else { return false }
         return true
+    }
+
+    /// The paths of the branches, or of the loop iteration, whose open operations this entry ends.
+    package var cancelledScopes: [[PathComponent]] {
+        if isSkipMark { return [path.components.dropLast()] }
+        return operation.cancelledBranches.map { path.components + [.name($0)] }
+    }
+
+    var isSkipMark: Bool {
+        guard case .attempt = operation else { return false }
+        return path.components.last == SkippedIterations.markComponent
     }
 
     var isAttachment: Bool { operation.kind.isAttachment || isRollbackCall }

@@ -92,15 +92,19 @@ package enum HistoryOperation: Hashable, Sendable {
         }
     }
 
-    private var needsVersion15: Bool {
-        guard case .step(let state, _, let log, _) = self else { return false }
-        if case .uncommitted(_, let failure) = state, failure.value != nil { return true }
-        return log.hasInput
+    /// The version of a step or a rollback, if it needs 15 or later.
+    private var lateStepVersion: UInt8? {
+        switch self {
+        case .step(.uncommitted(_, let failure), _, let log, _) where failure.value != nil:
+            log.entryVersion ?? 15
+        case .step(_, _, let log, _), .rollback(_, _, let log, _): log.entryVersion
+        default: nil
+        }
     }
 
     /// The oldest format version that can represent this operation.
     var version: UInt8 {
-        if needsVersion15 { return 15 }
+        if let lateStepVersion { return lateStepVersion }
         if hasErrorDescription { return 14 }
         return switch self {
         case .next(_, let taken?) where taken.contains(where: { $0.originalNumber != nil }): 11
@@ -261,6 +265,7 @@ package enum HistoryOperation: Hashable, Sendable {
         }
         if version > 13 { writer.optional(log.origin) { $1.write(to: &$0, version) } }
         if version > 14 { writer.optional(log.input) { $0.blob($1) } }
+        if version > 16 { writer.optional(log.tail) { $1.write(to: &$0) } }
     }
 
     private static func readStep(
@@ -285,6 +290,7 @@ package enum HistoryOperation: Hashable, Sendable {
         }
         var input: [UInt8]?
         if version > 14 { input = try reader.optional { reader throws(WireError) in try reader.blob() } }
+        let tail: LogTail? = version > 16 ? try reader.optional(LogTail.init(from:)) : nil
         let mayHaveJobs = kind == .step && origin != nil
         guard mayHaveJobs || records.allSatisfy({ $0.job == nil }) else {
             throw .invalid("a failed job has no origin")
@@ -293,7 +299,8 @@ package enum HistoryOperation: Hashable, Sendable {
         let failures = records.filter { $0.failure.type != leaseMarker }
         guard kind == .step else {
             return .rollback(
-                state, attempts: attempts, log: AttemptLog(failures: failures), startedAt: startedAt)
+                state, attempts: attempts, log: AttemptLog(failures: failures, tail: tail),
+                startedAt: startedAt)
         }
         if case .retrying(let time, let interruptions) = state, let last = records.last,
             last.failure.type == leaseMarker, !last.failure.message.isEmpty
@@ -301,7 +308,8 @@ package enum HistoryOperation: Hashable, Sendable {
             let lease = AttemptLease(worker: last.failure.message, startedAt: last.startedAt, updatedAt: time)
             state = .leased(lease, interruptions: interruptions - min(1, interruptions))
         }
-        let log = AttemptLog(failures: failures, checkpoint: checkpoint, origin: origin, input: input)
+        let log = AttemptLog(
+            failures: failures, checkpoint: checkpoint, origin: origin, input: input, tail: tail)
         return .step(state, attempts: attempts, log: log, startedAt: startedAt)
     }
 

@@ -214,6 +214,8 @@ extension WorkflowCore {
         var wasInterrupted = belongsToUnfinishedStep(index)
         var index = items[Int(index)].parent
         while index > 0 {
+            let skipMark: HistoryEntry? = SkippedIterations(in: self).mark(of: node(index))
+            if let skipMark, !deleted.contains(skipMark.sequence) { return true }
             if isHandler(index) { wasInterrupted = true }
             if let entry = items[Int(index)].entry, !deleted.contains(entry.sequence) {
                 if case .attempt(.some) = entry.operation { return true }

@@ -43,6 +43,8 @@ package struct WorkflowCore: Sendable {
     /// The branches whose crash count is not zero.
     var crashedBranches: Set<Int32> = []
     var enteredBranchCount = 0
+    /// False if no iteration is skipped, which spares most runs the checks of `SkippedIterations`.
+    package private(set) var mayHaveSkipMarks: Bool = false
     /// For each scope, the path of an interrupted step that was just skipped with `removed`. See
     /// `checkSuccessor`.
     var removedAttempts: [Node: HistoryPath] = [:]
@@ -112,6 +114,7 @@ package struct WorkflowCore: Sendable {
         if case .version = entry.operation {
             unreachedVersions[items[Int(index)].parent, default: []].append(index)
         }
+        if entry.isSkipMark { mayHaveSkipMarks = true }
         entryCount += 1
         if entry.isVisitedByCode { unvisitedEntryCount += 1 }
         nextSequence = max(nextSequence, entry.sequence + 1)
@@ -322,6 +325,7 @@ package struct WorkflowCore: Sendable {
         // If the scope is a branch, clear its crash count, because a finished branch cannot have caused the
         // crash.
         recordEnd(of: scope)
+        if mayHaveSkipMarks, SkippedIterations(in: self).contains(scope) { skip(scope.index) }
         guard items[Int(scope.index)].unvisitedChildCount == 0 else {
             throw Divergence(path: path(of: scope), reason: .unvisited(unvisitedNames(under: scope.index)))
         }

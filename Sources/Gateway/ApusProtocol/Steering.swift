@@ -122,6 +122,16 @@ public struct Steering: Hashable, Sendable {
     public var options: Options = []
     /// The reason for a command whose case has no such parameter.
     package var givenReason: String = ""
+    /// The decision that replaces the next attempt of `retryNow`. It is not a `Command`, because a new case
+    /// breaks exhaustive switches in users' code.
+    package var settlement: Settlement?
+    /// The JSON that replaces the body of the message that `redeliver` moves.
+    package var correctedBody: Payload?
+
+    package init(settling settlement: Settlement, options: Options = []) {
+        self.init(.retryNow, options: options)
+        self.settlement = settlement
+    }
 
     /// Creates a request for `command`. `by` names the caller who issues it.
     public init(_ command: Command, by: String = "") {
@@ -129,16 +139,24 @@ public struct Steering: Hashable, Sendable {
         self.by = by
     }
 
-    /// Creates a request for `command` with options, and with the reason that `resolveRollback` requires.
+    /// Creates a request for `command` with options, and with a reason for the run's history.
     public init(_ command: Command, options: Options, reason: String = "", by: String = "") {
         self.init(command, by: by)
         self.options = options
         givenReason = reason
+        if options.contains(.preview) { self = asPreview }
+    }
+
+    package var asPreview: Steering {
+        var preview: Steering = self
         // Earlier releases support this preview, as a part of the command.
-        if case .rewind(let step, _) = command, options.contains(.preview) {
-            self.command = .rewind(step: step, isPreview: true)
-            self.options.remove(.preview)
+        if case .rewind(let step, _) = command {
+            preview.command = .rewind(step: step, isPreview: true)
+            preview.options.remove(.preview)
+        } else {
+            preview.options.insert(.preview)
         }
+        return preview
     }
 }
 
@@ -164,7 +182,8 @@ extension Steering {
         case .redeliver: [.preview, .abandon]
         case .cancel, .cancelMessage, .unschedule: .preview
         case .recover: .acceptInputs
-        case .park, .release, .pause, .resume, .keep, .unkeep, .retryNow, .readImage, .restore: []
+        case .retryNow: settlement?.supportedOptions ?? []
+        case .park, .release, .pause, .resume, .keep, .unkeep, .readImage, .restore: []
         }
     }
 
@@ -186,7 +205,7 @@ extension Steering {
         case .cancel: ActorFilter.going + ["paused", "stalled"]
         case .rewind: ActorFilter.going + ["failed", "stalled", "paused"]
         case .restart: ActorFilter.going + ["failed", "stalled", "paused", "cancelled"]
-        case .retryNow: ["retrying", "rollingBack"]
+        case .retryNow: settlement?.usualStatuses ?? ["retrying", "rollingBack"]
         case .resendUndelivered, .discardUndelivered: []
         case .redeliver: ActorFilter.going + ["paused"]
         case .park, .keep, .unkeep, .unschedule, .cancelMessage, .readImage, .restore: []
@@ -215,10 +234,10 @@ extension Steering {
     /// The reserved action name, `apus:NAME`, under which clients send the command.
     public var action: String { "apus:" + name }
 
-    /// The reason given for `park`, `pause` or `resolveRollback`, or an empty string.
+    /// The reason given for the command, or an empty string.
     public var reason: String {
         switch command {
-        case .park(let reason), .pause(let reason): reason
+        case .park(let reason), .pause(let reason): reason.nonEmpty ?? givenReason
         default: givenReason
         }
     }

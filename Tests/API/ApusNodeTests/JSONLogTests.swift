@@ -30,6 +30,9 @@ struct JSONLogTests {
             ])
     }
 
+    @Test("The handler keeps info lines by default, as the handlers of swift-log do")
+    func infoIsKept() { #expect(JSONLogHandler(label: "shop").logLevel == .info) }
+
     @Test("Messages logged in a step include its actor, path and attempt")
     func stepLogsIncludeTheirContext() throws {
         let address = ActorAddress(kind: try ActorKind("order"), key: try ActorKey(["o-1"]))

@@ -133,6 +133,19 @@ struct GoldenTests {
         }
     }
 
+    @Test("Log lines are encoded as version 17")
+    func logLinesUseVersion17() throws {
+        var tail = LogTail()
+        tail.append(LogTail.Line(time: 4, attempt: 2, level: "i", text: "t"))
+        let entry = HistoryEntry(
+            sequence: 2, path: Self.path, recordedAt: 5,
+            operation: .step(.started, attempts: 1, log: AttemptLog(failures: [], tail: tail), startedAt: 9))
+        let header: [UInt8] = [17] + Self.headerBytes.dropFirst() + [UInt8](repeating: 0, count: 8)
+        let bytes: [UInt8] = header + [1, 1, 9, 0, 0, 0, 1, 0, 1, 4, 2, 1, 0x69, 1, 0x74, 3]
+        #expect(entry.encoded() == bytes)
+        #expect(try HistoryEntry.decode(bytes) == entry)
+    }
+
     @Test("Inputs and the error value of a commit turn are encoded as version 15")
     func inputsUseVersion15() throws {
         let origin = JobOrigin(task: "t", inputHash: 0, input: [0x38], isSingleAttempt: true, worker: nil)
@@ -343,8 +356,8 @@ struct GoldenTests {
 
     @Test("Unknown versions and tags are rejected")
     func unknownVersionsAndTagsAreRejected() {
-        #expect(throws: WireError.version(what: "history entry", found: 17, newest: 16)) {
-            try HistoryEntry.decode([17] + Self.headerBytes.dropFirst() + [6, 1])
+        #expect(throws: WireError.version(what: "history entry", found: 18, newest: 17)) {
+            try HistoryEntry.decode([18] + Self.headerBytes.dropFirst() + [6, 1])
         }
         #expect(throws: WireError.unknown(what: "operation", value: 16)) {
             try HistoryEntry.decode(Self.entryHeader(.race) + [16, 1])

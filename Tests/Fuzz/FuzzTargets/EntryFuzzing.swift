@@ -54,7 +54,10 @@ extension FuzzTarget {
         job.job = FailedJob(task: "t", worker: "w", traceback: "line 1")
         let origin = JobOrigin(task: "t", inputHash: 9, isSingleAttempt: false, worker: "w")
         let kept = JobOrigin(task: "t", inputHash: 9, input: [0x31], isSingleAttempt: false, worker: nil)
+        var tail = LogTail()
+        tail.append(LogTail.Line(time: 4, attempt: 1, level: "info", text: "sent"))
         let operations: [HistoryOperation] = [
+            .rollback(.started, attempts: 1, log: AttemptLog(failures: [], tail: tail), startedAt: 5),
             .step(
                 .started, attempts: 1, log: AttemptLog(failures: [], origin: kept, input: [0x32]),
                 startedAt: 5),

@@ -138,7 +138,14 @@ extension FuzzTarget {
             number: 9, queue: "later", body: [1], enqueuedAt: 7, requester: nil, visibleAt: 1 << 50,
             priority: 9),
         QueuedMessage(number: 9, queue: "q", body: [1], enqueuedAt: 7, requester: nil, sender: [0, 2]),
+        deadLetter,
     ]
+
+    private static var deadLetter: QueuedMessage {
+        var letter = QueuedMessage(number: 9, queue: "q", body: [1], enqueuedAt: 7, requester: nil, origin: 3)
+        letter.failure = DeliveryFailure(type: "E", message: "m", step: .init(path: "s", attempts: 2))
+        return letter
+    }
 
     /// A session that has acknowledged the largest possible sequence number.
     private static let maximumWatermarkEntry = (

@@ -6,6 +6,8 @@ struct SteeredShop {
     static func main() async throws {
         if release == "showroom" {
             try await ApusNode.run(Showroom())
+        } else if release == "incidents" {
+            try await ApusNode.run(Incidents())
         } else if release == "library" {
             try await ApusNode.run(Library())
         } else if release == "studio" {

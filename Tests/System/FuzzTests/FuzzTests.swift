@@ -104,6 +104,8 @@ struct FuzzTests {
         "ApusBase/Blobs/Base64": "BlobRecord",
         "ApusWorkflowCore/ConditionState": "HistoryEntry",
         "ApusWorkflowCore/JobOrigin": "HistoryEntry",
+        "ApusWorkflowCore/LogTail": "HistoryEntry",
+        "ApusActorCore/Mailbox/DeliveryFailure": "QueuedMessage",
         "ApusClusterCore/Placement/NodeReport": "FormatStatus",
         "ApusActorCore/Mailbox/QueuedMessage": "QueuedMessage",
         "ApusActorCore/Mailbox/Queues/QueueEntry": "QueueIndex",

@@ -9,13 +9,16 @@ enum LoopRunner {
         var place = try await workflow.driver.enterLoop(name, in: workflow.scope, state: [])
         while true {
             var iteration = workflow.iteration(place.iteration, of: name, scope: place.scope)
-            do { try await body(&iteration) } catch {
+            do {
+                try await body(&iteration)
+            } catch  where place.isSkipped {
+                // The error only ends the replay of the iteration.
+            } catch {
                 try await workflow.driver.failScope(place.scope, error)
                 throw error
             }
-            place.scope = try await workflow.driver.nextIteration(
+            place = try await workflow.driver.nextIteration(
                 of: place.loop, after: place.iteration, scope: place.scope, state: [], keepsIterations: true)
-            place.iteration += 1
         }
     }
 
@@ -34,7 +37,15 @@ enum LoopRunner {
         while true {
             var iteration = workflow.iteration(place.iteration, of: name, scope: place.scope)
             let step: LoopStep<Result>
-            do { step = try await body(&iteration, &state) } catch {
+            do {
+                if place.isSkipped {
+                    var discardedState: LoopState = state
+                    _ = try? await body(&iteration, &discardedState)
+                    step = .again
+                } else {
+                    step = try await body(&iteration, &state)
+                }
+            } catch {
                 try await workflow.driver.failScope(place.scope, error)
                 throw error
             }
@@ -46,10 +57,9 @@ enum LoopRunner {
                 return result
             case .again:
                 place.state = try coding.encode(state)
-                place.scope = try await workflow.driver.nextIteration(
+                place = try await workflow.driver.nextIteration(
                     of: place.loop, after: place.iteration, scope: place.scope, state: place.state,
                     keepsIterations: keepsIterations)
-                place.iteration += 1
                 // Decode the state from its JSON, so that this execution and a replay see the same value.
                 state = try record.read(LoopState.self) { try coding.decode(place.state) }
             }

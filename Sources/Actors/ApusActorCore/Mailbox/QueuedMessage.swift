@@ -3,9 +3,9 @@ import ApusBase
 /// A message that waits in a queue of an actor.
 package struct QueuedMessage: Hashable, Sendable {
     /// The newest encoding version. Version 2 adds the delay, priority and delivery count, version 3 the key
-    /// hash, version 4 the sender's request context, and version 5 the original number. A message is written
-    /// in the oldest version that can represent it.
-    package static let version: UInt8 = 5
+    /// hash, version 4 the sender's request context, version 5 the original number, and version 6 the
+    /// failure. A message is written in the oldest version that can represent it.
+    package static let version: UInt8 = 6
     /// The size of the range of message numbers reserved for each log position. Deriving numbers from the log
     /// position keeps them unique, even if the actor is destroyed and created again.
     package static let numbersPerRecord = 1 << 10
@@ -31,9 +31,22 @@ package struct QueuedMessage: Hashable, Sendable {
     package var sender: [UInt8]?
     /// The message's number before its first move to or from a dead-letter queue, or nil if it never moved.
     package var originalNumber: UInt64?
+    private var boxedFailure: BoxedFailure?
+
+    /// Keeps the messages without a failure small.
+    private indirect enum BoxedFailure: Hashable { case value(DeliveryFailure) }
+
+    /// The failure of a dead letter. It is stored only together with `originalNumber`.
+    package var failure: DeliveryFailure? {
+        get {
+            guard case .value(let failure)? = boxedFailure else { return nil }
+            return failure
+        }
+        set { boxedFailure = newValue.map(BoxedFailure.value) }
+    }
 
     /// The approximate size in memory. It does not change while the message is queued.
-    package var byteCount: Int { 256 + body.count }
+    package var byteCount: Int { 256 + body.count + (failure?.byteCount ?? 0) }
 
     /// Identifies the message across moves to and from a dead-letter queue.
     package var firstNumber: UInt64 { originalNumber ?? number }
@@ -66,10 +79,16 @@ package struct QueuedMessage: Hashable, Sendable {
 
     private var hasDefaultDelivery: Bool { visibleAt == 0 && priority == 0 && deliveryCount == 1 }
 
+    private var oldestVersion: UInt8 {
+        if originalNumber != nil { return boxedFailure == nil ? 5 : 6 }
+        if sender != nil { return 4 }
+        if keyHash != 0 { return 3 }
+        return hasDefaultDelivery ? 1 : 2
+    }
+
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: body.count + 48)
-        let version: UInt8 =
-            originalNumber != nil ? 5 : sender != nil ? 4 : keyHash != 0 ? 3 : hasDefaultDelivery ? 1 : 2
+        let version: UInt8 = oldestVersion
         writer.byte(version)
         writer.varint(number)
         writer.string(queue)
@@ -85,6 +104,7 @@ package struct QueuedMessage: Hashable, Sendable {
         if let originalNumber {
             writer.optional(sender) { $0.blob($1) }
             writer.varint(originalNumber)
+            failure?.write(to: &writer)
         } else if let sender {
             writer.blob(sender)
         }
@@ -112,6 +132,7 @@ package struct QueuedMessage: Hashable, Sendable {
             message.sender = try reader.optional { reader throws(WireError) in try reader.blob() }
             message.originalNumber = try reader.varint()
         }
+        if version > 5 { message.failure = try DeliveryFailure(from: &reader) }
         try reader.finish()
         return message
     }

@@ -108,10 +108,11 @@ struct RecordAdmission {
         case .set(.run, let value) where value.first == 13: return (.v7, .runs)
         case .set(.run, let value) where value.first == 12: return (.v6, .runs)
         case .set(.run, let value): return format(value, v1: 1, v2: 6, v3: 11)
-        case .put(.history, _, let value) where value.first == 16: return (.v8, .runs)
+        case .put(.history, _, let value) where value.first == 16 || value.first == 17: return (.v8, .runs)
         case .put(.history, _, let value) where value.first == 15: return (.v7, .runs)
         case .put(.history, _, let value) where value.first == 14: return (.v6, .runs)
         case .put(.history, _, let value): return format(value, v1: 5, v2: 8, v3: 11, v4: 12)
+        case .put(.message, _, let value) where value.first == 6: return (.v8, .runs)
         case .put(.message, _, let value): return format(value, v1: 2, v2: 2, v3: 5)
         case .put(.schedule, _, let value):
             switch value.first {

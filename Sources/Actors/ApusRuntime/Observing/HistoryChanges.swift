@@ -35,9 +35,7 @@ struct HistoryChanges {
     ) {
         var cancellationTimes: [ArraySlice<PathComponent>: UInt64] = [:]
         for entry in entries {
-            for name in entry.operation.cancelledBranches {
-                cancellationTimes[entry.path.components[...] + [.name(name)]] = entry.recordedAt
-            }
+            for scope in entry.cancelledScopes { cancellationTimes[scope[...]] = entry.recordedAt }
         }
         let times: [UInt64] = entries.map { entry in
             guard !cancellationTimes.isEmpty, entry.operation.isOpen else { return entry.recordedAt }

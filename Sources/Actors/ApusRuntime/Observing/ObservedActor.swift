@@ -54,8 +54,7 @@ final class ObservedActor {
         changedEntries[entry.sequence] = entry
         retainedSequences.insert(contentsOf: entry.sequence..<entry.sequence + 1)
         newestEntryTime = max(newestEntryTime, entry.recordedAt)
-        for name in entry.operation.cancelledBranches {
-            let branch = entry.path.components + [.name(name)]
+        for branch in entry.cancelledScopes {
             cancelledBranches.insert(branch)
             // Report the branch's unfinished operations again, now as cancelled.
             for open in inside(HistoryPath(branch)) where open.operation.isOpen {

@@ -8,11 +8,13 @@ import Logging
 /// Keeps the messages that have no attempts left.
 extension QueuePart {
     /// Fails messages that will not be delivered again, and moves them to their dead-letter queues.
+    /// - Parameter cause: The failure that the dead letters keep, if it differs from `error`.
     /// - Returns: the operations to record, and a closure that notifies the senders after the commit.
     func fail(
-        _ messages: [TakenMessage], _ error: any Error, _ host: any QueueHost
+        _ messages: [TakenMessage], _ error: any Error, cause: DeliveryFailure? = nil, _ host: any QueueHost
     ) -> (operations: [TurnOperation], notify: () -> Void) {
         guard !messages.isEmpty else { return ([], {}) }
+        let cause: DeliveryFailure = cause ?? describe(error, host)
         let error = host.turns.publicError(error, of: "a message handler")
         var operations: [TurnOperation] = []
         var failures = messages.map { ($0.number, error) }
@@ -23,7 +25,7 @@ extension QueuePart {
                 operations += expired.flatMap { delete($0, with: expiry, host) }
                 failures += expired.map { ($0.number, expiry) }
             }
-            operations += deadLetter(letters, in: queue, host)
+            operations += deadLetter(letters, in: queue, because: cause, host)
         }
         operations += messages.flatMap { storeReply($0.requester, .failure(error), host) }
         return (
@@ -32,8 +34,17 @@ extension QueuePart {
         )
     }
 
+    private func describe(_ error: any Error, _ host: any QueueHost) -> DeliveryFailure {
+        let record: FailureRecord = host.turns.failureRecord(of: error)
+        let step: StepFailure? = error as? StepFailure
+        return DeliveryFailure(
+            type: step?.type ?? record.type, message: step?.message ?? record.message,
+            errorDescription: record.errorDescription,
+            step: step.map { DeliveryFailure.Step(path: $0.step, attempts: UInt64(clamping: $0.attempts)) })
+    }
+
     private func deadLetter(
-        _ messages: [TakenMessage], in queue: String, _ host: any TurnHost
+        _ messages: [TakenMessage], in queue: String, because cause: DeliveryFailure, _ host: any TurnHost
     ) -> [TurnOperation] {
         if deadLetterRejection(by: queue, host) == .oldFormat {
             let cause: String = DeadLetterRejection.oldFormat.cause(in: queue)
@@ -55,7 +66,9 @@ extension QueuePart {
             let letter = OutgoingMessage(
                 queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions(),
                 sender: message.sender)
-            return enqueue(letter, origin: message.firstNumber, host).map { .put($0) }
+            var failure: DeliveryFailure = cause
+            failure.deliveryCount = message.deliveryCount
+            return enqueue(letter, origin: message.firstNumber, failure: failure, host).map { .put($0) }
         }
     }
 

@@ -117,7 +117,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     ///   bodies.
     func enqueue(
         _ message: OutgoingMessage, requester: [UInt8]? = nil, identity: RequestIdentityID? = nil,
-        origin: UInt64? = nil, _ host: any TurnHost
+        origin: UInt64? = nil, failure: DeliveryFailure? = nil, _ host: any TurnHost
     ) -> QueuedMessage? {
         var key = message.options.deduplicationKey
         if case .key(let idempotencyKey) = identity { key = idempotencyKey }
@@ -129,7 +129,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             requester: requester, visibleAt: message.delay > .zero ? (now + message.delay).rawValue : 0,
             priority: message.options.priority, keyHash: key.map { XXH64.hash(Array($0.utf8)) } ?? 0,
             sender: host.admission.version >= .v3 ? message.sender : nil,
-            origin: host.admission.version >= .v3 ? origin : nil)
+            origin: host.admission.version >= .v3 ? origin : nil,
+            failure: host.admission.version >= .v8 ? failure : nil)
     }
 
     func storeKey(_ key: String?, of message: QueuedMessage, _ host: any PartHost) -> [TurnOperation] {
@@ -317,25 +318,34 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             guard let (expired, error) = removeExpired(from: queue, bytesMax: bytesMax, host) else {
                 continue
             }
-            for message in expired {
-                host.addToCommit(delete(message, with: error, host))
-                host.flushIfOverLimit()
-            }
-            let numbers = expired.map(\.number)
-            host.record([]) {
-                for number in numbers { host.notifyWaiters(of: number, .failure(error)) }
-            }
+            recordExpiry(of: expired, with: error, host)
             let cutoff = host.kind.expiryCutoff(ofQueue: queue, at: host.now)
             if mailbox.earliestArrival(in: queue) < cutoff { progress = .unfinished }
         }
         return progress
     }
 
-    /// Drops a batch of each queue's expired messages, and returns whether message `number` was among them.
+    private func recordExpiry(of messages: [QueuedMessage], with error: ActorError, _ host: any QueueHost) {
+        for message in messages {
+            host.addToCommit(delete(message, with: error, host))
+            host.flushIfOverLimit()
+        }
+        let numbers = messages.map(\.number)
+        host.record([]) {
+            for number in numbers { host.notifyWaiters(of: number, .failure(error)) }
+        }
+    }
+
+    /// Drops one message if it has expired, and returns whether it has.
     func expireIfDue(_ number: UInt64, _ host: any QueueHost) -> Bool {
-        guard nextExpiry(host) <= host.now.rawValue, mailbox.containsMessage(number) else { return false }
-        expire(in: host.kind.queues.keys.sorted(), host)
-        return !mailbox.containsMessage(number)
+        guard nextExpiry(host) <= host.now.rawValue, let message = mailbox.message(number),
+            let retention = host.kind.retention(ofQueue: message.queue),
+            message.availableAt < host.kind.expiryCutoff(ofQueue: message.queue, at: host.now)
+        else { return false }
+        mailbox.remove(message)
+        let error: ActorError = reportExpiry(count: 1, in: message.queue, after: retention, host)
+        recordExpiry(of: [message], with: error, host)
+        return true
     }
 
     /// Drops all expired messages in one job, for a caller that cannot continue later.
@@ -353,12 +363,15 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         let cutoff = host.kind.expiryCutoff(ofQueue: queue, at: host.now)
         let expired = mailbox.expire(queue, before: cutoff, bytesMax: bytesMax)
         guard !expired.isEmpty else { return nil }
-        host.logger.warning(
-            "unread messages expired in queue \"\(queue)\" of \(host.address): \(expired.count)")
-        return (
-            expired,
-            ActorError(.messageExpired, "the message expired after \(retention) in queue \"\(queue)\"")
-        )
+        return (expired, reportExpiry(count: expired.count, in: queue, after: retention, host))
+    }
+
+    /// Logs expired messages, and returns the error for their senders.
+    private func reportExpiry(
+        count: Int, in queue: String, after retention: Duration, _ host: any TurnHost
+    ) -> ActorError {
+        host.logger.warning("unread messages expired in queue \"\(queue)\" of \(host.address): \(count)")
+        return ActorError(.messageExpired, "the message expired after \(retention) in queue \"\(queue)\"")
     }
 
     /// Returns the operations that delete a stored message and store its sender's error.
@@ -404,10 +417,11 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     /// Moves a message to the end of `queue`, under a new message number.
     /// - Returns: The operation that stores the moved message, or nil if `queue` is full.
     func requeue(
-        _ message: QueuedMessage, in queue: String, _ rules: QueueRules, _ host: any TurnHost
+        _ message: QueuedMessage, in queue: String, _ rules: QueueRules, body: [UInt8]? = nil,
+        _ host: any TurnHost
     ) -> TurnOperation? {
         let outgoing = OutgoingMessage(
-            queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions(),
+            queue: queue, body: body ?? message.body, rules: rules, delay: .zero, options: MessageOptions(),
             sender: message.sender)
         guard let queued = enqueue(outgoing, origin: message.firstNumber, host) else { return nil }
         mailbox.remove(message)

@@ -66,6 +66,9 @@ struct ManagementCommand {
         if !steering.options.isDisjoint(with: [.preview, .rollback]), actor.admission.version < .v8 {
             throw .upgradePending("this option of \(steering.name)", needs: .v8)
         }
+        if steering.settlement != nil || steering.correctedBody != nil, actor.admission.version < .v8 {
+            throw .upgradePending("the \(steering.name) command", needs: .v8)
+        }
     }
 
     /// Replies to a command that had no effect. Another run's command is repeated after a crash, when a later
@@ -102,7 +105,7 @@ struct ManagementCommand {
         case .restart(let input):
             if !deferIfParked() { return try commands.restart(input: input?.bytes) }
         case .recover: return try recover(RecoveryCommands(commands: commands))
-        case .retryNow: return try commands.retryNow()
+        case .retryNow: return try settleOrRetry(commands)
         case .resendUndelivered:
             return try result {
                 try UndeliveredCommands(actor: actor, recordCommand: recordCommand)
@@ -116,9 +119,10 @@ struct ManagementCommand {
             return try RecoveryCommands(commands: commands).resolve(id)
         case .cancelMessage(Steering.Command.allMessages, let queue):
             return try messages.purge(queue, request)
-        case .cancelMessage(let number, let queue): return try messages.cancel(number, in: queue, commands)
+        case .cancelMessage(let number, let queue):
+            return try messages.cancel(number, in: queue, skip(commands))
         case .redeliver(let queue, let number, let target):
-            return try messages.redeliver(number, from: queue, to: target)
+            return try messages.redeliver(number, from: queue, to: target, body: steering.correctedBody)
         case .cancel(let rollback):
             if let parent = request.parent, parent.actorHash != actor.run.record.parent?.actorHash {
                 return .unchanged(detail: "the run was not started by \(steering.by)")
@@ -139,6 +143,28 @@ struct ManagementCommand {
         case .unschedule(let name): return unschedule(name)
         }
         return .recorded
+    }
+
+    private func settleOrRetry(_ commands: RunCommands) throws -> RunCommandResult {
+        let steps = StepSettlement(commands: commands, retryLater: retryInLaterRound)
+        switch steering.settlement {
+        case nil: return try commands.retryNow()
+        case .failStep(let name): return try steps.fail(name)
+        case .completeStep(let name, let result): return try steps.complete(name, with: result)
+        case .skipMessage(let number, let queue): return try skip(commands).perform(number, in: queue)
+        }
+    }
+
+    private func skip(_ commands: RunCommands) -> MessageSkip {
+        MessageSkip(commands: commands, requireRunnableCode: requireRunnableCode, resume: resume)
+    }
+
+    /// Repeats the request after the run's code has had time to replay. The request's deadline applies.
+    private func retryInLaterRound() {
+        let partition: OwnedPartition = actor.partition
+        partition.shard.executor.postToNextRound { [request] in
+            if !request.isFinished { partition.retryWhenApplied(request) }
+        }
     }
 
     /// Calls a handler that returns why nothing has changed, or nil if it has recorded a change.
@@ -183,7 +209,9 @@ struct ManagementCommand {
 
     private func noteCommand(_ detail: String) {
         actor.run.addCommand(
-            CommandRecord(time: actor.now.rawValue, by: steering.by, command: steering.name, outcome: detail)
+            CommandRecord(
+                time: actor.now.rawValue, by: steering.by, command: steering.name,
+                outcome: steering.addingReason(to: detail))
         )
     }
 
@@ -205,23 +233,33 @@ struct ManagementCommand {
         if needsCode, let rejection = actor.lifecycle.rejection { throw rejection }
     }
 
-    /// Recovers a failed or stalled run, and releases a quarantined actor.
-    private func recover(_ commands: RecoveryCommands) throws -> RunCommandResult {
+    /// Throws if anything but a quarantine prevents the actor's code from running.
+    private func requireRunnableCode() throws {
         if let parking, parking.cause == .byHand {
             throw ActorError(.actorParked, "\(parking.reason); release it first")
         }
         if let unreadableError, parking == nil { throw unreadableError }
+    }
+
+    /// Recovers a failed or stalled run, and releases a quarantined actor.
+    private func recover(_ commands: RecoveryCommands) throws -> RunCommandResult {
+        try requireRunnableCode()
         let recovery = try commands.recover()
         let details = [parking.map { _ in "the actor was released" }, recovery?.detail].compactMap { $0 }
         guard !details.isEmpty else { return try commands.finishWithoutReopening() }
         let change =
             recordCommand(details.joined(separator: "; ")) + RunChange(operations: recovery?.operations ?? [])
+        resume(with: change)
+        return .recorded
+    }
+
+    /// Records a change, ends any quarantine, and replays the run.
+    private func resume(with change: RunChange) {
         if actor.isParked {
             unpark(with: change)
         } else {
             actor.run.recordAndReplay(change)
         }
-        return .recorded
     }
 
     private func setRetentionExempt(_ isKept: Bool) throws -> String? {
@@ -308,7 +346,21 @@ struct ManagementCommand {
 extension Steering {
     /// Describes the command with its author and its reason, as in "paused by ada: maintenance".
     func describe(_ action: String) -> String {
-        "\(action) by \(by.isEmpty ? "an operator" : by)" + (reason.isEmpty ? "" : ": \(reason)")
+        "\(action) by \(by.isEmpty ? "an operator" : by)" + (reason.isEmpty ? "" : ": \(storedReason)")
+    }
+
+    static let reasonBytesMax: Int = 4_096
+    private var storedReason: String { reason.prefix(bytes: Self.reasonBytesMax) }
+
+    /// Returns the outcome as the run's history shows it.
+    fileprivate func addingReason(to outcome: String) -> String {
+        switch command {
+        // These outcomes already quote the reason.
+        case .park, .cancelMessage(_, Command.owedRollbacks): return outcome
+        default:
+            let clause: String = reason.isEmpty ? "" : "; reason: \(storedReason)"
+            return outcome.prefix(bytes: CommandRecord.outcomeBytesMax - clause.utf8.count) + clause
+        }
     }
 
     func parking(at time: Timestamp) -> Parking {

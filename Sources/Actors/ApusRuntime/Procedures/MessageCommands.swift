@@ -36,11 +36,11 @@ struct MessageCommands {
     }
 
     /// Deletes a message, and fails the request of a sender that waits for its reply.
-    func cancel(_ number: UInt64, in queue: String, _ run: RunCommands) throws -> RunCommandResult {
+    func cancel(_ number: UInt64, in queue: String, _ skip: MessageSkip) throws -> RunCommandResult {
         let error = ActorError(.messageCancelled, "an operator cancelled the message in queue \"\(queue)\"")
         guard let message = try contents.reading({ queues.mailbox.message(number) }), message.queue == queue
         else {
-            return try run.cancelTakenMessage(number, in: queue, with: error)
+            return try skip.cancel(number, in: queue, with: error)
         }
         let plan: PlanText = try planDeletion(of: [message])
         let detail =
@@ -89,9 +89,16 @@ struct MessageCommands {
 
     /// Moves dead letters to the end of their original queue, and resets their attempt counts. If `number` is
     /// nil, moves as many of the oldest messages as fit in the queue and in one batch.
-    func redeliver(_ number: UInt64?, from name: String, to named: String?) throws -> RunCommandResult {
+    func redeliver(
+        _ number: UInt64?, from name: String, to named: String?, body: Payload?
+    ) throws -> RunCommandResult {
         let queue = deadLetterQueue(named: name)
         let (target, rules) = try source(of: queue, named: named)
+        if let body {
+            // The check needs the user's decoder.
+            if let rejection = actor.lifecycle.rejection { throw rejection }
+            try queues.intake.validate(body.bytes, for: target, MessageOptions(), actor)
+        }
         let run: StoredRun = try storedRun()
         let letters: [QueuedMessage]
         var total = 1
@@ -110,6 +117,7 @@ struct MessageCommands {
             throw ActorError(
                 .runEnded, "the run is \(actor.run.status.name); \(remedy) it before you redeliver")
         }
+        let correction: String = body == nil ? "" : " with a corrected body"
         let plan = run.plan(.redeliver(letters.map(TakenMessage.init), abandons: options.contains(.abandon)))
         let text = PlanText(plan)
         if let refusal = text.refusal(given: Rollbacks(in: run.history)) { throw refusal }
@@ -118,7 +126,7 @@ struct MessageCommands {
             let subject = count == 1 ? "message \(movable[0].number)" : "\(count) messages"
             let keptCount: Int = letters.count - movable.count
             return "\(subject) \(verb(for: count)) moved from queue \"\(queue)\" to queue \"\(target)\""
-                + Self.remainder(total - count - keptCount) + text.queueConsequences
+                + correction + Self.remainder(total - count - keptCount) + text.queueConsequences
         }
         if options.contains(.preview) {
             return .previewed(detail: detail(moving: movable.count), text.totals)
@@ -127,7 +135,7 @@ struct MessageCommands {
         var count = 0
         var bytes = 0
         for letter in movable where bytes < Self.batchBytesMax {
-            guard let put = queues.requeue(letter, in: target, rules, actor) else { break }
+            guard let put = queues.requeue(letter, in: target, rules, body: body?.bytes, actor) else { break }
             operations += [.deleteMessage(letter.number), put]
             count = count + 1
             bytes = bytes + put.byteCount

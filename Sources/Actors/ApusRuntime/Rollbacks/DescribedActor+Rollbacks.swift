@@ -30,18 +30,19 @@ extension DescribedActor {
         return outcome + PlanText.joined(consequences)
     }
 
+    fileprivate func history(of record: RunRecord) throws -> WorkflowCore {
+        if let live = liveActor?.run.history, live.entryCount > 0 || !record.status.hasEnded { return live }
+        var history: WorkflowCore = record.emptyHistory
+        history.restore(all: try store.history(of: id, in: partition.id, record.lineage))
+        return history
+    }
+
     /// Describes the plan of the actor's deletion.
     func consequencesOfDeletion() throws -> [String] {
         guard let record = try runRecord() else { return [] }
-        var history: WorkflowCore = record.emptyHistory
         // The work of a completed run is meant to remain.
-        if record.status != .completed {
-            if let live = liveActor?.run.history, live.entryCount > 0 || !record.status.hasEnded {
-                history = live
-            } else {
-                history.restore(all: try store.history(of: id, in: partition.id, record.lineage))
-            }
-        }
+        let history: WorkflowCore =
+            try record.status == .completed ? record.emptyHistory : history(of: record)
         var run = StoredRun(record, history, at: now.rawValue, isFailure: ReplyRecord.isFailure)
         run.owed = try owedItems().work()
         return PlanText(run.plan(.delete)).deletionClauses
@@ -54,6 +55,8 @@ extension ListOwedRollbacks: ActorReader {
 
     func read(_ actor: DescribedActor) throws -> Output {
         var page = Output()
+        guard let record = try actor.runRecord(), record.owedRollbackCount > 0 else { return page }
+        let rollbacks = Rollbacks(in: try actor.history(of: record))
         var byteCount: Int = 0
         try actor.owedItems().scan(after: after) { owed in
             page.more = page.rollbacks.count >= Self.countMax || byteCount >= Self.bytesMax
@@ -61,6 +64,7 @@ extension ListOwedRollbacks: ActorReader {
             var document = Rollback(summaryOf: owed)
             document.input = owed.input.map(JSONValue.encoded)
             document.result = owed.result.map(JSONValue.encoded)
+            document.canRetry = rollbacks.canRetry(owed.work.rollback)
             page.rollbacks.append(document)
             byteCount += owed.encoded().count
             return .more

@@ -102,8 +102,8 @@ struct PlanText {
     }
 
     private func messages(_ fate: PlannedMessage.Fate, _ title: String) -> String? {
-        let names: [String] = plan.messages(fate).map { "\($0.message.number) in \"\($0.message.queue)\"" }
-        return names.isEmpty ? nil : "\(title): \(Self.abridged(names))"
+        let messages: [TakenMessage] = plan.messages(fate).map(\.message)
+        return messages.isEmpty ? nil : "\(title): \(Self.list(messages))"
     }
 
     // MARK: Lists
@@ -124,6 +124,10 @@ struct PlanText {
 
     static func list(_ rollbacks: [RollbackReference]) -> String {
         abridged(rollbacks.map { "\"\($0.operation)\" (ID \($0.id))" })
+    }
+
+    static func list(_ messages: [TakenMessage]) -> String {
+        abridged(messages.map { "\($0.number) in \"\($0.queue)\"" })
     }
 
     private static func abridged(_ names: [String]) -> String {

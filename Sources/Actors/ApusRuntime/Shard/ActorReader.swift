@@ -65,6 +65,7 @@ extension ListQueues: ActorReader {
                 $0.oldestAvailableAt = summary?.earliestArrival.instant
                 $0.capacity = declared[name]?.rules.capacity
                 $0.deadLetter = names.contains(deadLetter) ? deadLetter : nil
+                $0.deadLettersOf = deadLetters.sources(of: name).keys.sorted().nonEmpty
             }
         }
         return Output { $0.queues = queues }
@@ -92,6 +93,7 @@ extension ListMessages: ActorReader {
                 $0.delivery = UInt64(message.deliveryCount)
                 $0.sender = message.sender.flatMap { try? RequestContext.decode($0) }?.name
                 $0.owes = owed[message.firstNumber]
+                $0.failure = message.failure?.document
             }
         }.prefix(encodedWithin: bytesMax)
         let next = try contents.messages(in: queue, after: page.last?.id ?? after, limit: 1, bytesMax: 0)

@@ -276,6 +276,7 @@ extension RunRecord {
         }
         var metadata: [String: String] = ["type": failure.type]
         (metadata["step"], metadata["stepErrorType"]) = (diagnosis.step.nonEmpty, diagnosis.error?.type)
+        metadata["errorCode"] = failure.actorErrorCode ?? diagnosis.error?.actorErrorCode
         return .failure(ActorError(.runFailed, "\(failure.type): \(failure.message)", metadata: metadata))
     }
 }

@@ -29,7 +29,7 @@ extension Shard {
             return ManagementCommand(steering: steering, request: request, actor: actor).perform()
         }
         let violation = try steering.condition.violation(by: .stored(stored, partition))
-        if violation == nil, try needsCode(steering.command, stored, kind) {
+        if violation == nil, try needsCode(steering, stored, kind) {
             return performCommand(try partition.actors.activate(stored), steering, request, nil)
         }
         // Load the actor without its user code. It is woken after the command if it has work.
@@ -45,7 +45,7 @@ extension Shard {
     ) {
         // Requeue the command if `onWake` has destroyed the actor.
         guard !actor.lifecycle.isLeaving else { return actor.slot.queue.putBack(request) }
-        if steering.command.abandonsSteps, actor.run.deferCommandIfReplaying() {
+        if steering.abandonsSteps, actor.run.deferCommandIfReplaying() {
             return actor.slot.queue.putBack(request)
         }
         ManagementCommand(steering: steering, request: request, actor: actor).perform(unless: violation)
@@ -53,14 +53,19 @@ extension Shard {
 
     /// Returns whether a command needs the actor's user code. The code is needed to find the steps that a
     /// crash interrupted, to run `onCancel` or `onUnreadMessages`, or to pass redelivered messages to
-    /// the run.
+    /// the run, or to settle a step.
     private func needsCode(
-        _ command: Steering.Command, _ stored: StoredActor, _ kind: any ActorKindDefinition
+        _ steering: Steering, _ stored: StoredActor, _ kind: any ActorKindDefinition
     ) throws -> Bool {
+        let command: Steering.Command = steering.command
+        switch steering.settlement {
+        case .failStep, .completeStep: return try stored.runRecord()?.parking == nil
+        case .skipMessage, nil: break
+        }
         if case .redeliver = command, command != .resendUndelivered {
             return try stored.runRecord()?.parking == nil
         }
-        guard command.abandonsSteps, let run = try stored.runRecord(), run.parking == nil,
+        guard steering.abandonsSteps, let run = try stored.runRecord(), run.parking == nil,
             !run.status.hasEnded
         else { return false }
         if case .cancel = command {
@@ -73,11 +78,12 @@ extension Shard {
     }
 }
 
-extension Steering.Command {
+extension Steering {
     /// Whether the command interrupts running steps, or previews a command that would.
     fileprivate var abandonsSteps: Bool {
-        switch self {
+        switch command {
         case .cancel, .rewind, .restart: true
+        case .retryNow: settlement != nil
         default: false
         }
     }

@@ -58,6 +58,16 @@ struct MessageFates {
 
     // MARK: Held messages
 
+    var held: [(message: TakenMessage, scope: Node)] { heldByRun().map { ($0.message, $0.scope) } }
+
+    /// - Parameter returnsOthers: Whether the other messages of the iteration owe no rollback.
+    func atSkip(of numbers: Set<UInt64>, in iteration: HistoryPath, returnsOthers: Bool) -> [PlannedMessage] {
+        heldByRun().filter { history.path(of: $0.next).isUnder(iteration) }.map { delivery in
+            let returns: Bool = returnsOthers && !numbers.contains(delivery.message.number)
+            return plan(delivery, returns ? .returned : .deadLetter)
+        }
+    }
+
     private func plan(_ delivery: Delivery, _ fate: PlannedMessage.Fate) -> PlannedMessage {
         let place = PlannedMessage.Place.held(next: history.path(of: delivery.next), index: delivery.index)
         return PlannedMessage(message: delivery.message, place: place, fate: fate)

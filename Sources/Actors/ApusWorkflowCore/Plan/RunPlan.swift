@@ -24,6 +24,8 @@ package struct RunPlan: Sendable {
         /// Completes the run's `PendingCommand`, whose rollbacks have ended.
         case finishPending
         case redeliver([TakenMessage], abandons: Bool)
+        /// Abandons the loop iteration that holds the messages with these numbers.
+        case skip(Set<UInt64>, iteration: WorkflowCore.Node, abandons: Bool)
         case purge([TakenMessage])
         case delete
         /// Ends a join, a race or a deadline, and cancels these branches.
@@ -127,6 +129,11 @@ package struct StoredRun {
         let stored = Set(owed.map(\.rollback.id))
         let unlisted = rollbacks.failed.filter { !stored.contains(rollbacks.id(of: $0)) }
         return (owed + rollbacks.work(of: unlisted)).sorted { $0.rollback.id < $1.rollback.id }
+    }
+
+    /// The messages that the run is handling, each with the scope that took it.
+    package var heldMessages: [(message: TakenMessage, scope: WorkflowCore.Node)] {
+        MessageFates(run: self).held
     }
 
     /// Decides what a command does, without changing anything.

@@ -23,6 +23,8 @@ struct RunPlanner {
         case .rewind(let target, let options): return rewind(to: target, options, .requested)
         case .finishPending: return finishPending()
         case .redeliver(let letters, let abandons): return redeliver(letters, abandons: abandons)
+        case .skip(let numbers, let iteration, let abandons):
+            return skip(numbers, in: iteration, abandons: abandons)
         case .purge(let messages):
             return RunPlan(
                 owed: owed(for: messages).map(\.rollback),
@@ -198,6 +200,19 @@ struct RunPlanner {
     }
 
     // MARK: Dead letters
+
+    private func skip(_ numbers: Set<UInt64>, in iteration: Node, abandons: Bool) -> RunPlan {
+        let path: HistoryPath = history.path(of: iteration)
+        let due = history.rollbacks(under: iteration).filter(mayHaveEffect).map(rollbacks.reference)
+        var plan: RunPlan = abandons ? RunPlan(abandoned: due) : RunPlan(awaited: due)
+        plan.owed = remainingOwed(after: plan).map(\.rollback).filter { $0.operation.isUnder(path) }
+        plan.messages = fates.atSkip(of: numbers, in: path, returnsOthers: due.isEmpty && plan.owed.isEmpty)
+        // The next iteration begins with the same state, so it repeats the work that precedes a message.
+        let entries: [HistoryEntry] = history.entries(under: path)
+        let preparation: [HistoryEntry] = entries.prefix { $0.operation.kind != .next }
+        listRepeats(of: plan.messages(.returned).isEmpty ? preparation : entries, in: &plan)
+        return plan
+    }
 
     private func owed(for messages: [TakenMessage]) -> [OwedWork] {
         let numbers = Set(messages.map(\.firstNumber))

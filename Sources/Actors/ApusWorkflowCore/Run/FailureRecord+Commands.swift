@@ -1,7 +1,9 @@
+import ApusBase
+
 /// The causes of a rollback that a management command has started.
 extension FailureRecord {
     /// The failure type that represents a cancellation. It cannot be the name of a Swift type.
-    static let cancellationType: String = "cancelled by hand"
+    static let cancellationType: String = RollbackCommand.cancel.rawValue
 
     package static func cancellation(_ message: String) -> FailureRecord {
         FailureRecord(type: cancellationType, message: message)
@@ -11,5 +13,5 @@ extension FailureRecord {
     package var isCancellation: Bool { type == Self.cancellationType }
 
     /// Whether this represents a `PendingCommand`, which neither fails nor cancels the run.
-    package var isPostponedCommand: Bool { PendingCommand.names.contains(type) }
+    package var isPostponedCommand: Bool { RollbackCommand(rawValue: type) != nil && !isCancellation }
 }

@@ -22,12 +22,6 @@ package struct PendingCommand: Hashable, Sendable {
         static let options: UInt8 = 3
     }
 
-    private static let rewindName: String = "rewind"
-    private static let restartName: String = "restart"
-    private static let recoverName: String = "recover"
-    /// The possible values of `name`.
-    static let names: [String] = [rewindName, restartName, recoverName]
-
     package var action: Action
     /// The sequence numbers of the compensations that must run before the command.
     package var rollbacks: Set<UInt64>
@@ -41,9 +35,9 @@ package struct PendingCommand: Hashable, Sendable {
 
     package var name: String {
         switch action {
-        case .rewind: Self.rewindName
-        case .restart: Self.restartName
-        case .resume: Self.recoverName
+        case .rewind: RollbackCommand.rewind.rawValue
+        case .restart: RollbackCommand.restart.rawValue
+        case .resume: RollbackCommand.recover.rawValue
         }
     }
 

@@ -24,6 +24,18 @@ extension RunCore {
         history.skipIterations(of: loop, before: first)
     }
 
+    /// Marks an iteration as skipped, and returns the entry to store. The execution must end next.
+    package mutating func markSkipped(
+        _ iteration: HistoryPath, because cause: FailureRecord, at time: Timestamp
+    ) -> HistoryEntry {
+        let mark = HistoryEntry(
+            sequence: history.nextSequence,
+            path: HistoryPath(iteration.components + [SkippedIterations.markComponent]),
+            recordedAt: time.rawValue, operation: .attempt(cause))
+        history.restore(mark)
+        return mark
+    }
+
     /// Removes finished iterations, and returns the sequence numbers of the entries to delete.
     package mutating func prune(_ loop: Node, before first: UInt64) -> [UInt64] {
         history.prune(loop, before: first)

@@ -1,6 +1,6 @@
 import ApusBase
 
-/// Lets an operator skip the backoff delay of steps that are waiting to retry.
+/// Lets an operator skip the backoff delay of steps that are waiting to retry, or end their retries.
 extension RunCore {
     /// Whether any step or compensation is waiting for a retry that is due after `time`.
     package func hasDelayedRetries(at time: Timestamp) -> Bool {
@@ -21,6 +21,30 @@ extension RunCore {
         }
         return entries
     }
+
+    /// Stops the attempt or the wait of a step whose outcome an operator decides. Call `end` next.
+    /// - Parameter failure: The operator's error, or nil if the step will complete.
+    /// - Returns: The operations whose claims the host must remove.
+    package mutating func overrule(
+        _ ticket: Ticket, with failure: FailureRecord?, at time: Timestamp
+    ) -> PendingOperations {
+        let stopped = PendingOperations(steps: [ticket], waits: [], forks: [])
+        guard var step = remove(step: ticket) else { return stopped }
+        if step.attemptState == .running || step.attemptState == .leased {
+            let message = "an operator abandoned attempt \(step.attempts); its outcome is unknown"
+            step.recordFailure(FailureRecord(type: FailureRecord.interrupted, message: message), at: time)
+        }
+        step.endAttempt()
+        step.log.origin?.worker = nil
+        step.attemptStartedAt = time.rawValue
+        if let failure {
+            step.recordFailure(failure, at: time)
+        } else {
+            step.log.checkpoint = nil
+        }
+        steps[ticket] = step
+        return stopped
+    }
 }
 
 extension WorkflowCore {
@@ -31,9 +55,10 @@ extension WorkflowCore {
         var unvisited: [(index: Int32, onlyRollbacks: Bool)] = [(Node.root.index, onlyRollbacks)]
         while let (index, onlyRollbacks) = unvisited.popLast() {
             let item = items[Int(index)]
-            // In a cancelled branch, only compensations are retried.
+            // In a cancelled branch or a skipped iteration, only compensations are retried.
             let cancelled = Set(item.entry?.operation.cancelledBranches.map(PathComponent.name) ?? [])
-            unvisited += item.children.map { ($0.value, onlyRollbacks || cancelled.contains($0.key)) }
+            let hasEnded: Bool = onlyRollbacks || SkippedIterations(in: self).isSkipped(node(index))
+            unvisited += item.children.map { ($0.value, hasEnded || cancelled.contains($0.key)) }
             guard let old = item.entry, !onlyRollbacks || old.operation.kind == .rollback,
                 let operation = old.operation.retrying(at: time)
             else { continue }

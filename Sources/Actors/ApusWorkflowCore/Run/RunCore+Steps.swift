@@ -270,6 +270,13 @@ extension RunCore {
     /// The earliest deadline of any running attempt.
     package var nextTimeout: UInt64? { stepIndex.deadlines.first?.time }
 
+    /// Adds log lines to an open step. They are stored with its next entry.
+    package mutating func addLogLines(_ lines: LogTail, to ticket: Ticket, at time: Timestamp) {
+        var tail: LogTail = steps[ticket]?.log.tail ?? LogTail()
+        tail.append(lines, at: time.rawValue)
+        steps[ticket]?.log.tail = tail
+    }
+
     // MARK: After an attempt
 
     /// Marks the running attempt as finished, before its outcome is handled.

@@ -90,10 +90,7 @@ package struct StepProgress: Hashable, Sendable {
     /// The attempts that count against the retry limit.
     package var countedAttempts: UInt64 { attempts - min(attempts, interruptions) }
 
-    /// The most recent error, ignoring attempts that the node interrupted.
-    var lastError: FailureRecord? {
-        log.failures.last { $0.failure.type != FailureRecord.interrupted }?.failure
-    }
+    var lastError: FailureRecord? { log.lastError }
 
     var isExhausted: Bool { retry.isExhausted(after: countedAttempts) }
     /// Whether the step may be attempted only once, regardless of the outcome.

@@ -39,15 +39,15 @@ enum FollowerView {
     }
 
     private static func filterRun(_ run: Payload) -> JSONMembers {
-        let failure = run["failure"].map { filterFailure($0, stepErrorType: run["error"]?["type"]?.string) }
+        let failure = run["failure"].map { filterFailure($0, stepError: run["error"]) }
         return run.members(runMembers) + ["failure": failure]
     }
 
     /// Reduces a `FailureDocument` to its `PublicFailure`.
-    private static func filterFailure(_ failure: Payload, stepErrorType: String?) -> JSONMembers {
+    private static func filterFailure(_ failure: Payload, stepError: Payload?) -> JSONMembers {
         let visible = PublicFailure(
             type: failure["type"]?.string ?? "", message: failure["message"]?.string ?? "",
-            stepErrorType: stepErrorType)
+            stepErrorType: stepError?["type"]?.string, code: (failure["code"] ?? stepError?["code"])?.string)
         return ["type": visible.type, "message": visible.message]
     }
 }

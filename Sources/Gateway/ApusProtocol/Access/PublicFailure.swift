@@ -1,3 +1,5 @@
+import ApusBase
+
 /// A recorded error as a caller without the `read` scope may see it (A230).
 ///
 /// The rule is that of actions: only the text of an `ActorError` is public. When you add a way to report an
@@ -12,35 +14,45 @@ package struct PublicFailure: Hashable, Sendable {
         .actorParked: "the actor is parked and runs no code until an operator releases it",
         .actorQuarantined: "the actor is quarantined and runs no code until an operator releases it",
     ]
-    /// The failure types that represent an operator's command, with the text that replaces its reason.
-    private static let commands: [String: String] = [
-        "cancelled by hand": "the run was cancelled", "rewind": "the run is being rewound",
-        "restart": "the run is being restarted",
-    ]
 
     package let type: String
     package let message: String
 
     /// Applies the rule to a recorded error.
-    /// - Parameter stepErrorType: The type of the error that a `StepFailure` wraps.
-    package init(type: String, message: String, stepErrorType: String? = nil) {
-        if Self.isPublic(type: type == "StepFailure" ? stepErrorType : type, message: message) {
+    /// - Parameters:
+    ///   - stepErrorType: The type of the error that a `StepFailure` wraps.
+    ///   - code: The code of the error, or of the wrapped error, if that is an `ActorError`.
+    package init(type: String, message: String, stepErrorType: String? = nil, code: String?) {
+        let causeType: String? = type == "StepFailure" ? stepErrorType : type
+        if causeType == "ActorError", Self.possibleCodes(code, in: message).allSatisfy(Self.isPublic) {
             self.type = type
             self.message = message
-        } else if let text = Self.commands[type] {
+        } else if let command = RollbackCommand(rawValue: type) {
             self.type = type
-            self.message = text
+            self.message = Self.text(for: command)
         } else {
             self.type = "InternalError"
             self.message = "the run failed; reading its error needs the scope read"
         }
     }
 
-    /// Whether every caller may read the message of a recorded error.
-    package static func isPublic(type: String?, message: String) -> Bool {
-        // A recorded `ActorError` has no field for its code. Its message has the form `CODE: TEXT`.
-        let words = message.split(separator: " ")
-        return type == "ActorError" && !quotingCodes.keys.contains { words.contains("\($0.name):") }
+    /// Whether every caller may read the message of an `ActorError` with this code.
+    package static func isPublic(code: String) -> Bool { !quotingCodes.keys.contains { $0.name == code } }
+
+    /// An owner of release 0.7 or earlier sends no code, so any word before a colon can be one.
+    private static func possibleCodes(_ code: String?, in message: String) -> [String] {
+        if let code { return [code] }
+        return message.split(separator: " ").filter { $0.hasSuffix(":") }.map { String($0.dropLast()) }
+    }
+
+    /// The text that replaces the author and the reason of a command.
+    private static func text(for command: RollbackCommand) -> String {
+        switch command {
+        case .cancel: "the run was cancelled"
+        case .rewind: "the run is being rewound"
+        case .restart: "the run is being restarted"
+        case .recover: "the run is retrying its rollbacks"
+        }
     }
 }
 
@@ -50,7 +62,9 @@ extension ActorError {
         guard let text = PublicFailure.quotingCodes[typedCode] else { return self }
         guard self.is(.runFailed), let type = metadata["type"] else { return ActorError(typedCode, text) }
         let original = String(message.trimmingPrefix("\(type): "))
-        let failure = PublicFailure(type: type, message: original, stepErrorType: metadata["stepErrorType"])
+        let failure = PublicFailure(
+            type: type, message: original, stepErrorType: metadata["stepErrorType"],
+            code: metadata["errorCode"])
         if failure.message == original { return self }
         var error = ActorError(.runFailed, "\(failure.type): \(failure.message)")
         error.metadata["type"] = failure.type

@@ -100,6 +100,8 @@ package struct FailureDocument: WireDocument {
     package var path: String?
     package var type: String = ""
     package var message: String = ""
+    /// The code of an `ActorError`.
+    package var code: String?
     /// The `errorDescription` of a `LocalizedError`.
     package var description: String?
     package var startedAt: Instant?

@@ -39,12 +39,24 @@ package struct EntryDocument: WireDocument {
     package var messages: [ReceivedMessage]?
     package var message: UInt64?
     package var branches: [Branch]?
+    /// The last lines that the step's attempts have logged, and the number of earlier ones.
+    package var log: [LogLine]?
+    package var omittedLogLines: UInt64?
     package init() {}
+
+    package struct LogLine: WireDocument {
+        package var at: Instant = .zero
+        package var attempt: UInt64 = 0
+        package var level: String = ""
+        package var message: String = ""
+        package init() {}
+    }
 
     package struct ReceivedMessage: WireDocument {
         package var id: UInt64 = 0
         package var queue: String = ""
         package var body: JSONValue?
+        package var sender: String?
         package init() {}
     }
 

@@ -22,6 +22,8 @@ package struct ListOwedRollbacks: ReadOperation {
         package var to: String?
         package var error: FailureDocument = FailureDocument()
         package var failedAt: Instant = .zero
+        /// Whether `recover` can retry the rollback. It is absent in a list of messages.
+        package var canRetry: Bool?
         package init() {}
     }
 

@@ -76,6 +76,8 @@ package struct ListQueues: ReadOperation {
         package var oldestAvailableAt: Instant?
         package var capacity: Int?
         package var deadLetter: String?
+        /// The declared queues whose dead letters this queue receives.
+        package var deadLettersOf: [String]?
         package init() {}
     }
 
@@ -131,6 +133,19 @@ package struct ListMessages: ReadOperation {
         package var sender: String?
         /// The rollbacks that an earlier delivery owes, without their inputs and results.
         package var owes: [ListOwedRollbacks.Rollback]?
+        package var failure: Failure?
+        package init() {}
+    }
+
+    /// Why a message became a dead letter.
+    package struct Failure: WireDocument {
+        package var error: FailureDocument = FailureDocument()
+        /// The path and the attempts of the step that threw the error.
+        package var step: String?
+        package var attempts: UInt64?
+        package var deliveries: UInt64 = 0
+        /// The author and the reason of the command that skipped the message.
+        package var decision: String?
         package init() {}
     }
 

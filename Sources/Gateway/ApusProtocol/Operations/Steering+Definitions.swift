@@ -1,7 +1,9 @@
 import ApusBase
 
 extension Steering {
-    static let definitions: [OperationDefinition] = [
+    static let definitions: [OperationDefinition] = commandDefinitions + Settlement.definitions
+
+    private static let commandDefinitions: [OperationDefinition] = [
         define("pause", "Pause the run", #"{"reason":"outage"}"#) { .pause(reason: try reason($0)) },
         define("resume", "Resume a paused run") { _ in .resume },
         cancel,
@@ -37,8 +39,12 @@ extension Steering {
         ) { .purge(queue: try queue($0)) },
         define(
             "redeliver", "Move dead letters back", #"{"queue":"failed","message":1,"to":"orders"}"#,
-            repetition: .needsIdentity
-        ) { try .redeliver(queue: queue($0), message: $0.integer("message"), to: $0.string("to")) },
+            repetition: .needsIdentity, completing: readCorrection, redelivery),
+        // An older node would ignore `body`, so the CLI and other nodes send a correction under this name.
+        define(
+            "redeliver-corrected", "Move a dead letter back with another body",
+            #"{"queue":"failed","message":1,"to":"orders","body":1}"#, repetition: .needsIdentity,
+            since: .v8, completing: readCorrection, redelivery),
         define("resend-undelivered", "Resend undelivered messages", repetition: .needsIdentity, since: .v6) {
             _ in .resendUndelivered
         },
@@ -78,7 +84,7 @@ extension Steering {
         case .recover, .release, .keep, .unkeep, .resume: ("\(command)", [:])
         case .park: ("park", [:])
         case .pause: ("pause", [:])
-        case .retryNow: ("retry", [:])
+        case .retryNow: settlement?.encoding ?? ("retry", [:])
         case .cancel(let rollback): ("cancel", ["rollback": rollback.nilIfFalse])
         case .rewind(let step, _): ("rewind", ["step": step, "preview": isPreview.nilIfFalse])
         case .restart(let input): ("restart", ["input": input.map { JSONValue.encoded($0.bytes) }])
@@ -89,6 +95,11 @@ extension Steering {
         case .cancelMessage(let id, Command.owedRollbacks): ("resolve-rollback", ["id": id])
         case .cancelMessage(Command.allMessages, let queue): ("purge-queue", ["queue": queue])
         case .cancelMessage(let message, let queue): ("cancel-message", ["queue": queue, "message": message])
+        case .redeliver(let queue, let id, let to) where correctedBody != nil:
+            (
+                "redeliver-corrected",
+                ["queue": queue, "message": id, "to": to, "body": correctedBody?.verbatim]
+            )
         case .redeliver(let queue, let id, let to): ("redeliver", ["queue": queue, "message": id, "to": to])
         case .readImage(let piece): ("read-image", ["piece": "\(piece)"])
         case .restore(let piece, let source): ("restore", ["piece": piece, "source": source])
@@ -119,16 +130,18 @@ extension Steering {
             let isRequired: Bool = try arguments.member(name)?.string == Self.requiredOption
             if try isRequired || arguments.flag(name) == true { options.insert(option) }
         }
-        if case .cancelMessage(_, Command.owedRollbacks) = command {
-            givenReason = try Self.reason(arguments)
-        }
+        if reason.isEmpty { givenReason = try Self.reason(arguments) }
     }
 
-    private static func define(
+    /// - Parameter complete: Reads the arguments that `Command` cannot contain.
+    static func define(
         _ name: String, _ summary: String, _ example: String = #"{"by":"ada"}"#,
         scope: AccessScopes = .operate,
         repetition: OperationDefinition.Idempotency = .idempotent, hasRoute: Bool = true,
         since: FormatVersion = .v1,
+        completing complete: @escaping @Sendable (inout Steering, OperationArguments) throws -> Void = {
+            _, _ in
+        },
         _ command: @escaping @Sendable (OperationArguments) throws -> Command
     ) -> OperationDefinition {
         OperationDefinition(
@@ -145,6 +158,7 @@ extension Steering {
             }
             arguments.readNames = []
             var steering = try Steering(command(arguments), by: arguments.string("by") ?? "")
+            try complete(&steering, arguments)
             try steering.readOptions(arguments)
             let statuses = try arguments.value("ifStatus", "an array of run statuses") {
                 $0.strings.flatMap { $0.allSatisfy(ActorFilter.statusNames.contains) ? Set($0) : nil }
@@ -152,6 +166,17 @@ extension Steering {
             steering.ifStatus = statuses?.sorted() ?? []
             steering.condition = try CommandCondition(arguments)
             return .steer(steering)
+        }
+    }
+
+    private static func redelivery(_ input: OperationArguments) throws -> Command {
+        try .redeliver(queue: queue(input), message: input.integer("message"), to: input.string("to"))
+    }
+
+    private static func readCorrection(_ steering: inout Steering, _ input: OperationArguments) throws {
+        steering.correctedBody = try input.member("body")
+        if steering.correctedBody != nil, try input.integer("message") == nil {
+            throw ActorError.validation("\"body\" needs the ID of one \"message\"", field: "message")
         }
     }
 

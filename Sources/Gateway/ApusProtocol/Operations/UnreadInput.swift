@@ -31,7 +31,8 @@ package struct UnreadInput: Sendable {
     ]
     /// The commands that change all messages by default.
     private static let messageCommands: Set<String> = [
-        "redeliver", "purge-queue", "resend-undelivered", "discard-undelivered",
+        "redeliver", "purge-queue", "resend-undelivered", "discard-undelivered", "redeliver-corrected",
+        "skip-message",
     ]
     /// The names that would select some of those messages. In other commands, they can be annotations.
     private static let messageSelectors: Set<String> = Set(

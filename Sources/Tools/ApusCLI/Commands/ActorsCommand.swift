@@ -92,11 +92,8 @@ struct ActorsCommand: AsyncParsableCommand {
 
         @OptionGroup var target: ManagementArguments
 
-        @Option(help: "The reason, which is shown to callers and operators.")
-        var reason = ""
-
         func run() async throws {
-            try await target.sendCommand(.park(reason: reason))
+            try await target.sendCommand(.park(reason: target.attribution.reason))
         }
     }
 

@@ -11,22 +11,25 @@ struct Confirmation: ParsableArguments {
     @Flag(help: "Do not ask for confirmation.")
     var yes: Bool = false
 
+    func send(
+        _ command: Steering.Command, options: Steering.Options = [], to target: ManagementArguments,
+        isRequired: Bool = false
+    ) async throws {
+        try await send(request: Steering(command, options: options), to: target, isRequired: isRequired)
+    }
+
     /// Previews a command, or sends it. On a terminal, a command with a filter first shows its plan and asks.
     /// - Parameter isRequired: Whether the command also needs a confirmation for one actor, and in a script.
-    func send(
-        _ command: Steering.Command, options: Steering.Options = [], reason: String = "",
-        to target: ManagementArguments, isRequired: Bool = false
-    ) async throws {
+    func send(request: Steering, to target: ManagementArguments, isRequired: Bool = false) async throws {
         let isBulk: Bool = try target.actors.singleAddress == nil
         let canAsk: Bool = isatty(STDIN_FILENO) != 0
         let isInteractive: Bool = canAsk && isatty(STDOUT_FILENO) != 0 && !target.common.json
         let asks: Bool = !yes && (isRequired || (isBulk && isInteractive))
         guard preview || asks else {
-            try await target.sendCommand(command, options: options, reason: reason)
+            try await target.send(request)
             return
         }
-        let steering = Steering(
-            command, options: options.union(.preview), by: ManagementArguments.operatorName(target.by))
+        let steering: Steering = target.attribution.sign(request.asPreview)
         var targets: [ActorSelection.Target] = []
         var plans = BulkPreview(isJSON: target.common.json, listsAll: preview || !isInteractive)
         try await target.common.perform { node in
@@ -36,7 +39,7 @@ struct Confirmation: ParsableArguments {
             }
         }
         if !isBulk {
-            try await target.sendCommand(command, options: options.union(.preview), previewed: targets)
+            try await target.send(steering, previewed: targets)
         }
         if preview {
             if plans.rejectedCount > 0 { throw ExitCode(1) }
@@ -53,7 +56,7 @@ struct Confirmation: ParsableArguments {
             Console.printError("nothing was changed")
             throw ExitCode(1)
         }
-        try await target.sendCommand(command, options: options, reason: reason, previewed: targets)
+        try await target.send(request, previewed: targets)
     }
 }
 

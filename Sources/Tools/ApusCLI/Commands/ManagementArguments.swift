@@ -8,32 +8,25 @@ import Foundation
 struct ManagementArguments: ParsableArguments {
     @OptionGroup var common: CommonOptions
     @OptionGroup var actors: ActorSelection
-
-    @Option(
-        help: ArgumentHelp(
-            "The name to record if the node requires no token (default: $USER).", valueName: "name"))
-    var by: String?
+    @OptionGroup var attribution: Attribution
 
     /// Returns the operator name to record with a command, which defaults to `$USER`.
     static func operatorName(_ named: String?) -> String {
         named ?? ProcessInfo.processInfo.environment["USER"] ?? ""
     }
 
+    func sendCommand(_ command: Steering.Command, options: Steering.Options = []) async throws {
+        try await send(Steering(command, options: options))
+    }
+
     /// Sends the command to each selected actor in turn, and prints the results. If `previewed` is given, the
     /// command applies only to those runs.
-    func sendCommand(
-        _ command: Steering.Command, options: Steering.Options = [], reason: String = "",
-        previewed: [ActorSelection.Target]? = nil
-    ) async throws {
-        var steering = Steering(command, options: options, reason: reason, by: Self.operatorName(by))
+    func send(_ command: Steering, previewed: [ActorSelection.Target]? = nil) async throws {
+        var steering: Steering = attribution.sign(command)
         if let address = try actors.singleAddress {
             steering.condition.runID = previewed?.first?.run
-            return try await common.perform { node in
-                let document = try await node.sendCommand(address, steering)
-                let outcome: SteeringOutcome = try node.decode(from: document)
-                if common.json { return Console.print(json: document) }
-                Console.print("\(address)  \(Phrases.oneLine(outcome.detail))")
-            }
+            try await common.send(steering, to: address)
+            return
         }
         var counts = (changed: 0, same: 0, skipped: 0, refused: 0)
         let filter = try actors.selection.filter
@@ -79,6 +72,39 @@ struct ManagementArguments: ParsableArguments {
         }
         guard common.json else { return Console.print("\(address)  \(Phrases.oneLine(resultText))") }
         Console.print(json: Payload.object(address.members + ["detail": resultText]).bytes)
+    }
+}
+
+/// The author and the reason of a command, which the run's history records.
+struct Attribution: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            "The name to record if the node requires no token (default: $USER).", valueName: "name"))
+    var by: String?
+
+    @Option(help: "The reason to record with the command.")
+    var reason: String = ""
+
+    func sign(_ command: Steering) -> Steering {
+        var signed: Steering = command
+        signed.by = ManagementArguments.operatorName(by)
+        signed.givenReason = reason
+        return signed
+    }
+}
+
+extension CommonOptions {
+    /// Sends a command to one actor, and prints its outcome. Fails if a settlement finds nothing to settle.
+    func send(_ steering: Steering, to address: ActorAddress) async throws {
+        var applies: Bool = true
+        try await perform { node in
+            let document = try await node.sendCommand(address, steering)
+            let outcome: SteeringOutcome = try node.decode(from: document)
+            applies = outcome.changed || outcome.plan != nil
+            if json { return Console.print(json: document) }
+            Console.print("\(address)  \(Phrases.oneLine(outcome.detail))")
+        }
+        if steering.settlement != nil, !applies { throw ExitCode(1) }
     }
 }
 

@@ -21,10 +21,7 @@ extension QueuesCommand {
         @Flag(help: "Delete the messages.")
         var yes: Bool = false
 
-        @Option(
-            help: ArgumentHelp(
-                "The name to record if the node requires no token (default: $USER).", valueName: "name"))
-        var by: String?
+        @OptionGroup var attribution: Attribution
 
         func run(on node: NodeConnection) async throws {
             let address = try target.address
@@ -36,7 +33,7 @@ extension QueuesCommand {
                 try await printPreview(of: totals, in: address, at: node)
                 return
             }
-            let command = Steering(.purge(queue: queue), by: ManagementArguments.operatorName(by))
+            let command = attribution.sign(Steering(.purge(queue: queue)))
             // Limit the batches, so that a steady sender cannot keep the command running.
             let fullBatchCount =
                 totals.count / Steering.purgeCountMax + (totals.bytes ?? 0) / Steering.purgeBytesMax

@@ -6,7 +6,8 @@ struct QueuesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "queues", abstract: "Manage queued and undelivered messages.",
         subcommands: [
-            Send.self, Show.self, Cancel.self, Purge.self, Redeliver.self, Undelivered.self, Resend.self,
+            Send.self, Show.self, Cancel.self, Skip.self, Purge.self, Redeliver.self, Undelivered.self,
+            Resend.self,
             Discard.self,
         ])
 
@@ -43,6 +44,7 @@ struct QueuesCommand: AsyncParsableCommand {
                 if common.json { Console.print(json: bytes) }
                 for message in page.messages {
                     table.add(message.cells)
+                    for note in message.notes { table.addNote("  " + Phrases.oneLine(note), .faint) }
                     for owed in message.owes ?? [] {
                         let subject: String = Phrases.oneLine("\"\(owed.operation)\" (ID \(owed.id))")
                         table.addNote(
@@ -60,7 +62,10 @@ struct QueuesCommand: AsyncParsableCommand {
     struct Cancel: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Delete a message that the run has not taken.",
-            discussion: "A sender that waits for a reply receives queue.message_cancelled.")
+            discussion: """
+                A sender that waits for a reply receives queue.message_cancelled. For the message that a \
+                consumer is handling, use `apus queues skip`.
+                """)
 
         @OptionGroup var target: ManagementArguments
         @OptionGroup var confirmation: Confirmation
@@ -80,6 +85,35 @@ struct QueuesCommand: AsyncParsableCommand {
 
         func run() async throws {
             try await confirmation.send(.cancelMessage(message, queue: queue), to: target)
+        }
+    }
+
+    struct Skip: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Make a consumer abandon its current message, and keep that as a dead letter.",
+            discussion: """
+                The message's work is rolled back, and the consumer continues with the next message. The \
+                command also ends a quarantine or a stall.
+                """)
+
+        @OptionGroup var target: ManagementArguments
+        @OptionGroup var confirmation: Confirmation
+
+        @Option(help: "The message's queue, if the run holds messages of several queues.")
+        var queue: String?
+
+        @Option(help: ArgumentHelp("Skip only the message with this ID.", valueName: "id"))
+        var message: UInt64?
+
+        @Flag(help: "Do not run or await the rollbacks. They become owed.")
+        var abandon: Bool = false
+
+        func validate() throws { if message != nil { try target.requireOneActor(for: "--message") } }
+
+        func run() async throws {
+            let request = Steering(
+                settling: .skipMessage(message, queue: queue), options: abandon ? .abandon : [])
+            try await confirmation.send(request: request, to: target)
         }
     }
 
@@ -105,11 +139,24 @@ struct QueuesCommand: AsyncParsableCommand {
         @Flag(help: "Also redeliver the messages that owe a rollback, which repeats their work.")
         var abandon: Bool = false
 
-        func validate() throws { if message != nil { try target.requireOneActor(for: "--message") } }
+        @Option(
+            parsing: .unconditional,
+            help: ArgumentHelp("A corrected body for the message in --message.", valueName: "json"),
+            transform: CallArguments.json)
+        var body: Payload?
+
+        func validate() throws {
+            if message != nil { try target.requireOneActor(for: "--message") }
+            if body != nil, message == nil {
+                throw ValidationError("--body needs --message with an ID from `apus queues show --queue`")
+            }
+        }
 
         func run() async throws {
             let command = Steering.Command.redeliver(queue: queue, message: message, to: to)
-            try await confirmation.send(command, options: abandon ? .abandon : [], to: target)
+            var request = Steering(command, options: abandon ? .abandon : [])
+            request.correctedBody = body
+            try await confirmation.send(request: request, to: target)
         }
     }
 
@@ -176,6 +223,20 @@ extension ListQueues.Queue {
 }
 
 extension ListMessages.Message {
+    /// The sender, and the failure of a dead letter.
+    fileprivate var notes: [String] {
+        var notes: [String] = sender.map { ["sent by \($0)"] } ?? []
+        guard let failure else { return notes }
+        var place: String = "failed in delivery \(failure.deliveries)"
+        if let step = failure.step, let attempts = failure.attempts {
+            place += ", at attempt \(attempts) of \"\(step)\""
+        }
+        let error: [String?] = [failure.error.type, failure.error.message, failure.error.description]
+        notes += [place, error.compactMap { $0 }.joined(separator: ": ")]
+        if let decision = failure.decision { notes.append(decision) }
+        return notes
+    }
+
     fileprivate var cells: [String] {
         [
             String(id), Phrases.time(enqueuedAt), availableAt.map { Phrases.time($0) } ?? "",

@@ -23,19 +23,14 @@ extension RunsCommand {
             var retryableCount: Int = 0
             for address in try await addresses(at: node) {
                 var after: UInt64? = 0
-                var retained: Set<UInt64>?
                 while let last = after {
                     let (page, bytes) = try await node.read(ListOwedRollbacks(after: last), of: address)
                     count += page.rollbacks.count
                     after = page.more ? page.rollbacks.last?.id : nil
                     guard common.json else {
                         for rollback in page.rollbacks {
-                            if retained == nil {
-                                retained = try await sequences(inHistoryOf: address, at: node)
-                            }
-                            let isInHistory: Bool = retained?.contains(rollback.id) == true
-                            if isInHistory { retryableCount += 1 }
-                            Console.print(rollback.lines(of: address, isInHistory: isInHistory))
+                            if rollback.canRetry == true { retryableCount += 1 }
+                            Console.print(rollback.lines(of: address))
                         }
                         continue
                     }
@@ -50,14 +45,6 @@ extension RunsCommand {
                 retryableCount > 0 ? "retry \(retryableCount) with `apus runs recover`, or " : ""
             let advice: String = "read each error, then \(retry)finish by hand and run `apus runs resolve`"
             Console.print(count == 0 ? "no rollbacks are owed" : "\(count) owed; \(advice)")
-        }
-
-        private func sequences(
-            inHistoryOf address: ActorAddress, at node: NodeConnection
-        ) async throws -> Set<UInt64> {
-            let history: HistoryDocument = try node.decode(
-                HistoryDocument.self, from: await node.fetchHistory(address))
-            return Set(history.entries.map(\.sequence))
         }
 
         private func addresses(at node: NodeConnection) async throws -> [ActorAddress] {
@@ -79,7 +66,7 @@ extension RunsCommand {
             abstract: "Record owed rollbacks as done by hand.",
             discussion: """
                 The operation then counts as reversed, and a run that waits for the rollback continues. The \
-                rollback's code does not run, so correct the actor's state yourself.
+                rollback's code does not run, so correct the actor's state yourself. --reason is required.
                 """)
 
         @OptionGroup var target: ManagementArguments
@@ -91,24 +78,25 @@ extension RunsCommand {
         @Flag(help: "Resolve all rollbacks that are owed or being retried.")
         var all: Bool = false
 
-        @Option(help: "How the operation was reversed, or why it need not be.")
-        var reason: String
-
         func validate() throws {
             guard all == (id == nil), id != Steering.Command.allMessages else {
                 throw ValidationError("pass either --id with the ID of an owed rollback, or --all")
+            }
+            guard confirmation.preview || !target.attribution.reason.isEmpty else {
+                throw ValidationError(
+                    "pass --reason with how the operation was reversed, or why it need not be")
             }
             if id != nil { try target.requireOneActor(for: "--id") }
         }
 
         func run() async throws {
-            try await confirmation.send(.resolveRollback(id), reason: reason, to: target)
+            try await confirmation.send(.resolveRollback(id), to: target)
         }
     }
 }
 
 extension ListOwedRollbacks.Rollback {
-    fileprivate func lines(of address: ActorAddress, isInHistory: Bool) -> [String] {
+    fileprivate func lines(of address: ActorAddress) -> [String] {
         // Print the whole error, because its end can contain the remedy.
         let errorParts: [String] = [error.type, error.message, error.description].compactMap { $0 }
         let facts: KeyValuePairs<String, String?> = [
@@ -116,7 +104,7 @@ extension ListOwedRollbacks.Rollback {
             "input": input.map { Phrases.preview($0, 200) },
             "result": result.map { Phrases.preview($0, 200) },
             "step key": idempotencyKey,
-            "retry": isInHistory ? nil : "impossible, because the history no longer contains the operation",
+            "retry": canRetry == true ? nil : "impossible, because a replay cannot reach the operation",
         ]
         let details: [String] = facts.compactMap { title, value in
             value.map { ActorText.line(title, Phrases.oneLine($0), .automatic) }

@@ -9,6 +9,7 @@ struct RunsCommand: AsyncParsableCommand {
         subcommands: [
             Show.self, Watch.self, Await.self, Recover.self, Retry.self, Pause.self, Resume.self, Cancel.self,
             Rewind.self, Restart.self, Owed.self, Resolve.self, Stuck.self, Save.self, Verify.self,
+            Fail.self, Complete.self,
         ])
 
     struct Show: NodeCommand {
@@ -67,11 +68,8 @@ struct RunsCommand: AsyncParsableCommand {
 
         @OptionGroup var target: ManagementArguments
 
-        @Option(help: "The reason, which is shown in the run's status.")
-        var reason = ""
-
         func run() async throws {
-            try await target.sendCommand(.pause(reason: reason))
+            try await target.sendCommand(.pause(reason: target.attribution.reason))
         }
     }
 

@@ -105,8 +105,17 @@ package struct RunText: Sendable {
             for line in Self.failures(entry, withTracebacks: true) {
                 table.addNote(indent + "  " + line, .red)
             }
+            for line in Self.logLines(entry) { table.addNote(indent + "  " + Phrases.oneLine(line), .faint) }
         }
         return table
+    }
+
+    private static func logLines(_ entry: EntryDocument) -> [String] {
+        let omission: [String] = entry.omittedLogLines.map { ["earlier log lines omitted: \($0)"] } ?? []
+        let lines: [String] = (entry.log ?? []).map {
+            "\(Phrases.timeOfDay($0.at)) attempt \($0.attempt) \($0.level): \($0.message)"
+        }
+        return omission + lines
     }
 
     /// Formats a step's duration from its first attempt to its end, including all retries.
@@ -129,7 +138,8 @@ package struct RunText: Sendable {
         case "wait" where entry.status == "waiting", "next":
             if let messages = entry.messages, let first = messages.first {
                 let more = messages.count > 1 ? " and \(messages.count - 1) more" : ""
-                return "\(first.queue) \(Phrases.preview(first.body))\(more)"
+                let sender: String = first.sender.map { " from \(Phrases.oneLine($0))" } ?? ""
+                return "\(first.queue) \(Phrases.preview(first.body))\(sender)\(more)"
             }
             return entry.deadline.map { "times out \(Phrases.remainingTime($0, now))" } ?? ""
         case "send": return entry.to.map { "to \($0)" } ?? ""

@@ -98,9 +98,17 @@ struct MailboxCoreTests {
             }
             #expect(throws: WireError.self) { try QueuedMessage.decode(bytes + [0]) }
         }
-        #expect(throws: WireError.version(what: "queued message", found: 6, newest: 5)) {
-            try QueuedMessage.decode([6])
+        #expect(throws: WireError.version(what: "queued message", found: 7, newest: 6)) {
+            try QueuedMessage.decode([7])
         }
+        var letter = QueuedMessage(
+            number: 9, queue: "q", body: [49], enqueuedAt: 1, requester: nil, origin: 7)
+        let start: [UInt8] = [6] + letter.encoded().dropFirst()
+        letter.failure = DeliveryFailure(
+            type: "E", message: "m", step: .init(path: "s", attempts: 3), decision: "d")
+        let letterBytes: [UInt8] = start + [1, 69, 1, 109, 0, 1, 1, 115, 3, 1, 1, 100, 1]
+        #expect(letter.encoded() == letterBytes)
+        #expect(try QueuedMessage.decode(letterBytes) == letter)
         let moved = QueuedMessage(number: 9, queue: "q", body: [49], enqueuedAt: 1, requester: nil, origin: 7)
         #expect(moved.encoded().first == 5 && moved.encoded().suffix(2) == [0, 7])
         #expect(try QueuedMessage.decode(moved.encoded()) == moved)

@@ -78,6 +78,22 @@ struct RemoteStepTests {
         }
     }
 
+    @Test("An operator's result ends a running job, and its worker's late result is rejected")
+    func operatorCompletesJob() async throws {
+        try await withSteps { node in
+            try await node.create()
+            let (worker, job, _) = try await node.take(as: "w")
+            try await node.advance(seconds: 5)
+            _ = try await node.perform(
+                "lab", "a", .steer(Steering(settling: .completeStep("step-0", result: Payload("3")))))
+            #expect(try await node.send("finish", job, #""output":7"#).text == Self.lost)
+            #expect(worker.cancelled == [job.lease])
+            #expect(try await node.notes() == #"["3"]"#)
+            #expect(try await node.task().text.contains(#""waiting":0,"running":0"#))
+            #expect(node.storedItems(in: .claim) == 0)
+        }
+    }
+
     @Test("After three lost workers, a worker can decline the job without using an attempt")
     func repeatedLossesMakeASuspect() async throws {
         try await withSteps { node in

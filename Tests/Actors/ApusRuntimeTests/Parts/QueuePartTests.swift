@@ -116,6 +116,31 @@ struct QueuePartTests {
         #expect(host.fakeStorage.items(in: .message).isEmpty)
     }
 
+    @Test("A polled message expires by its own age, however many older ones there are")
+    func aPolledMessageExpiresByItsAge() throws {
+        var rules = try #require(host.kind.queues["quotes"]?.rules)
+        rules.capacity = .max
+        let message = OutgoingMessage(
+            queue: "quotes", body: [UInt8](repeating: 0x31, count: QueuePart.bytesPerJob), rules: rules,
+            delay: .zero, options: MessageOptions(), sender: nil)
+        let old: [QueuedMessage] = (0..<3).compactMap { _ in queues.enqueue(message, host) }
+        host.now = host.now + .seconds(61)
+        let recent = try #require(queues.enqueue(message, host))
+        #expect(queues.expireIfDue(old[2].number, host))
+        #expect(!queues.expireIfDue(recent.number, host))
+    }
+
+    @Test("Neither named nor default dead letters count as a queue's lag")
+    func deadLettersHaveNoAge() {
+        var mailbox = MailboxCore()
+        for queue in ["jobs", "failed", "quotes:failed"] {
+            _ = mailbox.enqueue([0x31], to: queue, capacity: 1, at: 5, requester: nil)
+        }
+        var counts = RunCountCache.PartitionCounts(position: LogPosition(rawValue: 1))
+        counts.add(mailbox.summaries { _ in 0 }, of: "workshop", host.kind)
+        #expect(counts.oldestMessages == ["workshop": ["jobs": 5]])
+    }
+
     @Test("A failed message moves to the dead-letter queue")
     func aFailedMessageMovesToTheDeadLetterQueue() {
         send("1")

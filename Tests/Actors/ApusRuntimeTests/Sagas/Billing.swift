@@ -186,7 +186,28 @@ struct Billing {
     func send(
         _ command: Steering.Command, _ options: Steering.Options = [], reason: String = ""
     ) throws -> String {
-        let steering = Steering(command, options: options, reason: reason, by: "ada")
+        try send(request: Steering(command, options: options, reason: reason, by: "ada"))
+    }
+
+    @discardableResult
+    func settle(_ settlement: Settlement, _ options: Steering.Options = []) throws -> String {
+        var steering = Steering(settling: settlement, options: options)
+        steering.by = "ada"
+        steering.givenReason = "ticket 7"
+        return try send(request: steering)
+    }
+
+    func deadLetters(of queue: String = "orders") throws -> [Payload] {
+        try read(ListMessages(queue: "\(queue):failed"))["messages"]?.elements ?? []
+    }
+
+    func entry(_ path: String) throws -> Payload? {
+        guard case .document(let history) = try node.perform(.history, on: Self.payer) else { return nil }
+        return history["entries"]?.elements?.first { $0["path"]?.string == path }
+    }
+
+    @discardableResult
+    func send(request steering: Steering) throws -> String {
         let reply = try node.perform(
             .init(calling: steering.action, input: steering.document), on: Self.payer)
         guard case .output(let outcome) = reply else { return "" }

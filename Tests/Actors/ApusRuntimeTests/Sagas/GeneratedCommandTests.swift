@@ -35,7 +35,7 @@ struct GeneratedCommandTests {
             let options: Steering.Options = pick([
                 [], [], [], .rollback, .rollback, .rollback, .abandon, [.rollback, .abandon],
             ])
-            let choice: Int = pick(Array(0..<16))
+            let choice: Int = pick(Array(0..<20))
             steps.append("\(choice)")
             switch choice {
             case 0, 1: changeHealth()
@@ -51,6 +51,9 @@ struct GeneratedCommandTests {
             case 12: try give(.redeliver(queue: "orders:failed"), options.subtracting(.rollback))
             case 13: _ = try billing.sendIfAllowed(.recover)
             case 14: try billing.send(pick([.pause(reason: ""), .resume, .retryNow]))
+            case 15, 16: try settle(.skipMessage(nil, queue: nil), options.subtracting(.rollback))
+            case 17: try settle(.failStep(nil))
+            case 18: try shipByHand()
             default: try resolveOne()
             }
             try billing.node.run()
@@ -77,6 +80,28 @@ struct GeneratedCommandTests {
             }
             if options.contains(.abandon) { hasAbandoned = true }
             try billing.send(command, options)
+        }
+
+        /// Returns the outcome, or nil if the run's state forbids the command.
+        @discardableResult
+        mutating func settle(_ settlement: Settlement, _ options: Steering.Options = []) throws -> String? {
+            do {
+                steps.append(try billing.settle(settlement, options))
+                return steps.last
+            } catch let error as ActorError
+                where error.is(.notRecoverable) || error.code == "validation_error"
+            {
+                return nil
+            }
+        }
+
+        mutating func shipByHand() throws {
+            let charges: [PaymentService.Charge] = billing.service.state.charges
+            guard let outcome = try settle(.completeStep("ship", result: nil)) else { return }
+            let charge = charges.last {
+                outcome.hasPrefix("step \"\($0.path.dropLast(6))ship\" was completed")
+            }
+            billing.service.mark(charge?.key, \.isDelivered)
         }
 
         func resolveOne() throws {

@@ -15,6 +15,7 @@ struct DeadLetters: Feature {
     /// merges old and new messages.
     private var queues: [String: [Int]]? = ["letters": [], "retried": []]
     private var till = TillModel()
+    private var depot = ParcelDepotModel()
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let id = dice.nextID()
@@ -22,6 +23,7 @@ struct DeadLetters: Feature {
     }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        try await depot.advance(beside: actor)
         if case .add(let id) = operation {
             if try await actor.enqueue("letters", String(id)) { queues?["letters"]?.append(id) }
             try await till.send(id, beside: actor)
@@ -41,6 +43,7 @@ struct DeadLetters: Feature {
 
     func check(_ actor: TestActor) async throws {
         try await till.check(beside: actor)
+        try await depot.check(beside: actor)
         guard actor.exists, let queues, queues.values.contains(where: { !$0.isEmpty }) else { return }
         if actor.world.deployment.formatVersion == .current {
             let page = try await actor.world.get("/actors?kind=subject&attention=deadLetters&fields=key")
@@ -78,6 +81,9 @@ struct DeadLetters: Feature {
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
         queues = scope == .actor ? nil : backup.queues
-        if scope == .deployment { till = backup.till }
+        if scope == .deployment {
+            till = backup.till
+            depot = backup.depot
+        }
     }
 }

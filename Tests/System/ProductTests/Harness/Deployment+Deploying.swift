@@ -6,6 +6,7 @@ struct ChangedProgram: Registry {
     let ticket = Ticket()
     let till = Till()
     let books = Books()
+    let parcels = ParcelDepot()
     let complaint: Complaint = Complaint()
     let notepad: Notepad = Notepad()
     let depot: Depot = Depot()

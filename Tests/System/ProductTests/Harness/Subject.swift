@@ -7,6 +7,7 @@ struct Program: Registry {
     let ticket = Ticket()
     let till = Till()
     let books = Books()
+    let parcels = ParcelDepot()
     let complaint: Complaint = Complaint()
     let notepad: Notepad = Notepad()
     let depot: Depot = Depot()

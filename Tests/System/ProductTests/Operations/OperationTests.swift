@@ -83,7 +83,9 @@ struct OperationTests {
     /// Returns variants of the example, each with one member set to a value of the wrong type.
     private static func invalidInputs(like example: Payload, isInURL: Bool) -> [Payload] {
         guard let members = example.members else { return example == .null ? [] : [Payload("[]")] }
-        return members.keys.sorted().filter { !isInURL || members[$0]?.string == nil }.map { name in
+        // Only a retrying step gives `result` a type.
+        let typed: [String] = members.keys.sorted().filter { $0 != "result" }
+        return typed.filter { !isInURL || members[$0]?.string == nil }.map { name in
             .object(example.members(members.keys.filter { $0 != name }) + [name: [[0]]])
         }
     }

@@ -53,6 +53,9 @@ struct CompilerMessageTests {
     private static let expressionMistakes: [Mistake] = [
         .inRun(#"let plain = try await workflow.step("a") { Plain() }; print(plain)"#, "VoidOrNotCodable"),
         .inRun(#"print(try await workflow.step("a") { Plain() }.count)"#, "Codable", isClear: true),
+        .inRun(
+            #"try await workflow.step("a") { print(1) } commit: { turn, _ in }"#, "receives only the turn",
+            isClear: true),
         .inRun(#"let _: Plain = try await workflow.step("a") { Plain() }"#, "must be Codable", isClear: true),
         .inRun(
             #"let (_, _) = try await workflow.turn("a") { _ in (1, 2) }"#, "must be Codable", isClear: true),

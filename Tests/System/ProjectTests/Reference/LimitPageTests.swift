@@ -126,6 +126,8 @@ struct LimitPageTests {
                 "Lease of a silent worker", HostSettings().leasePeriod, "--job-lease-seconds"),
             Limit("Lost workers at one checkpoint before a step fails", RunCore.lostWorkersMax),
             Limit("Slots of one worker for one task", JobRequest.slotsMax),
+            Limit("Stored log lines of a step", LogTail.countMax),
+            Limit("Stored log of a step", bytes: LogTail.bytesMax),
             Limit("Rewinds of a run", RunLineage.rewindsMax),
         ]
     }

@@ -214,12 +214,13 @@ package struct MailboxCore: Sendable {
     package mutating func enqueue(
         _ body: [UInt8], to queue: String, capacity: Int, at time: UInt64, requester: [UInt8]?,
         visibleAt: UInt64 = 0, priority: UInt8 = 0, keyHash: UInt64 = 0, sender: [UInt8]? = nil,
-        origin: UInt64? = nil
+        origin: UInt64? = nil, failure: DeliveryFailure? = nil
     ) -> QueuedMessage? {
         guard count(in: queue) < capacity else { return nil }
-        let message = QueuedMessage(
+        var message = QueuedMessage(
             number: nextNumber, queue: queue, body: body, enqueuedAt: time, requester: requester,
             visibleAt: visibleAt, priority: priority, keyHash: keyHash, sender: sender, origin: origin)
+        message.failure = failure
         restore(message)
         return message
     }

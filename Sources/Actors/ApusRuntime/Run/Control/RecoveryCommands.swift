@@ -97,7 +97,8 @@ struct RecoveryCommands {
         return status == .cancelled ? .v7 : .v1
     }
 
-    private func retry(_ failed: [RollbackReference]) {
+    /// Makes failed rollbacks pending again, and makes the next replay run them.
+    func retry(_ failed: [RollbackReference]) {
         let continuesRollback: Bool = hasEndedWithRollback || shared.core.record.isRollingBackWholeRun
         if !shared.core.isClosed, request.hasCode { shared.core.updateStatus() }
         run.interruptions.suspend()

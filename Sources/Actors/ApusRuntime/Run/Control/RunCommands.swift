@@ -156,15 +156,15 @@ struct RunCommands {
     }
 
     /// Removes a message that a stalled run has taken but not used, and replays the run without it.
+    /// - Returns: nil if there is no such message.
     func cancelTakenMessage(
         _ number: UInt64, in queue: String, with error: ActorError
-    ) throws -> RunCommandResult {
-        let notFound = RunCommandResult.unchanged(detail: "message \(number) is not in queue \"\(queue)\"")
-        guard status == .stalled else { return notFound }
+    ) throws -> RunCommandResult? {
+        guard status == .stalled else { return nil }
         try execution.loadHistory()
         guard let (message, entry) = shared.core.history.removingUnusedMessage(number),
             host.kind.storedNames.queue(message.queue) == queue
-        else { return notFound }
+        else { return nil }
         if isPreview {
             return .previewed(detail: "message \(number) in queue \"\(queue)\" would be cancelled")
         }

@@ -142,7 +142,7 @@ final class WorkflowDriver: RunDriver {
 
     @concurrent func nextIteration(
         of loop: Node, after iteration: UInt64, scope: Node, state: [UInt8], keepsIterations: Bool
-    ) async throws -> Node {
+    ) async throws -> LoopEntryPoint {
         try await run.scheduler.performOperation { [self] in
             try run.scopes.advance(
                 loop, after: iteration, in: scope, state: state, keepsIterations: keepsIterations,

@@ -104,6 +104,8 @@ struct ForkRunner {
             guard found == asked else { throw stall(at: node, recorded: found, asked: asked) }
             restrictToCompensatingBranches(&request, at: node)
             recordedResults = branches.map(BranchResult.init)
+        case _ where recorder.skippedIterations?.contains(node) == true:
+            restrictToCompensatingBranches(&request, at: node)
         default: try prepareUnfinished(request, branchNames: asked, at: node)
         }
         let execution = Execution(
@@ -334,10 +336,10 @@ struct ForkRunner {
     private func endReplay(of fork: Execution) {
         closeBranches(of: fork.node)
         recorder.leaveRecordedScope(fork.node)
-        if let results = fork.recordedResults {
+        if let results = fork.recordedResults, !recorder.stopsSkippedCode(in: fork.request.scope) {
             resume(fork, with: results)
         } else {
-            // The replay stops here, because the fork has no recorded outcome.
+            // The replay stops here, because the fork has no recorded outcome, or its iteration is skipped.
             fork.call.failAtEpochEnd()
         }
     }

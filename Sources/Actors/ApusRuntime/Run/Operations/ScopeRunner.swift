@@ -24,7 +24,7 @@ struct ScopeRunner {
         let (loop, recorded) = try recorder.visit(name, kind: .loop, in: scope)
         guard case .loop(var iteration, let recordedState, let result) = recorded else {
             let first = shared.core.enter(iteration: 0, of: loop)
-            return LoopEntryPoint(loop: loop, scope: first, iteration: 0, state: state, result: nil)
+            return entryPoint(of: 0, at: first, in: loop, state: state)
         }
         let hasFinished = result != nil
         let firstToCompensate = shared.core.history.firstIterationToCompensate(of: loop)
@@ -40,26 +40,34 @@ struct ScopeRunner {
         shared.core.skipIterations(of: loop, before: iteration)
         let (scope, startState) = shared.core.reenter(iteration: iteration, of: loop)
         recorder.publishPosition(at: loop)
-        return LoopEntryPoint(
-            loop: loop, scope: scope, iteration: iteration, state: startState ?? state, result: nil)
+        return entryPoint(of: iteration, at: scope, in: loop, state: startState ?? state)
+    }
+
+    private func entryPoint(
+        of iteration: UInt64, at scope: Node, in loop: Node, state: [UInt8]
+    ) -> LoopEntryPoint {
+        var place = LoopEntryPoint(loop: loop, scope: scope, iteration: iteration, state: state, result: nil)
+        place.isSkipped = recorder.skippedIterations?.isSkipped(scope) == true
+        return place
     }
 
     /// Ends an iteration and enters the next one. Except in a replay, stores `state` and prunes the loop.
     func advance(
         _ loop: Node, after iteration: UInt64, in scope: Node, state: [UInt8], keepsIterations: Bool,
-        resuming call: OpenOperation<Node>
+        resuming call: OpenOperation<LoopEntryPoint>
     ) throws {
         let iterationEnd = try leave(iteration, at: scope, of: loop)
         guard iterationEnd == .new else {
             let next = shared.core.reenter(iteration: iteration + 1, of: loop)
             recorder.publishPosition(at: loop)
-            call.resume(.success(next.scope))
+            call.resume(.success(entryPoint(of: iteration + 1, at: next.scope, in: loop, state: state)))
             return
         }
         warnOnceOfSetAsideValues(in: state)
         stage(.loop(iteration: iteration + 1, state: state, result: nil), at: loop)
         prune(loop, current: iteration + 1, keepsIterations: keepsIterations)
-        let next = shared.core.enter(iteration: iteration + 1, of: loop)
+        let nextScope = shared.core.enter(iteration: iteration + 1, of: loop)
+        let next = entryPoint(of: iteration + 1, at: nextScope, in: loop, state: state)
         // Normally the loop's progress is written with the next record. Write it now only if too many changes
         // have accumulated, which happens if the loop body writes no records.
         guard host.commit.isLarge else {

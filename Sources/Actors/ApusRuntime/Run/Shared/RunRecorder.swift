@@ -25,6 +25,13 @@ struct RunRecorder {
     /// The review of this replay by a deploy check. It is nil in normal execution.
     var review: ReplayReview? { host.replayCheck.map { ReplayReview(host: host, shared: shared, check: $0) } }
 
+    /// Nil if the history has none.
+    var skippedIterations: SkippedIterations? {
+        shared.core.history.mayHaveSkipMarks ? SkippedIterations(in: shared.core.history) : nil
+    }
+
+    func stopsSkippedCode(in scope: Node) -> Bool { skippedIterations?.stopsReplay(in: scope) == true }
+
     // MARK: Scopes and stalls
 
     var hasOpenForks: Bool { !shared.core.forks.isEmpty }
@@ -108,6 +115,8 @@ struct RunRecorder {
         if scope != .root, shared.core.history.isInFailedHandler(scope), !contains(name, in: scope) {
             throw RunClosed()
         }
+        let mayBeSkipped: Bool = shared.core.history.mayHaveSkipMarks
+        if mayBeSkipped, stopsSkippedCode(in: scope) { throw RunClosed() }
         // Trim a full history only after the replay, which needs all of its entries.
         let isFull = shared.core.history.entryCount >= host.options.historyMax
         if isFull, shared.core.history.unvisitedEntryCount == 0 {
@@ -119,6 +128,8 @@ struct RunRecorder {
         } catch {
             throw stop(after: error, in: scope)
         }
+        // The caller still registers the rollback of the operation at which skipped code stops.
+        if mayBeSkipped, stopsSkippedCode(in: scope) { throw RunClosed() }
         guard let place else {
             // The execution may only replay, and has reached the end of the recorded operations.
             review?.stop(at: name, in: scope)

@@ -156,7 +156,10 @@ struct TakenMessages {
 
     /// Gives messages the fates that a plan has chosen. A returned message has not used an attempt (W42).
     /// - Parameter error: The response to the senders of new dead letters.
-    func apply(_ messages: [PlannedMessage], because error: any Error = Self.interruption) -> RunChange {
+    func apply(
+        _ messages: [PlannedMessage], because error: any Error = Self.interruption,
+        cause: DeliveryFailure? = nil
+    ) -> RunChange {
         var operations: [TurnOperation] = []
         var letters: [TakenMessage] = []
         for planned in messages {
@@ -172,7 +175,7 @@ struct TakenMessages {
         }
         // The run may read its own dead-letter queue.
         if !letters.isEmpty { offers.messageArrived() }
-        return RunChange(operations: operations) + discard(letters, because: error)
+        return RunChange(operations: operations) + discard(letters, because: error, cause: cause)
     }
 
     static let interruption: Unretryable = Unretryable(
@@ -262,8 +265,10 @@ struct TakenMessages {
     }
 
     /// Moves messages to their dead-letter queues, and returns an error to any senders that await a reply.
-    private func discard(_ messages: [TakenMessage], because error: any Error) -> RunChange {
-        let (operations, notify) = queues.fail(messages, error, host)
+    private func discard(
+        _ messages: [TakenMessage], because error: any Error, cause: DeliveryFailure? = nil
+    ) -> RunChange {
+        let (operations, notify) = queues.fail(messages, error, cause: cause, host)
         return RunChange(operations: operations, onCommit: notify)
     }
 }

@@ -71,15 +71,14 @@ struct StepCompensations {
         return steps.attempt(attempts + 1, at: step)
     }
 
-    /// Registers the compensation closure of an unfinished step at which the replay stops.
+    /// Registers the compensation closure of the step at which the replay stops.
     func register(interrupted request: StepRequest) {
         guard recorder.isOpen(request.scope),
             let node = shared.core.history.node(named: steps.name(of: request), in: request.scope),
-            let recorded = shared.core.history.recordedOperation(at: node), recorded.isOpen
+            let recorded = shared.core.history.recordedOperation(at: node),
+            recorded.isOpen || recorder.stopsSkippedCode(in: request.scope)
         else { return }
-        var result: OperationResult?
-        if case .step(.uncommitted(let value, _), _, _, _) = recorded { result = .recorded(value) }
-        register(request, at: node, result: result)
+        register(request, at: node, result: recorded.recordedResult.map(OperationResult.recorded))
     }
 }
 

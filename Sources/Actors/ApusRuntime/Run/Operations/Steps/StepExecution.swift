@@ -6,6 +6,7 @@ import ApusStorage
 import ApusTracing
 import ApusWorkflowCore
 import Logging
+import Synchronization
 
 /// A step in progress, and the executor of its body (the *effect*). `RunCore` counts its attempts.
 ///
@@ -62,6 +63,10 @@ final class StepExecution: @unchecked Sendable {
     var trappedAttempt: UInt64?
     /// The result of the step's body, kept in memory if the body succeeded but its result cannot be stored.
     var unstoredResult: OperationResult?
+    /// Called once, before the step's outcome is recorded.
+    var willEnd: ((StepState) -> Void)?
+    /// The lines that attempts have logged since the last `flushLog`, on any thread.
+    private let unflushedLines: Mutex<LogTail?> = Mutex(nil)
 
     init(
         _ request: StepRequest, of runner: StepRunner, at node: WorkflowCore.Node, _ ticket: RunCore.Ticket,
@@ -148,6 +153,24 @@ final class StepExecution: @unchecked Sendable {
         }
     }
 
+    /// Adds a line to the step's stored log. Callable from any thread.
+    func log(_ text: String, level: Logger.Level, attempt: UInt64) {
+        let line = LogTail.Line(time: 0, attempt: attempt, level: level.rawValue, text: text)
+        let isFlushQueued: Bool = unflushedLines.withLock { lines in
+            var tail: LogTail = lines ?? LogTail()
+            tail.append(line)
+            return exchange(&lines, with: tail) != nil
+        }
+        if !isFlushQueued { host.executor.perform { self.flushLog() } }
+    }
+
+    /// Passes the logged lines to the run, which stores them with the step's next entry.
+    func flushLog() {
+        let lines: LogTail? = unflushedLines.withLock { $0.take() }
+        guard let lines, host.formatVersion >= .v8 else { return }
+        shared.core.addLogLines(lines, to: ticket, at: host.now)
+    }
+
     /// Removes the attempt from the `ExitLedger`, so that it is not suspected of a later process exit.
     func clearExitMarker() { ExitLedger.free(marker.take()) }
 
@@ -204,6 +227,12 @@ extension StepExecution: UserCode {
 }
 
 extension StepExecution: AttemptControl {
+    func logger(for attempt: StepAttempt) -> Logger {
+        var logger: Logger = host.logger
+        logger.handler = StepLogHandler(of: attempt, in: self, forwardingTo: host.logger)
+        return logger
+    }
+
     func heartbeat(attempt: Int) {
         host.executor.perform { self.runner.heartbeat(of: self, attempt: UInt64(attempt)) }
     }

@@ -475,6 +475,7 @@ struct StepRunner {
     /// Ends a step and returns its final history entry, or nil if the step was already closed.
     func end(_ step: StepExecution, as state: StepState) -> HistoryEntry? {
         if host.logsSteps { step.logEnd(as: state) }
+        step.willEnd.take()?(state)
         context.state.steps.activeSteps[step.ticket] = nil
         // The attempt's stream values and blobs are kept only together with its result.
         if step.hasOutput { emitter.end(step, state.keepsResult ? nil : .failed) }

@@ -1,0 +1,56 @@
+import ApusBase
+import ApusProtocol
+import ArgumentParser
+
+/// The commands that give a retrying step its outcome.
+extension RunsCommand {
+    struct Fail: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Fail a retrying step without further attempts.",
+            discussion: """
+                The workflow receives a StepFailure, so rollbacks, redeliveries and dead letters follow as \
+                usual. A retrying rollback becomes owed.
+                """)
+
+        @OptionGroup var target: StepArguments
+
+        func run() async throws { try await target.send(.failStep(target.step)) }
+    }
+
+    struct Complete: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Complete a retrying step with a result that you provide.",
+            discussion: """
+                The step's body does not run again, but its commit and any later rollback do. A result of \
+                the wrong type is rejected before anything changes.
+                """)
+
+        @OptionGroup var target: StepArguments
+
+        @Option(
+            parsing: .unconditional,
+            help: ArgumentHelp("The result, unless the step returns nothing.", valueName: "json"),
+            transform: CallArguments.json)
+        var result: Payload?
+
+        func run() async throws { try await target.send(.completeStep(target.step, result: result)) }
+    }
+}
+
+/// Selects one step of one run.
+struct StepArguments: ParsableArguments {
+    @OptionGroup var common: CommonOptions
+    @OptionGroup var actor: AddressArguments
+    @OptionGroup var attribution: Attribution
+
+    @Option(help: "The step's name or path. Omit it if only one step is retrying.")
+    var step: String?
+
+    @Flag(help: "Show what the command would do, and change nothing.")
+    var preview: Bool = false
+
+    func send(_ settlement: Settlement) async throws {
+        let command = Steering(settling: settlement, options: preview ? .preview : [])
+        try await common.send(attribution.sign(command), to: actor.address)
+    }
+}

@@ -1,0 +1,38 @@
+import Apus
+import Logging
+
+/// The kinds whose failures an operator settles by hand, served with `RELEASE=incidents`.
+struct Incidents: Registry {
+    let newsletter: Newsletter = Newsletter()
+    let booking: HotelBooking = HotelBooking()
+}
+
+/// Retries an address without an `@` indefinitely, and traps on an empty one.
+struct Newsletter: DurableActor {
+    struct State: DurableState {
+        var stamps: Int = 0
+        var sent: [String] = []
+    }
+    struct Queues: Declarations { let mail: Queue<String> = Queue() }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.consume("mail", from: \.mail) { scope, mail in
+            try await scope.turn("stamp", { $0.state.stamps += 1 }, rollback: { $0.state.stamps -= 1 })
+            // The test needs a trap in workflow code.
+            precondition(!mail.body.isEmpty)
+            try await scope.step("send") { attempt in
+                attempt.logger.notice("sending to \(mail.body)")
+                guard mail.body.contains("@") else { throw RetryAfter(.hours(1), "mailbox unknown") }
+            }
+            try await scope.turn("record") { $0.state.sent.append(mail.body) }
+        }
+    }
+}
+
+/// A booking whose confirmation never succeeds, and whose refund is rejected.
+struct HotelBooking: DurableActor {
+    func run(_ workflow: inout Workflow<Self>) async throws -> Int {
+        try await workflow.step("charge", {}, rollback: { throw Unretryable("the card has expired") })
+        return try await workflow.step("confirm") { () -> Int in throw RetryAfter(.hours(1), "no response") }
+    }
+}
