@@ -252,6 +252,9 @@ static const unsigned char sentence_js[] = {
 static const unsigned char session_js[] = {
 #embed "pages/inspector/session.js"
 };
+static const unsigned char settlements_js[] = {
+#embed "pages/inspector/settlements.js"
+};
 static const unsigned char statuses_js[] = {
 #embed "pages/inspector/statuses.js"
 };
@@ -371,6 +374,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/schema-form.js", SCRIPT, schema_form_js),
     PAGE("/inspector/sentence.js", SCRIPT, sentence_js),
     PAGE("/inspector/session.js", SCRIPT, session_js),
+    PAGE("/inspector/settlements.js", SCRIPT, settlements_js),
     PAGE("/inspector/statuses.js", SCRIPT, statuses_js),
     PAGE("/inspector/style.css", STYLE, style_css),
     PAGE("/inspector/task-list.js", SCRIPT, task_list_js),

@@ -83,14 +83,16 @@ export class ActorFacts extends View {
     const { value, error } = this.polls.get(`${requestPath(this.actor)}/owed-rollbacks`)
     const others = this.actor.run.owedRollbacks - owedShownMax
     return h("section", { key: "owed" }, h("h2", "Owed rollbacks"),
-      may("operate") && h("p", h("button", { onclick: () => this.command("recover", {}) }, "Retry all…")),
+      may("operate") && value?.rollbacks.some(({ canRetry }) => canRetry)
+        && h("p", h("button", { onclick: () => this.command("retryRollbacks", {}) }, "Retry all…")),
       error && h("p.error", { role: "alert" }, `Cannot list the rollbacks: ${error.message}`),
-      value?.rollbacks.slice(0, owedShownMax).map(({ id, operation, failedAt, error, ...facts }) =>
+      value?.rollbacks.slice(0, owedShownMax).map(({ id, operation, failedAt, error, canRetry, ...facts }) =>
         h("div.lost", { key: String(id) },
           h("p", `${clock(failedAt, now)}, “${operation}” (ID ${id}): `, h("b", error.message), " ",
             may("operate") && h("button", {
               "aria-label": `Resolve rollback ${id}`, onclick: () => this.command("resolve", { id }),
             }, "Resolve…")),
+          !canRetry && h("p.notice", "A retry is impossible. Reverse the operation by hand, and resolve it."),
           json(facts))),
       others > 0 && h("p", `${count(others)} more are listed by “apus runs owed”.`))
   }

@@ -12,6 +12,7 @@ import { link, requestPath, toActor, typedAddress } from "./route.js"
 import { typesOf } from "./schema-form.js"
 import { explain } from "./sentence.js"
 import { may } from "./session.js"
+import { heldMessages, settlements } from "./settlements.js"
 import { groupOf } from "./statuses.js"
 import { buildTree } from "./tree.js"
 import { View } from "./view.js"
@@ -175,11 +176,24 @@ export class ActorPage extends View {
       said.detail && h("p.error", said.detail),
       error && client.online && error.code !== "state_unreadable"
         && h("p.notice", "This page is not updating: ", error.message),
-      h("div.buttons", offers.map(name => this.#offer(name)),
+      h("div.buttons", offers.map(name => this.#offer(name)), may("operate") && this.#remedies(actor),
         !this.#hasWorkflow && may("call") && this.#actions.map(action =>
           h("button", { onclick: () => this.#begin("call", { action }) }, `${action}…`)),
         menu("More", others.map(name => ({ name, title: `${commands[name].title}…` })),
           name => this.#begin(name))))
+  }
+
+  /** The buttons that settle a blocked step, a held message or owed rollbacks. @param {any} actor */
+  #remedies({ run }) {
+    const remedies = settlements(run, this.#sight.entries ?? [])
+    if (run?.owedRollbacks > 0) {
+      const { value } = this.polls.get(`${requestPath(this)}/owed-rollbacks`)
+      const owed = value?.rollbacks ?? []
+      if (owed.some(({ canRetry }) => canRetry)) remedies.push({ name: "retryRollbacks", values: {} })
+      if (owed.length === 1) remedies.push({ name: "resolve", values: { id: owed[0].id } })
+    }
+    return remedies.map(({ name, values }) =>
+      h("button", { key: name, onclick: () => this.#begin(name, values) }, `${commands[name].title}…`))
   }
 
   /** @param {string} offer a command, perhaps with a queue */
@@ -197,7 +211,10 @@ export class ActorPage extends View {
       return h("actor-facts",
         { tabindex: 0, ".actor": actor, ".hasWorkflow": this.#hasWorkflow, ".command": command })
     }
-    if (view === "queues") return h("actor-queues", { tabindex: 0, ".actor": actor, ".command": command })
+    if (view === "queues") {
+      const held = heldMessages(actor.run, this.#sight.entries ?? []).flatMap(({ messages }) => messages)
+      return h("actor-queues", { tabindex: 0, ".actor": actor, ".held": held, ".command": command })
+    }
     if (view === "related") return h("actor-relations", { ".actor": actor, ".entries": this.#sight.entries })
     if (view === "events") return h("actor-events", { ".actor": this.actor })
     if (view === "database") return h("actor-database", { ".actor": this.actor })

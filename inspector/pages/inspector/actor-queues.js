@@ -3,7 +3,7 @@ import { json } from "./json-view.js"
 import { requestPath } from "./route.js"
 import { may } from "./session.js"
 import { View } from "./view.js"
-import { clock, count, instant, isInternal, several, since, size } from "./words.js"
+import { clock, count, instant, isInternal, messageOf, several, since, size } from "./words.js"
 
 const pageSize = 20
 
@@ -14,6 +14,8 @@ const pageSize = 20
 export class ActorQueues extends View {
   /** @type {any} */
   actor
+  /** The messages that the run is handling. @type {any[]} */
+  held = []
   /** @type {(name: string, values: object) => void} */
   command = () => {}
   /** For each queue, the IDs after which its pages start, up to the page shown. @type {Map<string, any[]>} */
@@ -33,12 +35,13 @@ export class ActorQueues extends View {
     const { name, capacity, deadLetter, bytes, oldestAvailableAt } = queue
     const now = Date.now()
     const hasWaited = (instant(oldestAvailableAt) ?? now) < now
-    const sources = all.filter(other => other.deadLetter === name).map(other => other.name)
+    const sources = queue.deadLettersOf
+      ?? all.filter(other => other.deadLetter === name).map(other => other.name)
     const facts = [
       `${several(queue.count, "message")}${capacity ? ` (capacity ${count(capacity)})` : ""}`,
       bytes > 0 && `about ${size(bytes)}`,
-      hasWaited && `the oldest has waited ${since(oldestAvailableAt, now)}`,
-      !capacity && "not declared by the deployed code",
+      hasWaited && sources.length === 0 && `the oldest has waited ${since(oldestAvailableAt, now)}`,
+      !capacity && sources.length === 0 && "not declared by the deployed code",
       deadLetter && `dead letters go to “${deadLetter}”`,
       sources.length > 0 && `dead letters of ${sources.map(source => `“${source}”`).join(", ")}`,
     ]
@@ -54,6 +57,13 @@ export class ActorQueues extends View {
         capacity && may("call") && h("button", {
           "aria-label": `Send a message to ${name}`, onclick: () => this.command("send", { queue: name }),
         }, "Send a message…")),
+      this.held.filter(message => message.queue === name).slice(0, pageSize).map(({ id, body }) =>
+        h("div.lost", { key: String(id) },
+          h("p", `The run is handling message ${id}. `, may("operate") && h("button", {
+            "aria-label": `Skip message ${id}`,
+            onclick: () => this.command("skip", { from: name, message: id }),
+          }, "Skip…")),
+          json(body))),
       queue.count > 0 && this.#messages(name, sources))
   }
 
@@ -80,7 +90,7 @@ export class ActorQueues extends View {
   }
 
   /** @param {any} message @param {string} from @param {string[]} sources */
-  #row({ id, body, enqueuedAt, availableAt, priority, delivery, sender, owes = [] }, from, sources) {
+  #row({ id, body, enqueuedAt, availableAt, priority, delivery, sender, failure, owes = [] }, from, sources) {
     const now = Date.now()
     const notes = [
       ...owes.map(({ operation }) => `owes the rollback of “${operation}”`),
@@ -90,14 +100,26 @@ export class ActorQueues extends View {
     ]
     const button = (name, label) => h("button", {
       "aria-label": `${label} message ${id}`, onclick: () =>
-        this.command(name, { from, message: id, sources }),
+        this.command(name, { from, message: id, body, sources }),
     }, `${label}…`)
     return h("tr", { key: String(id) },
-      h("td.time", String(id)), h("td.cause", json(body)),
+      h("td.time", String(id)), h("td.cause", json(body), failure && causeOf(failure)),
       h("td", clock(enqueuedAt, now), h("div.quiet", notes.filter(Boolean).join(", "))),
-      h("td.actions", may("operate")
-        && [sources.length > 0 && button("redeliver", "Redeliver"), button("cancelMessage", "Cancel")]))
+      h("td.actions", may("operate") && [
+        sources.length > 0 && [button("redeliver", "Redeliver"), button("correct", "Correct")],
+        button("cancelMessage", "Cancel"),
+      ]))
   }
+}
+
+/** Why a message became a dead letter. @param {any} failure */
+function causeOf({ error, step, attempts, deliveries, decision }) {
+  const facts = [
+    step && `step “${step}”, ${several(attempts, "attempt")}`, several(deliveries, "delivery", "deliveries"),
+    decision,
+  ]
+  return [h("p.error", h("b", error.type), `: ${messageOf(error)}`),
+    h("p.quiet", facts.filter(Boolean).join(" · "))]
 }
 
 customElements.define("actor-queues", ActorQueues)

@@ -18,7 +18,7 @@ import { isInternal } from "./words.js"
  */
 export async function openCommand(actor, name, values, known) {
   const command = commands[name]
-  const part = ["body", "input"].find(field => command.fields.includes(field))
+  const part = ["body", "input", "result"].find(field => command.fields.includes(field))
   const hash = location.hash
   if (part) announce("Loading the form…", { expires: false })
   const types = part ? typesOf(await askTypes(), actor.kind) : undefined
@@ -49,7 +49,8 @@ export async function openCommand(actor, name, values, known) {
     typed[field] = value
     outcome.preview = outcome.answer = undefined
     if (field === "queue" || field === "action") propose()
-    if (["rollback", "abandon", "to"].includes(field)) plan = askPlan(command, actor, typed, dialog.draw)
+    const changesPlan = ["rollback", "abandon", "withoutRollback", "to"].includes(field)
+    if (changesPlan) plan = askPlan(command, actor, typed, dialog.draw)
     dialog.draw()
   }
   const needsPreview = () => name === "rewind" && outcome.preview === undefined
@@ -82,12 +83,12 @@ export async function openCommand(actor, name, values, known) {
     names = name === "rewind" ? all : all.filter(choice => !isInternal(choice))
     if (name === "send") typed.queue ??= names[0]
     if (name === "call") typed.action ??= names[0]
-    if (name === "redeliver") typed.to ??= names[0]
+    if (name === "redeliver" || name === "correct") typed.to ??= names[0]
     propose()
   }
   // The user must choose a step, and one of several original queues.
-  const choices = { rewind: ["", ...known.steps],
-    redeliver: values.sources?.length > 1 && ["", ...values.sources] }
+  const sources = values.sources?.length > 1 && ["", ...values.sources]
+  const choices = { rewind: ["", ...known.steps], redeliver: sources, correct: sources }
   offer(choices[name] || values.sources || [...membersOf(name, types)?.keys() ?? []])
   const dialog = openDialog(close => {
     const { answer, error, preview, isBusy } = outcome
@@ -102,6 +103,7 @@ export async function openCommand(actor, name, values, known) {
     return [
       h("h2", command.title), 
       h("p.address", String(actor), typed.from && `, queue “${typed.from}”`,
+        name !== "rewind" && typed.step && `, step “${typed.step}”`,
         typed.contents && ` with ${typed.contents}`,
         typed.message !== undefined && `, message ${typed.message}`),
       h("p", command.says),
@@ -120,7 +122,7 @@ export async function openCommand(actor, name, values, known) {
     ]
     // An approval is sent only by its two buttons, not by the Enter key.
   }, { submit: () => { if (decisionField() === undefined) perform() } })
-  if (part && !types) askNames(actor, name).then(all => {
+  if (part && !types && !values.sources) askNames(actor, name).then(all => {
     offer(all)
     dialog.draw()
   })
@@ -151,6 +153,8 @@ const membersOf = (name, types) => ({ send: types?.queues, call: types?.actions 
 
 /** What the message or the input begins as; undefined if there is to be none. */
 function draftFor(name, typed, types, known) {
+  if (name === "complete") return begin(undefined, undefined)
+  if (name === "correct") return begin(undefined, typed.body)
   const members = membersOf(name, types)
   const schema = members ? members.get(typed.queue ?? typed.action) : types?.input
   if (schema === null) return undefined

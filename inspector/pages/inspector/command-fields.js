@@ -11,6 +11,7 @@ const labels = {
   priority: "Priority (0 to 9)", queue: "Queue", reason: "Reason (stored with the run)", schedule: "Schedule",
   step: "Step", to: "Original queue",
   rollback: "Compensate completed steps first, in reverse order",
+  result: "Result", withoutRollback: "Do not run the rollbacks, and leave them owed",
   abandon: "Repeat work even if its rollback is owed",
 }
 const limits = { delay: { type: "number", min: 0 }, priority: { type: "number", min: 0, max: 9 } }
@@ -27,13 +28,13 @@ const limits = { delay: { type: "number", min: 0 }, priority: { type: "number", 
 export function fieldsOf({ fields }, typed, set, names, draft, change) {
   const wanted = fields.filter(name => name !== "by" || !userName())
   return wanted.map(name => {
-    if (name === "body" || name === "input") {
+    if (["body", "input", "result"].includes(name)) {
       // Another queue or action has fields of its own.
       const key = `value of ${typed.queue ?? typed.action}`
       return draft && h("fieldset", { key }, valueFields(draft, labels[name], change))
     }
     const value = typed[name] ?? ""
-    if (name === "rollback" || name === "abandon") {
+    if (["rollback", "abandon", "withoutRollback"].includes(name)) {
       return check(Boolean(value), checked => set(name, checked), labels[name])
     }
     const onchange = event => set(name, event.target.value)

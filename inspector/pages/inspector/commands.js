@@ -61,14 +61,14 @@ export const commands = {
   resume: {
     title: "Resume",
     says: "Continues the run. Timers that expired during the pause fire immediately.",
-    fields: ["by"], fits: ["paused"],
+    fields: ["reason", "by"], fits: ["paused"],
     perform: (actor, values) => actor.resume(who(values)),
   },
   recover: {
     title: "Recover",
     says: "Continues the run from where it failed or stalled, with new attempts for failed steps. "
       + "Completed steps are not repeated. Owed rollbacks are retried.",
-    fields: ["by"], fits: ["failed", "stalled", "quarantined"],
+    fields: ["reason", "by"], fits: ["failed", "stalled", "quarantined"],
     perform: (actor, values) => actor.recover(who(values)),
   },
   resolve: {
@@ -77,24 +77,52 @@ export const commands = {
     fields: ["reason", "by"], isGrave: true, hasPlan: true,
     perform: (actor, { id, ...values }) => actor.call("apus:resolve-rollback", { ...who(values), id }),
   },
+  retryRollbacks: {
+    title: "Retry rollbacks",
+    says: "Runs the owed rollbacks again. A run that has failed or stalled also continues, if it can.",
+    fields: ["reason", "by"], fits: [],
+    perform: (actor, values) => actor.recover(who(values)),
+  },
+  fail: {
+    title: "Fail step",
+    says: "Ends the step's retries with an error. Rollbacks and dead letters follow as usual.",
+    fields: ["reason", "by"], fits: [], isGrave: true, hasPlan: true,
+    perform: (actor, { step, ...values }) => actor.call("apus:fail-step", { ...who(values), step }),
+  },
+  complete: {
+    title: "Complete step",
+    says: "Ends the step's retries with your result, and runs its commit. Leave the result empty if the "
+      + "step returns nothing.",
+    fields: ["result", "reason", "by"], fits: [], isGrave: true,
+    perform: (actor, { step, result, ...values }) =>
+      actor.call("apus:complete-step", { ...who(values), step, result }),
+  },
+  skip: {
+    title: "Skip message",
+    says: "Keeps the message as a dead letter, and rolls back its work. The consumer then continues with "
+      + "the next message.",
+    fields: ["withoutRollback", "reason", "by"], fits: ["quarantined"], isGrave: true, hasPlan: true,
+    perform: (actor, { from, message, withoutRollback, ...values }) =>
+      actor.call("apus:skip-message", { ...who(values), queue: from, message, abandon: withoutRollback }),
+  },
   retry: {
     title: "Retry now",
     says: "Starts the next attempt of each retrying step without waiting for its delay. "
       + "The attempt counts against the step's retries.",
-    fields: ["by"], fits: ["retrying"],
+    fields: ["reason", "by"], fits: ["retrying"],
     perform: (actor, values) => actor.call("apus:retry", who(values)),
   },
   cancel: {
     title: "Cancel run",
     says: "Ends the run permanently. The actor and its state are kept.",
-    fields: ["rollback", "by"], isGrave: true, hasPlan: true,
+    fields: ["rollback", "reason", "by"], isGrave: true, hasPlan: true,
     fits: [...going, "paused", "stalled", "quarantined"],
     perform: (actor, values) => actor.cancel({ ...who(values), rollback: Boolean(values.rollback) }),
   },
   rewind: {
     title: "Rewind to a step",
     says: "Executes a step and everything after it again.",
-    fields: ["step", "rollback", "abandon", "by"], isGrave: true, defaults: { rollback: true },
+    fields: ["step", "rollback", "abandon", "reason", "by"], isGrave: true, defaults: { rollback: true },
     perform: (actor, values) =>
       actor.rewind(values.step, { ...who(values), ...repeating(values), preview: values.preview }),
   },
@@ -102,7 +130,7 @@ export const commands = {
     title: "Restart",
     says: "Starts the run again from the beginning and repeats all steps. The actor keeps its state "
       + "and the previous run's history.",
-    fields: ["input", "rollback", "abandon", "by"], isGrave: true, hasPlan: true,
+    fields: ["input", "rollback", "abandon", "reason", "by"], isGrave: true, hasPlan: true,
     defaults: { rollback: true },
     perform: (actor, values) => actor.restart({ ...who(values), ...repeating(values), input: values.input }),
   },
@@ -116,19 +144,19 @@ export const commands = {
   release: {
     title: "Release",
     says: "Allows the code of a parked or quarantined actor to run again.",
-    fields: ["by"], fits: ["parked", "quarantined"],
+    fields: ["reason", "by"], fits: ["parked", "quarantined"],
     perform: (actor, values) => actor.release(who(values)),
   },
   unschedule: {
     title: "Cancel schedule",
     says: "Removes the schedule, so that its action is not started again.",
-    fields: ["schedule", "by"], isGrave: true,
+    fields: ["schedule", "reason", "by"], isGrave: true,
     perform: (actor, values) => actor.unschedule(values.schedule, who(values)),
   },
   cancelMessage: {
     title: "Cancel message",
     says: "Deletes the message from its queue. A sender that waits for a reply receives an error.",
-    fields: ["by"], isGrave: true, hasPlan: true,
+    fields: ["reason", "by"], isGrave: true, hasPlan: true,
     perform: (actor, { from, message, ...values }) =>
       actor.call("apus:cancel-message", { ...who(values), queue: from, message }),
   },
@@ -136,26 +164,34 @@ export const commands = {
     title: "Purge queue",
     says: "Deletes the oldest messages of the queue, up to 10,000 or about 16 MiB at a time. This cannot be "
       + "undone. Senders that wait for a reply receive an error.",
-    fields: ["by"], isGrave: true, hasPlan: true,
+    fields: ["reason", "by"], isGrave: true, hasPlan: true,
     perform: (actor, { from, ...values }) => actor.call("apus:purge-queue", { ...who(values), queue: from }),
   },
   redeliver: {
     title: "Redeliver",
     says: "Moves dead letters to the end of their original queue, where they have all their attempts again.",
-    fields: ["to", "abandon", "by"], hasPlan: true,
+    fields: ["to", "abandon", "reason", "by"], hasPlan: true,
     perform: (actor, { from, message, to, abandon, ...values }) => actor.call("apus:redeliver",
       { ...who(values), queue: from, message, to: to || undefined, abandon: abandon || undefined }),
+  },
+  correct: {
+    title: "Correct and redeliver",
+    says: "Moves the dead letter to the end of its original queue, with this body.",
+    fields: ["to", "body", "abandon", "reason", "by"], fits: [],
+    perform: (actor, { from, message, to, body, abandon, ...values }) =>
+      actor.call("apus:redeliver-corrected",
+        { ...who(values), queue: from, message, to: to || undefined, body: body ?? null, abandon }),
   },
   resend: {
     title: "Resend",
     says: "Sends the undelivered messages again. Messages that fail again return to this list.",
-    fields: ["by"],
+    fields: ["reason", "by"],
     perform: (actor, values) => actor.call("apus:resend-undelivered", who(values)),
   },
   discard: {
     title: "Discard",
     says: "Deletes all undelivered messages of this actor. This cannot be undone.",
-    fields: ["by"], isGrave: true,
+    fields: ["reason", "by"], isGrave: true,
     perform: (actor, values) => actor.call("apus:discard-undelivered", who(values)),
   },
   destroy: {

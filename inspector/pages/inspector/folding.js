@@ -14,6 +14,7 @@ import { count, several } from "./words.js"
  * @property {Operation} [operation] absent for a group
  * @property {Operation[]} [group] operations that are folded into one row
  * @property {{ start?: number, end?: number }} [period] the time that a group covers
+ * @property {string} [groupStatus] empty if the history lacks the outcomes of some iterations of the group
  * @property {boolean} [isOpen] absent if there is nothing to open
  */
 
@@ -41,7 +42,7 @@ export function fold(root, chosen, selected = "") {
       const key = `${scope.path}/\0${firstOf(scope, item)}`
       const isOpen = chosen.get(key) ?? false
       rows.push({ key, depth, label: groupLabel(scope, item), group: item, period: periodOf(scope, item),
-        isOpen })
+        isOpen, groupStatus: hasForgotten(scope, item) ? "" : "completed" })
       if (isOpen) for (const operation of item) add(operation, depth + 1)
     }
   }
@@ -112,6 +113,9 @@ function grouped({ children, kind, path }, chosen, selected) {
 /** The first group begins with what the history has forgotten, and stays the same row when that grows. */
 const firstKey = "first"
 const firstOf = (scope, group) => group[0] === scope.children[0] ? firstKey : group[0].name
+/** @param {Operation} scope @param {Operation[]} group */
+const hasForgotten = (scope, group) =>
+  scope.kind === "loop" && firstOf(scope, group) === firstKey && firstKept(group) > 0
 
 /**
  * The first group of a loop also represents the iterations that the history has dropped.

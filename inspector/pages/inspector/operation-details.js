@@ -4,7 +4,7 @@ import { json } from "./json-view.js"
 import { actorLink, factList, icon } from "./parts.js"
 import { isOpen, wordOf } from "./statuses.js"
 import { durationOf } from "./tree-times.js"
-import { clock, count, duration, instant, messageOf, several } from "./words.js"
+import { clock, duration, instant, messageOf, several } from "./words.js"
 
 const rewindableKinds = ["step", "turn", "next", "wait", "sleep", "call", "join", "race", "loop"]
 
@@ -44,17 +44,30 @@ export function details(operation, now, begin) {
       ["Idempotency key", entry.idempotencyKey && h("code", entry.idempotencyKey)],
       ["Path", kind !== "wait" && h("code", path)],
     ]),
-    messages.map(({ id, queue, body }) => [h("h3", `Message ${count(id)} from “${queue}”`), json(body)]),
+    messages.map(({ id, queue, body, sender }) =>
+      [h("h3", `Message ${id} from “${queue}”`), sender && h("p.quiet", `Sent by ${sender}`), json(body)]),
     entry.input !== undefined && [h("h3", "Input"), json(entry.input)],
     entry.value !== undefined && [h("h3", "Output"), json(entry.value)],
     branches.length > 0 && [h("h3", "Branches"), h("ul", branches.map(({ status, name, failure }) =>
       h("li", icon(status), ` ${name}`, failure && `: ${messageOf(failure)}`)))],
     failedAttempts(entry, now),
+    logLines(entry, now),
+    begin && isLive && entry.attempts > 0 && h("p.buttons",
+      h("button", { onclick: () => begin("fail", { step: path }) }, "Fail step…"),
+      h("button", { onclick: () => begin("complete", { step: path }) }, "Complete step…")),
     begin && isRewindable(operation) && h("p.buttons",
       status === "retrying" && h("button", { onclick: () => begin("retry", {}) }, "Retry now…"),
       h("button", { onclick: () => begin("rewind", { step: path }) }, "Rewind to here…")),
   ]
 }
+
+/** The lines of a step's `attempt.logger`. @param {any} entry @param {number} now */
+const logLines = ({ log, omittedLogLines }, now) => log && [
+  h("h3", "Log"),
+  omittedLogLines && h("p.quiet", `${several(omittedLogLines, "earlier line")} omitted`),
+  h("ol.failures", log.map(({ at, attempt, level, message }) =>
+    h("li", h("small", `${clock(at, now)}, attempt ${attempt}, ${level}`), h("div.text", message)))),
+]
 
 /** A list of failed attempts, equal ones in a row as one. */
 function failedAttempts({ failures = [], attempts = 0, status }, now) {
@@ -63,8 +76,9 @@ function failedAttempts({ failures = [], attempts = 0, status }, now) {
   const rows = []
   // The history keeps the last ones.
   const failed = ["retrying", "failed", "timedOut"].includes(status) ? attempts : attempts - 1
-  const before = Math.max(0, failed - failures.length)
-  failures.forEach((failure, place) => {
+  const attempted = failures.filter(({ type }) => type !== "FailedByOperator")
+  const before = Math.max(0, failed - attempted.length)
+  attempted.forEach((failure, place) => {
     const last = rows[rows.length - 1]
     const number = before + place + 1
     const members = ["type", "message", "description", "task", "worker", "traceback"]

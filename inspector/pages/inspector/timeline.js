@@ -165,10 +165,10 @@ const segmentTitles = { failed: "Failed attempt", attempt: "Attempt", retry: "Ba
  * @param {Mark[]} marks
  * @param {number} now
  */
-function drawRow({ depth, label, operation, period, isOpen }, scale, marks, now) {
-  const { status = "completed", kind, children = [], entry, note } = operation ?? {}
+function drawRow({ depth, label, operation, period, isOpen, groupStatus }, scale, marks, now) {
+  const { status = groupStatus, kind, children = [], entry, note } = operation ?? {}
   const { start = 0, end } = operation ?? period ?? {}
-  const time = durationOf(operation ?? /** @type {any} */ ({ ...period, status }), now)
+  const time = durationOf(operation ?? /** @type {any} */ ({ ...period, status: "completed" }), now)
   const bar = (classes, from, to, title) => h("span.bar", {
     class: classes.filter(Boolean).join(" "), style: extent(scale.at(from), scale.at(to ?? now)),
     title: `${title}${duration((to ?? now) - from)}`,

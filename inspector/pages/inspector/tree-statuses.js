@@ -12,6 +12,10 @@ import { hasEnded, isOpen } from "./statuses.js"
 /** Whether the children of an operation run in parallel. @param {Operation} operation */
 export const isFork = ({ kind }) => kind === "join" || kind === "race" || kind === "fork"
 
+/** @param {Operation} operation a child of an iteration */
+const endsInFailure = ({ name, entry }) =>
+  ["(handler)", "(skipped)"].includes(name) && entry?.status === "failed"
+
 /** Sets `status`, `isLive` and the counts of all operations. @param {Operation} root @param {any} run */
 export function resolveStatuses(root, run) {
   // A run that has a failure and has not ended is only running compensations.
@@ -23,7 +27,7 @@ export function resolveStatuses(root, run) {
 
 /** @param {Operation} scope @param {Context} context @param {any} run */
 function resolveChildren(scope, context, run) {
-  const last = scope.children.findLast(child => !child.open?.isDetached)
+  const last = scope.children.findLast(child => !child.open?.isDetached && child.name !== "(skipped)")
   for (const child of scope.children) {
     if (isFork(scope)) child.kind = "branch"
     const isPast = !isFork(scope) && child !== last && !child.open?.isDetached
@@ -56,7 +60,9 @@ function resolve(operation, context, run) {
 }
 
 /** @param {Operation} operation @param {Context} context @param {any} run @returns {string} */
-function statusOf({ kind, status }, context, run) {
+function statusOf({ kind, status, children }, context, run) {
+  // A consumer continues after a message has failed or was skipped.
+  if (kind === "iteration" && children.some(endsInFailure)) return "failed"
   if (kind === "rollback") {
     // A compensation runs after the scopes around it have ended.
     if (status === "due") return hasEnded(run.status) ? "unused" : "ready"

@@ -48,6 +48,16 @@ test("an iteration in the middle that has failed parts the others", () => {
     ["jobs", "  iterations #0 to #3", "  iteration #4", "    work", "  iterations #5 to #9"])
 })
 
+test("failed, skipped and forgotten iterations have no green tick", () => {
+  const entries = [...loop(20, 29), ...history("jobs/#24/(handler) failed attempt",
+    "jobs/#25/(handler)/send cancelled", "jobs/#25/(skipped) failed attempt")]
+  const tree = buildTree(run(), entries)
+  const statuses = fold(tree, new Map()).filter(({ depth }) => depth === 1)
+    .map(({ operation, groupStatus }) => operation?.status ?? groupStatus)
+  assert.deepEqual(statuses, ["", "failed", "failed", "completed"])
+  assert.equal(tree.byPath.get("jobs/#25/(handler)").status, "failed")
+})
+
 test("what somebody looks at is not folded when it ends", () => {
   assert.deepEqual(rows(run(), loop(0, 9), new Map(), "jobs/#8/work").slice(0, 4),
     ["jobs", "  iterations #0 to #7", "  iteration #8", "    work"])

@@ -1,0 +1,127 @@
+// An operator settles blocked steps and messages in Chromium, and with the CLI.
+import assert from "node:assert/strict"
+import { spawnSync } from "node:child_process"
+import { after, before, test } from "node:test"
+import { Chromium } from "../support/chromium.js"
+import { Nodes, ask } from "../support/nodes.js"
+import { until } from "../support/until.js"
+
+let nodes, browser
+
+before(async () => {
+  process.env.RELEASE = "incidents"
+  nodes = await Nodes.start({ program: "steered-shop" })
+  browser = await Chromium.start()
+})
+after(async () => {
+  await browser?.stop()
+  await nodes?.stop()
+})
+
+/** @param {string} path */
+const urlOf = path => `${nodes.urls[0]}/v2/actors/${path}`
+/** @param {string} address @param {(actor: any) => boolean} isReached */
+const reaches = (address, isReached) => until(`${address}: ${isReached}`,
+  async () => isReached(await ask(urlOf(address))), async () => JSON.stringify(await ask(urlOf(address))))
+/** @param {string} key @param {string} body */
+const mail = (key, body) => ask(urlOf(`newsletter/${key}/queues/mail`), "POST", { body })
+/** @param {...string} words */
+const apus = (...words) =>
+  spawnSync(`${process.env.APUS_PROGRAMS}/apus`, [...words, "--node", nodes.urls[0]], { encoding: "utf8" })
+
+/**
+ * Opens the dialog of a command, fills in its fields and submits it.
+ * @param {any} page
+ * @param {string} button
+ * @param {Record<string, string>} fields by selector
+ */
+async function perform(page, button, fields = {}) {
+  await page.press(`${button}…`)
+  for (const [selector, text] of Object.entries(fields)) {
+    await page.click(`dialog ${selector}`)
+    await page.evaluate(`document.querySelector("dialog ${selector}").select()`)
+    await page.call("Input.insertText", { text })
+  }
+  await page.click("dialog .buttons button:last-child")
+}
+
+test("a bad address is skipped, keeps its error, and is redelivered with a correction", async () => {
+  await mail("typo", "<i>ada</i>")
+  await mail("typo", "bob@example.org")
+  const step = encodeURIComponent("mail/#0/(handler)/send")
+  const page = await browser.open(`${nodes.urls[0]}/#/actors/newsletter/typo?at=${step}`)
+  await page.shows(/attempt 1, notice\s+sending to <i>ada<\/i>/)
+  await perform(page, "Skip message", { "[name=reason]": "no such person" })
+  await reaches("newsletter/typo", ({ state }) => state.sent.length === 1)
+  await page.click(`.tabs a[href*="view=queues"]`)
+  await page.shows(/mailbox unknown.*1 attempt.*no such person/s)
+  assert.doesNotMatch(await page.text, /not declared/)
+  await perform(page, "Correct", { textarea: `"ada@example.org"` })
+  await reaches("newsletter/typo", ({ state }) => state.sent[1] === "ada@example.org" && state.stamps === 2)
+  assert.deepEqual(page.complaints, [])
+  await page.close()
+})
+
+test("skipping a trapping message rolls back its work and ends the quarantine", async () => {
+  await mail("trap", "")
+  await reaches("newsletter/trap", ({ run }) => run.status === "quarantined")
+  const page = await browser.open(`${nodes.urls[0]}/#/actors/newsletter/trap`)
+  await page.shows("stamp")
+  await perform(page, "Skip message")
+  await reaches("newsletter/trap", ({ run, state }) => run.status === "waiting" && state.stamps === 0)
+  await page.close()
+})
+
+test("a step is completed only with a result of its type", async () => {
+  await ask(urlOf("booking/late"), "PUT")
+  const page = await browser.open(`${nodes.urls[0]}/#/actors/booking/late`)
+  await perform(page, "Complete step", { textarea: `"suite"` })
+  await page.shows("needs a result of the type Int")
+  await page.press("Close", "dialog")
+  await until("the dialog is closed", () => page.evaluate("!document.querySelector('dialog')"))
+  await perform(page, "Complete step", { textarea: "12" })
+  await reaches("booking/late", ({ run }) => run.output === 12)
+  await page.close()
+})
+
+test("a step is failed, and its rejected refund is resolved on the same page", async () => {
+  await ask(urlOf("booking/full"), "PUT")
+  const page = await browser.open(`${nodes.urls[0]}/#/actors/booking/full`)
+  await perform(page, "Fail step")
+  await page.shows("Retry rollbacks…")
+  await perform(page, "Resolve", { "[name=reason]": "bank transfer" })
+  await reaches("booking/full", ({ run }) => run.status === "failed" && !run.owedRollbacks)
+  await page.close()
+})
+
+test("the CLI skips and corrects a message, and prints no escape character", async () => {
+  await mail("cli", "\u001b[2Jada")
+  await reaches("newsletter/cli", ({ run }) => run.status === "retrying")
+  assert.equal(apus("queues", "skip", "newsletter/cli", "--reason", "ticket 7").status, 0)
+  await reaches("newsletter/cli", ({ run }) => run.status === "waiting")
+  const history = apus("runs", "show", "newsletter/cli").stdout
+  assert.match(history, /reason: ticket 7.*attempt 1 notice: sending to/s)
+  const letters = apus("queues", "show", "newsletter/cli", "--queue", "mail:failed").stdout
+  assert.match(letters, /RetryAfter: mailbox unknown/)
+  await until("the line is logged", () => /actor=newsletter\/cli attempt=1 step=/.test(nodes.all[0].output()))
+  assert.ok(!(history + letters + nodes.all[0].output()).includes("\u001b"))
+  const [id] = letters.split("\n")[1].trim().split(" ")
+  apus("queues", "redeliver", "newsletter/cli", "--queue", "mail", "--message", id, "--body", `"a@b"`)
+  await reaches("newsletter/cli", ({ state, run }) => state.sent[0] === "a@b" && run.status === "waiting")
+  assert.equal(apus("queues", "skip", "newsletter/cli").status, 1)
+})
+
+test("the CLI completes and fails steps, and resolves a rejected refund", async () => {
+  for (const address of ["booking/a", "booking/b"]) {
+    await ask(urlOf(address), "PUT")
+    await reaches(address, ({ run }) => run.status === "retrying")
+  }
+  assert.equal(apus("runs", "fail", "booking/a", "--step", "charge").status, 1)
+  assert.equal(apus("runs", "complete", "booking/a", "--result", "-3").status, 0)
+  await reaches("booking/a", ({ run }) => run.output === -3)
+  apus("runs", "fail", "booking", "b", "--step", "confirm")
+  await reaches("booking/b", ({ run }) => run.status === "failed")
+  assert.match(apus("runs", "owed", "booking/b").stdout, /the card has expired.*retry 1 with/s)
+  apus("runs", "resolve", "booking/b", "--all", "--reason", "bank transfer")
+  await reaches("booking/b", ({ run }) => !run.owedRollbacks)
+})
