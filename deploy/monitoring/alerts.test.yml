@@ -101,7 +101,7 @@ tests:
         alertname: ApusQueueBacklog
         exp_alerts:
           - exp_labels: { job: apus, kind: sink, severity: ticket }
-            exp_annotations: { summary: "a queue of kind sink has been over its capacity for 15 minutes" }
+            exp_annotations: { summary: "a queue of kind sink has been full for 15 minutes" }
       - eval_time: 30m
         alertname: ApusRollbackOwed
         exp_alerts:
@@ -389,6 +389,33 @@ tests:
         exp_alerts:
           - exp_labels: { job: apus, task: transcode, severity: ticket }
             exp_annotations: { summary: "steps of task transcode are waiting, and no worker is connected" }
+  - name: a problem alerts until it is resolved, also after its actor moves to another node
+    interval: 1m
+    input_series:
+      - { series: 'apus_problems{job="apus", instance="a", kind="job", reason="failedSchedule"}', values: 1x2 stale }
+      - { series: 'apus_problems{job="apus", instance="b", kind="job", reason="failedSchedule"}', values: _x3 1x10 stale }
+      - { series: 'apus_actors_needing_attention{job="apus", kind="mailer", reason="fullQueue"}', values: 1x20 }
+      - { series: 'apus_problems{job="apus", kind="mailer", reason="retrying"}', values: 1x370 }
+      - { series: 'apus_problems{job="apus", kind="order", reason="parked"}', values: 1x370 }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: ApusScheduleFailed }
+      - eval_time: 6m
+        alertname: ApusScheduleFailed
+        exp_alerts:
+          - exp_labels: { job: apus, kind: job, severity: ticket }
+            exp_annotations: { summary: "a schedule of kind job has failed; run apus runs stuck" }
+      - { eval_time: 16m, alertname: ApusScheduleFailed }
+      - eval_time: 16m
+        alertname: ApusQueueBacklog
+        exp_alerts:
+          - exp_labels: { job: apus, kind: mailer, severity: ticket }
+            exp_annotations: { summary: "a queue of kind mailer has been full for 15 minutes" }
+      - { eval_time: 5h, alertname: ApusProblemUnresolved }
+      - eval_time: 365m
+        alertname: ApusProblemUnresolved
+        exp_alerts:
+          - exp_labels: { job: apus, kind: mailer, reason: retrying, severity: ticket }
+            exp_annotations: { summary: "kind mailer has had the problem retrying for 6 hours; run apus runs stuck" }
   - name: the query that scales workers in docs/operating/kubernetes.md is zero only with complete metrics
     interval: 1m
     input_series:

@@ -130,11 +130,23 @@ groups:
         annotations:
           summary: "messages at {{ $labels.instance }} were moved to a dead-letter queue"
       - alert: ApusQueueBacklog
-        expr: sum by (job, kind) (apus_actors_needing_attention{reason="backlog"}) > 0
+        expr: max by (job, kind) (apus_actors_needing_attention{reason=~"fullQueue|backlog"}) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: "a queue of kind {{ $labels.kind }} has been over its capacity for 15 minutes"
+          summary: "a queue of kind {{ $labels.kind }} has been full for 15 minutes"
+      - alert: ApusScheduleFailed
+        expr: sum by (job, kind) (apus_problems{reason="failedSchedule"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "a schedule of kind {{ $labels.kind }} has failed; run apus runs stuck"
+      - alert: ApusProblemUnresolved
+        expr: sum by (job, kind, reason) (apus_problems{reason=~"retrying|quarantined|deadLetters|undelivered|setAsideValues"}) > 0
+        for: 6h
+        labels: { severity: ticket }
+        annotations:
+          summary: "kind {{ $labels.kind }} has had the problem {{ $labels.reason }} for 6 hours; run apus runs stuck"
       - alert: ApusRollbackOwed
         expr: sum by (job, kind) (apus_actors_needing_attention{reason="owedRollback"}) > 0
         for: 5m

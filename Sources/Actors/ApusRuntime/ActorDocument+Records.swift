@@ -48,8 +48,12 @@ extension ActorDocument {
                 ($0.comes, $0.timeZone) = (schedule.rule.description, schedule.rule.timeZone)
                 ($0.missed, $0.overlap) = ("\(schedule.missedPolicy)", "\(schedule.overlap)")
                 $0.next = schedule.nextDueTime.rawValue.instant
+                $0.paused = table.statuses[schedule.name].pause?.document
+                $0.last = table.lastFiring(of: schedule.name)?.document
+                $0.last?.value = nil
             }
         }
+        if table.statuses.hasFailure { failedSchedules = table.endedFailures.nonEmpty?.map(\.document) }
     }
 
     mutating func add(_ summaries: [QueueSummary]) {

@@ -15,6 +15,8 @@ actor RunCountCache {
         var runs: [String: [String: Int]] = [:]
         /// The number of actors that need attention, by kind and reason.
         var attention: [String: [String: Double]] = [:]
+        /// The number of actors that have a problem, by kind and `ProblemReason`.
+        var problems: [String: [String: Double]] = [:]
         /// The time at which the oldest queued message became available, by kind and queue.
         var oldestMessages: [String: [String: UInt64]] = [:]
         /// The number of queued messages, by kind and queue.
@@ -129,6 +131,8 @@ actor RunCountCache {
             try index.forEachMailbox(of: kind, kinds[kind], at: now) { _, queues in
                 partitionCounts.add(queues, of: kind, kinds[kind])
             }
+            partitionCounts.problems[kind] = try ProblemCounter(kind: kind, index: index)
+                .counts(attention: partitionCounts.attention[kind] ?? [:])
         }
         return partitionCounts
     }
@@ -138,7 +142,9 @@ actor RunCountCache {
         var ages: [String: [String: Double]] = [:]
         var attention: [String: [String: Double]] = [:]
         var lengths: [String: [String: Double]] = [:]
+        var problems: [String: [String: Double]] = [:]
         for partitionCounts in countsByPartition.values {
+            problems.merge(partitionCounts.problems) { $0.merging($1, uniquingKeysWith: +) }
             lengths.merge(partitionCounts.queuedMessages) { $0.merging($1, uniquingKeysWith: +) }
             attention.merge(partitionCounts.attention) { $0.merging($1, uniquingKeysWith: +) }
             for (kind, counts) in partitionCounts.runs {
@@ -154,6 +160,7 @@ actor RunCountCache {
                 "apus_actors_needing_attention",
                 "Actors that match the attention filter, by kind and reason.",
                 "reason", attention)
+            + Self.gauges("apus_problems", "Actors with a problem, by kind and reason.", "reason", problems)
             + Self.gauges(
                 "apus_oldest_message_age_seconds", "Age of the oldest waiting message, by kind and queue.",
                 "queue", ages)

@@ -64,6 +64,11 @@ struct ActorCall {
     func receive(_ result: Result<ActorReply, ActorError>) {
         exchange.channel.take()?.close()
         switch result.flatMap(\.readable) {
+        case .success(.created(true, var description)):
+            if case .success(.actor(let address, _, _)) = exchange.route {
+                description = description.adding(ActorRouteParser.warnings(aboutNew: address), as: "warnings")
+            }
+            connection.respond(exchange.response(for: ActorReply.created(true, description)))
         case .success(let reply): connection.respond(exchange.response(for: reply))
         case .failure(let error) where error.is(.actorNotFound):
             retryAsDatabaseRequest(orFailWith: exchange.fallbackError ?? error)

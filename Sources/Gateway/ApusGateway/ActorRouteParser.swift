@@ -5,6 +5,9 @@ import ApusProtocol
 struct ActorRouteParser {
     typealias Segments = ArraySlice<String>
 
+    private static let postAdvice: String =
+        "; after the key, add /actions/NAME to call an action, or /queues/NAME to send a message"
+
     let method: String
     let query: Substring
 
@@ -12,6 +15,16 @@ struct ActorRouteParser {
 
     /// Whether this path segment is followed by an action or queue name.
     static func takesName(_ word: String) -> Bool { word == "actions" || word == "queues" }
+
+    /// Returns a warning if the key of a new actor ends like a mistyped path. Such keys are valid.
+    static func warnings(aboutNew address: ActorAddress) -> [String] {
+        let parts: [String] = address.key.parts
+        guard parts.count > 1, let last = parts.last else { return [] }
+        guard ["", "state", "input"].contains(last) || definitions[last] != nil else { return [] }
+        let ending: String =
+            last.isEmpty ? "an empty part, as after a trailing slash" : "the part \"\(last)\""
+        return ["created a separate actor whose key ends with \(ending); to change an actor, call an action"]
+    }
 
     /// Parses `/v2/actors/{kind}/{key}/{route…}`, where commas separate the parts of the key.
     func parseV2Path(
@@ -27,6 +40,12 @@ struct ActorRouteParser {
     /// either a route or part of the key, so the result includes both interpretations.
     func parseV1Path(kind: String, _ rest: Segments) throws(HTTPRoute.Rejection) -> HTTPRoute {
         let length = routeLength(atEndOf: rest)
+        if method == "POST", length == 0 {
+            _ = try Self.address(kind, rest)
+            var rejection = HTTPRoute.notAllowed(method, ["GET", "HEAD", "PUT", "DELETE"])
+            rejection.error.message += Self.postAdvice
+            throw rejection
+        }
         switch try route(rest.suffix(length), of: try Self.address(kind, rest.dropLast(length))) {
         case .actor(let address, let definition, _)
         where isRead && definition == DatabaseRequest(.describe).definition:
@@ -128,6 +147,7 @@ struct ActorRouteParser {
     ) throws(HTTPRoute.Rejection) -> OperationDefinition {
         guard let candidates = Self.definitions[route.first ?? ""] else {
             var notFound = HTTPRoute.notFoundRejection
+            if method == "POST" { notFound.error.message += Self.postAdvice }
             notFound.error.message += "; separate the parts of a key with commas"
             throw notFound
         }

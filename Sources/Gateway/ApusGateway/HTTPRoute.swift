@@ -7,6 +7,8 @@ package enum HTTPRoute: Hashable, Sendable {
     indirect case admin(AdminMatch)
     /// An actor search, which returns a page of actors or, at `/actors/count`, the number of matches.
     indirect case search(ActorSearch)
+    /// The problems of the actors that match a filter.
+    indirect case problems(ActorSearch)
     /// The search attributes of all kinds.
     case attributes
     /// Applies the management command with the given name to one page of search results.
@@ -73,6 +75,12 @@ package enum HTTPRoute: Hashable, Sendable {
         case ("actors", 3...):
             let target = ActorRouteParser(method: method, query: query)
             self = try target.parseV1Path(kind: segments[1], segments[2...])
+        case ("v2", 2) where segments[1] == "problems":
+            let search: ActorSearch = try Self.parseSearch(query: query, isCount: true)
+            guard search.groupings == [] else {
+                throw Rejection(error: .badRequest("problems have fixed groups"))
+            }
+            self = try Self.readOnly(.problems(search), method)
         case ("v2", 4...) where segments[1] == "actors":
             let target = ActorRouteParser(method: method, query: query)
             self = try target.parseV2Path(kind: segments[2], key: segments[3], segments[4...])

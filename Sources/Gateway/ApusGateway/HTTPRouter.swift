@@ -78,6 +78,7 @@ struct HTTPRouter {
         case .success(.webhook(let kind, let name)): receiveWebhook(name, of: kind)
         case .success(.admin(let match)): administer(match)
         case .success(.search), .success(.attributes): search()
+        case .success(.problems(let search)): findProblems(search)
         case .success(.bulkCommand): respondingToError(serveBulkCommand)
         case .success(.mcp): respondingToError(serveMCP)
         case .success(.mcpMetadata):
@@ -159,6 +160,13 @@ struct HTTPRouter {
             guard case .success(.search(let search)) = route else { return try access.attributes() }
             return search.groupings == nil
                 ? try await access.page(search).document : try await access.counts(search)
+        }
+    }
+
+    private func findProblems(_ search: ActorSearch) {
+        respondInTask { [gateway, credentials = exchange.credentials] (service) throws(ActorError) in
+            var finder = ProblemFinder(search, try SearchAccess(gateway, credentials), service: service)
+            return Payload(encoding: try await finder.find())
         }
     }
 

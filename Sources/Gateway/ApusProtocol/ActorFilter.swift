@@ -78,7 +78,7 @@ public struct ActorFilter: Hashable, Sendable {
     /// retrying a step, has a failed branch, or is stalled or parked.
     public var isFailing: Bool?
     /// Selects actors that need attention for this reason: `failedAnswer`, `approval`, `deadLetters`,
-    /// `backlog`, `undelivered`, `owedRollback` or `setAsideValues`.
+    /// `backlog`, `fullQueue`, `failedSchedule`, `undelivered`, `owedRollback` or `setAsideValues`.
     public var attention: String?
     /// Selects actors that were created at or after this time.
     public var createdAfter: SearchTime?
@@ -136,9 +136,10 @@ public struct ActorFilter: Hashable, Sendable {
 
     /// Reduces a description to the address and `fields`. An empty set keeps all fields.
     package static func project(_ description: Payload, to fields: Set<String>) -> Payload {
-        fields.isEmpty
-            ? description
-            : .object(description.members(["kind", "key"] + fieldNames.filter(fields.contains)))
+        guard !fields.isEmpty else { return description }
+        var names: [String] = ["kind", "key"] + fieldNames.filter(fields.contains)
+        if fields.contains("schedules") { names.append("failedSchedules") }
+        return .object(description.members(names))
     }
 
     /// Filters a page by status and minimum age. Returns up to `limit` actors and the cursor

@@ -8,6 +8,7 @@ package struct RunsDocument<Run: Decodable & Sendable>: Decodable, Sendable {
         package var key: [String]
         package var run: Run?
         package var schedules: [ScheduleDocument]?
+        package var failedSchedules: [ListFirings.Firing]?
 
         package var address: ActorAddress {
             get throws { try ActorAddress(kind: ActorKind(kind), key: ActorKey(key)) }

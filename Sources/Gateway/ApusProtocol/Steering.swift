@@ -127,6 +127,8 @@ public struct Steering: Hashable, Sendable {
     package var settlement: Settlement?
     /// The JSON that replaces the body of the message that `redeliver` moves.
     package var correctedBody: Payload?
+    /// The command that replaces the cancellation of `unschedule`; see `settlement`.
+    package var scheduleAction: ScheduleAction?
 
     package init(settling settlement: Settlement, options: Options = []) {
         self.init(.retryNow, options: options)
@@ -180,6 +182,7 @@ extension Steering {
         case .restart, .rewind: [.preview, .rollback, .abandon]
         case .resendUndelivered: []
         case .redeliver: [.preview, .abandon]
+        case .unschedule where scheduleAction != nil: []
         case .cancel, .cancelMessage, .unschedule: .preview
         case .recover: .acceptInputs
         case .retryNow: settlement?.supportedOptions ?? []

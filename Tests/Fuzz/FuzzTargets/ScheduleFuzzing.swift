@@ -42,6 +42,8 @@ extension FuzzTarget {
         if case .fire(let firing, _)? = table.processNextDue(at: noon) {
             changes += table.markStarted(firing)
             changes += table.end(firing, .failed("no"), at: noon)
+            changes += table.pause("s1", ScheduleStatus.Pause(at: noon, by: "ada", reason: "outage"))
+            changes += table.noteOutcome(of: firing, .failed("no"), at: noon)
         }
         return changes.compactMap { if case .put(let id, let value) = $0 { (id, value) } else { nil } }
     }()

@@ -10,6 +10,8 @@ struct SteeredShop {
             try await ApusNode.run(Incidents())
         } else if release == "library" {
             try await ApusNode.run(Library())
+        } else if release == "outages" {
+            try await ApusNode.run(Outages())
         } else if release == "studio" {
             try await ApusNode.run(Studio())
         } else if release == "values" {

@@ -127,6 +127,7 @@ struct FuzzTests {
         "ApusBase/TimeZones/ZoneFile": "ZoneFile",
         "ApusActorCore/Schedules/Schedule": "ScheduleBook",
         "ApusActorCore/Schedules/ScheduleRule": "ScheduleBook",
+        "ApusActorCore/Schedules/ScheduleStatus": "ScheduleBook",
         "ApusProtocol/LimitRule": "LimitMessage",
         "ApusActorCore/Limits/LimitMessage": "LimitMessage",
         "ApusActorCore/Limits/LimitDemand": "LimitMessage",

@@ -57,7 +57,9 @@ struct StuckRunsTests {
             stuck.add(try #require(ActorAddress(path: "order/" + key)), run)
         }
         #expect(stuck.stuckRuns().map(\.actor.description).sorted() == ["order/a", "order/b", "order/c"])
-        #expect(stuck.lines(.plain).contains { $0.hasSuffix("order/c -> order/a -> order/b -> order/a") })
+        var table = ProblemTable(now: Self.now)
+        stuck.addRows(to: &table)
+        #expect(table.lines(.plain).contains { $0.hasSuffix("order/c -> order/a -> order/b -> order/a") })
     }
 
     @Test("Blocked runs are stuck")

@@ -9,6 +9,8 @@ package struct ScheduleTable: Sendable {
     package static let schedulesMax = 1_000
     /// The number of recent firings retained for inspection.
     package static let firingsMax = 100
+    /// The number of failures that are retained after their one-time schedules have ended.
+    package static let endedFailuresMax: Int = 100
     /// How late a scheduled action can start before the occurrence counts as missed.
     static let missedThreshold = Duration.seconds(60)
 
@@ -23,6 +25,7 @@ package struct ScheduleTable: Sendable {
     private var dueOrder: SortedSet<DueTime> = SortedSet()
     /// The running and recent firings, ordered by number.
     package private(set) var firings: [Firing] = []
+    package private(set) var statuses: ScheduleStatuses = ScheduleStatuses()
     /// The firings that this activation has started and not yet ended.
     private var activeFirings: Set<UInt64> = []
 
@@ -104,7 +107,7 @@ package struct ScheduleTable: Sendable {
             if declared.action == old.action, declared.hasSameRule(as: old) {
                 declared.rule = old.rule
                 declared.nextDueTime = old.nextDueTime
-            } else if old.nextDueTime <= now {
+            } else if old.nextDueTime <= now, !statuses.isPaused(old.name) {
                 store(old)
                 changes += queueDueFirings(of: old.name, at: now, includingWorkID: includingWorkID)
             }
@@ -144,7 +147,7 @@ package struct ScheduleTable: Sendable {
     /// as due, so that they are repeated after a crash.
     package var wakeTime: Timestamp? {
         let open = firings.first(where: isRunnable)?.dueTime
-        let next = earliest { blockedInvocations[$0.invocation] == nil }?.nextDueTime
+        let next = earliest(where: isEnabled)?.nextDueTime
         return [open, next].compactMap { $0 }.min()
     }
 
@@ -170,11 +173,14 @@ package struct ScheduleTable: Sendable {
         return nil
     }
 
-    /// Returns false if the deployed code cannot run the schedule's action, or if the overlap policy is
-    /// `queue` and the previous firing is still running.
+    /// Returns false if the schedule is paused, or if the deployed code cannot run its action.
+    private func isEnabled(_ schedule: Schedule) -> Bool {
+        blockedInvocations[schedule.invocation] == nil && !statuses.isPaused(schedule.name)
+    }
+
+    /// Returns whether the schedule is enabled, and does not wait for its previous firing.
     private func mayFire(_ schedule: Schedule) -> Bool {
-        blockedInvocations[schedule.invocation] == nil
-            && !(schedule.overlap == .queue && isRunning(schedule.name))
+        isEnabled(schedule) && !(schedule.overlap == .queue && isRunning(schedule.name))
     }
 
     private func isRunning(_ schedule: String) -> Bool {
@@ -210,7 +216,9 @@ package struct ScheduleTable: Sendable {
             following = schedule.rule.next(after: time)
         }
         var changes = advance(schedule, to: following)
-        if schedule.missedPolicy == .none, now.since(time) > Self.missedThreshold { return .pass(changes) }
+        if schedule.missedPolicy == .none, now.since(time) > Self.missedThreshold {
+            return .pass(changes + removeStatusIfEnded(schedule.name))
+        }
         let firing = Firing(
             number: (firings.last?.number ?? 0) + 1, schedule: schedule.name, action: schedule.action,
             input: schedule.input, dueTime: time, startedAt: now, keyIncludesWorkID: includingWorkID)
@@ -263,6 +271,93 @@ package struct ScheduleTable: Sendable {
         return changes
     }
 
+    // MARK: Statuses
+
+    /// The failed last firings of schedules that no longer exist, oldest first.
+    package var endedFailures: [Firing] {
+        statuses.failedFirings.filter { self[$0.schedule] == nil }.sorted { $0.number < $1.number }
+    }
+
+    /// Returns a schedule's newest firing that completed or failed. A firing before format version 8 is known
+    /// only while it is recent.
+    package func lastFiring(of name: String) -> Firing? {
+        if let stored = statuses[name].lastFiring { return stored }
+        return firings.last {
+            $0.schedule.utf8.elementsEqual(name.utf8) && $0.outcome != .running && $0.outcome != .skipped
+        }
+    }
+
+    /// Stores a firing's outcome in the status of its schedule, unless a newer firing has already ended.
+    package mutating func noteOutcome(
+        of firing: Firing, _ outcome: Firing.Outcome, at now: Timestamp
+    ) -> [Change] {
+        let name: String = firing.schedule
+        if let known = statuses[name].lastFiring, known.number > firing.number {
+            return removeStatusIfEnded(name)
+        }
+        var last: Firing = firing
+        guard case .failed = outcome else {
+            guard self[name] != nil else { return statuses.remove(name) }
+            last.end(.completed(output: nil), at: now)
+            return statuses.update(name) { $0.lastFiring = last }
+        }
+        last.end(outcome, at: now)
+        last.input = firing.input
+        var changes: [Change] = statuses.update(name) { $0.lastFiring = last }
+        for old in endedFailures.dropLast(Self.endedFailuresMax) { changes += statuses.remove(old.schedule) }
+        return changes
+    }
+
+    /// Removes the status of a cancelled schedule, unless the schedule has been declared again.
+    package mutating func removeStatus(ofCancelled name: String) -> [Change] {
+        self[name] == nil ? statuses.remove(name) : []
+    }
+
+    private mutating func removeStatusIfEnded(_ name: String) -> [Change] {
+        statuses[name].failedFiring == nil ? removeStatus(ofCancelled: name) : []
+    }
+
+    /// Records the UTF-8 names of the schedules that `onWake` has declared.
+    package mutating func noteDeclaredOnWake(_ names: Set<[UInt8]>) -> [Change] {
+        var changes: [Change] = []
+        for due in dueOrder {
+            guard let name = schedules[due.id]?.name else { continue }
+            changes += statuses.update(name) { $0.isDeclaredOnWake = names.contains(Array(name.utf8)) }
+        }
+        return changes
+    }
+
+    // MARK: Operators' commands
+
+    /// Stops a schedule from firing. The changes are empty if it is missing or already paused.
+    package mutating func pause(_ name: String, _ pause: ScheduleStatus.Pause) -> [Change] {
+        guard self[name] != nil, !statuses.isPaused(name) else { return [] }
+        return statuses.update(name) { $0.pause = pause }
+    }
+
+    /// Ends a pause. A recurring schedule skips the times that have passed, unless its policy is `all`.
+    package mutating func resume(_ name: String, at now: Timestamp) -> [Change] {
+        guard let schedule = self[name], statuses.isPaused(name) else { return [] }
+        let changes: [Change] = statuses.update(name) { $0.pause = nil }
+        let skipsTimes: Bool = schedule.nextDueTime <= now && schedule.missedPolicy != .all
+        guard skipsTimes, let next = schedule.rule.next(after: now) else { return changes }
+        return changes + advance(schedule, to: next)
+    }
+
+    /// Stores an additional firing that is due now, or repeats the failed firing of an ended schedule.
+    /// - Returns: No changes if there is neither, or if an unfinished firing prevents another.
+    package mutating func addFiring(of name: String, at now: Timestamp) -> [Change] {
+        guard let call = self[name]?.invocation ?? statuses[name].failedFiring?.invocation else { return [] }
+        let runningMax: Int = self[name]?.overlap == .allow ? Self.firingsMax : 1
+        let running = firings.filter { $0.outcome == .running && $0.schedule.utf8.elementsEqual(name.utf8) }
+        guard running.count < runningMax else { return [] }
+        let firing = Firing(
+            number: (firings.last?.number ?? 0) + 1, schedule: name, action: call.action, input: call.input,
+            dueTime: now, startedAt: now, keyIncludesWorkID: true)
+        firings.append(firing)
+        return markStarted(firing)
+    }
+
     // MARK: Changed code
 
     /// The invocations of all schedules and unfinished firings.
@@ -299,6 +394,7 @@ package struct ScheduleTable: Sendable {
     package mutating func renameActions(_ name: (String) -> String) {
         for (id, schedule) in schedules { schedules[id]?.action = name(schedule.action) }
         for index in firings.indices { firings[index].action = name(firings[index].action) }
+        statuses.renameActions(name)
     }
 
     // MARK: Storage
@@ -308,6 +404,8 @@ package struct ScheduleTable: Sendable {
         if id.first == 0 {
             let schedule = try Schedule.decode(value)
             store(schedule)
+        } else if id.first == ScheduleStatuses.idPrefix {
+            statuses.store(try ScheduleStatus.decode(value), id: id)
         } else {
             firings.append(try Firing.decode(value))
         }

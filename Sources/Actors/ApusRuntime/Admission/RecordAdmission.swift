@@ -118,6 +118,7 @@ struct RecordAdmission {
             switch value.first {
             case 1: return (.v2, .storage)
             case 2: return (.v3, .storage)
+            case 3: return (.v8, .storage)
             default: return (.v5, .storage)
             }
         // A chunk has no encoding version.

@@ -112,8 +112,9 @@ extension LiveActor {
         }
         if lifecycle.isCommandOnly, !run.status.hasEnded {
             // The actor was loaded only for a management command. Keep its wake time, but replace
-            // `interrupted`, which would indicate a crash.
-            return commit.wake == .interrupted ? .atOnce : commit.wake
+            // `interrupted`, which would indicate a crash. The command can also make a schedule due earlier.
+            let kept: WakeTime = commit.wake == .interrupted ? .atOnce : commit.wake
+            return run.record.parking == nil ? earliestWakeTime(kept) : kept
         }
         let isOver = (run.status.hasEnded || run.status == .paused) && parts.wakeTime == nil
         guard !lifecycle.isCommandOnly, run.record.parking == nil, !isOver else {

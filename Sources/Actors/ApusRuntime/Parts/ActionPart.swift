@@ -3,6 +3,7 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import ApusWorkflowCore
 
 /// The actor operations that `ActionPart` needs to start asynchronous actions.
 protocol ActionHost: TurnHost {
@@ -140,13 +141,17 @@ final class ActionPart: ActorPart, ActionOwner {
                 action.requests[0].request, .result(.success(reply)), host)
             host.record(memory + deleteTurnResults(of: action.identity)) { action.reply(.success(reply)) }
         case .success: fail(action, .tooLarge("the action's output", limit: RecordedValue.bytesMax), host)
-        case .failure(let error):
+        case .failure(let cause):
             // Keep the stored turn results, so that a retry does not repeat committed turns.
-            let error = host.turns.publicError(error, of: "action \(action.name)")
+            let error = host.turns.publicError(cause, of: "action \(action.name)")
             remove(action, cancelling: false, host)
             for request in action.requests {
-                host.replyToRead(
-                    request, with: .failure(request.isStoredCall ? error.markedAsThrownByAction : error))
+                var reply: ActorError = request.isStoredCall ? error.markedAsThrownByAction : error
+                if request.scheduledAt != nil, !(cause is ActorError) {
+                    let failure = host.turns.failureRecord(of: cause)
+                    reply.metadata[SchedulePart.causeKey] = "\(failure.type): \(failure.message)"
+                }
+                host.replyToRead(request, with: .failure(reply))
             }
         }
     }

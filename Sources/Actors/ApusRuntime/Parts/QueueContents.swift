@@ -147,6 +147,7 @@ extension ActorKindDefinition {
         summaries.contains { queue in
             if deadLetters.contains(queue.name) { return reason == .deadLetters }
             guard let capacity = queues[queue.name]?.rules.capacity else { return false }
+            if reason == .fullQueue { return queue.count >= capacity }
             return reason == .backlog && queue.count > capacity
         }
     }

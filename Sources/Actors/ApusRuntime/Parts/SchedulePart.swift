@@ -27,16 +27,23 @@ protocol ScheduleHost: TurnHost {
 /// `nextFiringTime` and `fireNext` instead of `deadline` and `timerFired`.
 final class SchedulePart: ActorPart {
     static let inputBytesMax = 64 << 10
+    /// The metadata key under which a firing receives an action's error that is hidden from clients.
+    static let causeKey: String = "apus:cause"
     private static let hasWarnedOfBuiltInZone = Atomic<Bool>(false)
 
     private(set) var table = ScheduleTable()
     /// The time until which due schedules are postponed because the actor has exceeded the outbox limit.
     private var postponedUntil: Timestamp?
+    /// Whether the attention item `failedSchedule` is stored.
+    private var hasReportedFailure: Bool = false
+    /// The UTF-8 names that were set by the last turn that changed schedules.
+    private var lastDeclaredNames: Set<[UInt8]> = []
 
     var wakeTime: Timestamp? { table.isEmpty ? nil : table.wakeTime }
 
     func restore(_ host: any PartHost) throws {
         table = try ScheduleTable(host.storage.items(in: .schedule))
+        hasReportedFailure = table.statuses.hasFailure
         if !host.kind.storedNames.actions.isEmpty { table.renameActions(host.kind.storedNames.action) }
     }
 
@@ -89,17 +96,38 @@ final class SchedulePart: ActorPart {
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
         turn.hasSchedules = !effects.schedules.isEmpty
+        guard turn.hasSchedules else { return }
+        lastDeclaredNames = []
         for change in effects.schedules {
             switch change {
-            case .set(let schedule): turn.operations += table.set(schedule).operations
-            case .cancel(let name): turn.operations += cancel(name)
+            case .set(let schedule):
+                turn.operations += table.set(schedule).operations
+                lastDeclaredNames.insert(Array(schedule.name.utf8))
+            case .cancel(let name):
+                turn.operations += (table.cancel(name) + table.endBlockedFirings(of: name)).operations
             }
+        }
+        // Remove statuses last, so that a turn that cancels and declares a schedule keeps it paused.
+        for case .cancel(let name) in effects.schedules {
+            turn.operations += update { $0.removeStatus(ofCancelled: name) }
         }
     }
 
     /// Cancels a schedule. Returns the operations to record, which are empty if the schedule does not exist.
     func cancel(_ name: String) -> [TurnOperation] {
-        (table.cancel(name) + table.endBlockedFirings(of: name)).operations
+        update { $0.cancel(name) + $0.endBlockedFirings(of: name) + $0.removeStatus(ofCancelled: name) }
+    }
+
+    /// Changes the table, and returns the operations that store the change and the actor's attention item.
+    func update(_ change: (inout ScheduleTable) -> [ScheduleTable.Change]) -> [TurnOperation] {
+        let operations: [TurnOperation] = change(&table).operations
+        guard table.statuses.hasFailure != hasReportedFailure else { return operations }
+        hasReportedFailure = table.statuses.hasFailure
+        let id: [UInt8] = AttentionReason.failedSchedule.itemID
+        let report: TurnOperation =
+            hasReportedFailure
+            ? .put(.attention, id: id, AttentionReason.itemValue) : .delete(.attention, id: id)
+        return operations + [report]
     }
 
     /// Runs a turn. If the turn sets an existing schedule with an unchanged rule, the schedule keeps its due
@@ -112,6 +140,12 @@ final class SchedulePart: ActorPart {
             of: earlier, at: host.now, includingWorkID: host.admission.version >= .v3)
         turn.operations += changes.operations
         return turn
+    }
+
+    /// Returns the operations that store which schedules `onWake` declares. Call it before the next turn.
+    func noteWakeHook(_ turn: RecordableTurn, _ host: any PartHost) -> [TurnOperation] {
+        guard !table.isEmpty, host.admission.version >= .v8 else { return [] }
+        return table.noteDeclaredOnWake(turn.hasSchedules ? lastDeclaredNames : []).operations
     }
 
     /// Corrects and records the due times after the rules of a time zone have changed.
@@ -226,13 +260,18 @@ final class SchedulePart: ActorPart {
         case .failure(let error) where error == .moved || error == .stopping || error == .stoppingBeforeStart:
             table.interrupt(firing)
         case .failure(let error):
-            host.record(end(firing, .failed("\(error.group).\(error.code): \(error.message)"), host)) {}
+            let reason: String =
+                error.metadata[Self.causeKey] ?? "\(error.group).\(error.code): \(error.message)"
+            host.record(end(firing, .failed(reason), host)) {}
         }
         host.deadlinesChanged()
     }
 
     private func end(_ firing: Firing, _ outcome: Firing.Outcome, _ host: any PartHost) -> [TurnOperation] {
-        table.end(firing, outcome, at: host.now).operations
+        let now: Timestamp = host.now
+        let operations: [TurnOperation] = table.end(firing, outcome, at: now).operations
+        guard host.admission.version >= .v8 else { return operations }
+        return operations + update { $0.noteOutcome(of: firing, outcome, at: now) }
     }
 
     // MARK: Retention
@@ -240,7 +279,8 @@ final class SchedulePart: ActorPart {
     static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
         let table: ScheduleTable =
             try actor.liveActor?.parts.schedules.table ?? ScheduleTable(actor.storedItems(.schedule))
-        return table.wakeTime == nil ? nil : ExpiryHold(.schedule)
+        let hasWork: Bool = table.wakeTime != nil || table.statuses.hasPause
+        return hasWork ? ExpiryHold(.schedule) : nil
     }
 }
 

@@ -63,6 +63,7 @@ struct Activation: ActorProcedure {
             operations += parts.traces.create(in: trace, actor) + checksums
             operations += created.operations
             operations += woken.operations + actor.addToOutbox(posts)
+            operations += parts.schedules.noteWakeHook(woken, actor)
             // Store the response, so that a retry also reports that this client created the actor (A13).
             if let request {
                 operations += parts.deduplication.storeOutcome(
@@ -257,7 +258,9 @@ struct Activation: ActorProcedure {
             actor.turns.performHook("onWake", failed: failed) { try actor.instance.wake(now: now) }
         }
         parts.outbox.hasSentOnWake = turn?.posts.isEmpty == false
-        if let turn, !turn.isEmpty { actor.record(turn) {} }
+        guard var turn else { return }
+        turn.operations += parts.schedules.noteWakeHook(turn, actor)
+        if !turn.isEmpty { actor.record(turn) {} }
     }
 
     /// Retries the work that was waiting for a format upgrade.

@@ -140,7 +140,7 @@ struct ManagementCommand {
             }
         case .restore(let piece, let source):
             try ImageRestore(actor: actor).restore(piece, from: source, request, confirm: recordCommand)
-        case .unschedule(let name): return unschedule(name)
+        case .unschedule(let name): return try manageSchedule(name)
         }
         return .recorded
     }
@@ -172,17 +172,15 @@ struct ManagementCommand {
         try handler().map { .unchanged(detail: $0) } ?? .recorded
     }
 
-    private func unschedule(_ name: String) -> RunCommandResult {
-        let missing = RunCommandResult.unchanged(detail: "schedule \"\(name)\" does not exist")
-        if steering.isPreview {
-            let exists: Bool = actor.parts.schedules.table[name] != nil
-            return exists ? .previewed(detail: "schedule \"\(name)\" would be cancelled") : missing
+    private func manageSchedule(_ name: String) throws -> RunCommandResult {
+        if steering.scheduleAction == .run {
+            if let parking { throw ActorError.parked(actor.address, parking) }
+            if let unreadableError { throw unreadableError }
         }
-        let operations = actor.parts.schedules.cancel(name)
-        guard !operations.isEmpty else { return missing }
-        actor.record(RunChange(operations: operations) + recordCommand("schedule \"\(name)\" was cancelled"))
-        actor.armTimer()
-        return .recorded
+        return try ScheduleCommands(
+            name: name, steering: steering, actor: actor, recordCommand: recordCommand
+        )
+        .perform()
     }
 
     /// If the actor is parked and another run sent the command, suspends the command until an operator

@@ -32,6 +32,9 @@ struct AttentionFilter: Sendable {
         if case .live(let live) = actor, reason == .owedRollback {
             return live.run.record.owedRollbackCount > 0
         }
+        if case .live(let live) = actor, reason == .failedSchedule {
+            return live.parts.schedules.table.statuses.hasFailure
+        }
         if case .live(let live) = actor, reason == .setAsideValues {
             return SetAsideValues.exist(in: live.instance.encodedState)
         }

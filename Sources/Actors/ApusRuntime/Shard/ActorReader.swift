@@ -20,26 +20,7 @@ extension ListFirings: ActorReader {
         let table =
             try actor.liveActor?.parts.schedules.table
             ?? actor.store.schedules(of: actor.id, in: actor.partition.id)
-        let firings = table.firings.reversed().map { firing in
-            Firing {
-                $0.number = firing.number
-                $0.schedule = firing.schedule
-                $0.action = firing.action
-                $0.due = firing.dueTime.rawValue.instant
-                $0.startedAt = firing.startedAt.rawValue.instant
-                $0.endedAt = firing.endedAt?.rawValue.instant
-                switch firing.outcome {
-                case .running: $0.status = "running"
-                case .completed(let output):
-                    $0.status = "completed"
-                    $0.value = output.map(JSONValue.encoded)
-                case .failed(let reason):
-                    $0.status = "failed"
-                    $0.reason = reason
-                case .skipped: $0.status = "skipped"
-                }
-            }
-        }
+        let firings = table.firings.reversed().map(\.document)
         return Output {
             $0.kind = actor.address.kind.name
             $0.key = actor.address.key.parts

@@ -37,6 +37,14 @@ struct SearchAccess {
         caller.covers(kind: kind) && caller.scopes.allow(scope(for: kind))
     }
 
+    var mayReadEverything: Bool { caller.may(.read, at: nil) }
+
+    /// Throws unless the caller may list these kinds without the permission of `authorizeSearch`.
+    func requireOperator(of kinds: Set<String>) throws(ActorError) {
+        guard caller.scopes.allow(scope) else { throw forbidden(scope) }
+        if let kind = kinds.first(where: { !mayList($0) }) { throw forbidden(scope(for: kind)) }
+    }
+
     /// Limits a search to the actors that the caller may list.
     /// - Throws: if the search names a kind that the caller may not list.
     func restricted(_ search: ActorSearch) async throws(ActorError) -> ActorSearch {
@@ -102,7 +110,7 @@ struct SearchAccess {
         return try await result(of: search).counts(for: search)
     }
 
-    private func result(of search: ActorSearch) async throws(ActorError) -> SearchResult {
+    func result(of search: ActorSearch) async throws(ActorError) -> SearchResult {
         try await service.searchIndex.search(search).requiringAllPartitions()
     }
 

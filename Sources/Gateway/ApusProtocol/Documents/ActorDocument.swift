@@ -22,6 +22,8 @@ package struct ActorDocument: WireDocument {
     package var queues: [String: Int] = [:]
     package var undelivered: JSONValue?
     package var schedules: [ScheduleDocument]?
+    /// The failed last firings of schedules that have ended, until an operator repeats or dismisses them.
+    package var failedSchedules: [ListFirings.Firing]?
     /// The limits for which the run's steps are waiting. This must remain the last property, because
     /// `LimitHolders` detects it at the end of the JSON.
     package var limits: [JSONValue]?
@@ -123,5 +125,15 @@ package struct ScheduleDocument: WireDocument {
     package var next: Instant = .zero
     package var missed: String?
     package var overlap: String?
+    package var paused: Pause?
+    /// The newest firing that completed or failed, without its result.
+    package var last: ListFirings.Firing?
     package init() {}
+
+    package struct Pause: WireDocument {
+        package var at: Instant = .zero
+        package var by: String?
+        package var reason: String?
+        package init() {}
+    }
 }

@@ -24,6 +24,7 @@ extension JSONOutput {
             member("queues", actor.queues)
             member("undelivered", actor.undelivered)
             member("schedules", actor.schedules)
+            member("failedSchedules", actor.failedSchedules)
             member("limits", actor.limits)
         }
     }

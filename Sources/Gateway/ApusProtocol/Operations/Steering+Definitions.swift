@@ -1,7 +1,8 @@
 import ApusBase
 
 extension Steering {
-    static let definitions: [OperationDefinition] = commandDefinitions + Settlement.definitions
+    static let definitions: [OperationDefinition] =
+        commandDefinitions + Settlement.definitions + ScheduleAction.definitions
 
     private static let commandDefinitions: [OperationDefinition] = [
         define("pause", "Pause the run", #"{"reason":"outage"}"#) { .pause(reason: try reason($0)) },
@@ -88,7 +89,7 @@ extension Steering {
         case .cancel(let rollback): ("cancel", ["rollback": rollback.nilIfFalse])
         case .rewind(let step, _): ("rewind", ["step": step, "preview": isPreview.nilIfFalse])
         case .restart(let input): ("restart", ["input": input.map { JSONValue.encoded($0.bytes) }])
-        case .unschedule(let name): ("unschedule", ["schedule": name])
+        case .unschedule(let name): (scheduleAction?.rawValue ?? "unschedule", ["schedule": name])
         case .resendUndelivered: ("resend-undelivered", [:])
         case .discardUndelivered: ("discard-undelivered", [:])
         case .resolveRollback(nil): ("resolve-rollback", ["all": true])

@@ -41,9 +41,7 @@ extension ActorFilter {
             let reason = AttentionReason.allCases.first {
                 $0.rawValue.lowercased() == value.trimmed.lowercased()
             }
-            try Self.set(
-                &attention, name, to: reason?.rawValue,
-                "failedAnswer, approval, deadLetters, backlog, undelivered, owedRollback or setAsideValues")
+            try Self.set(&attention, name, to: reason?.rawValue, "one of: \(AttentionReason.names)")
         case "parent":
             try Self.set(
                 &parent, name, to: ActorAddress(path: value)?.description, "an actor address: kind/key")

@@ -107,9 +107,9 @@ package struct SearchResult: Hashable, Sendable {
         return page
     }
 
-    /// Builds the `GET /actors/count` response, with the largest groups first.
-    package func counts(for search: ActorSearch) -> Payload {
-        let sorted = groups.sorted { first, second in
+    /// The groups, largest first.
+    package var sortedGroups: [(key: [AttributeValue?], value: Group)] {
+        groups.sorted { first, second in
             guard first.value.count == second.value.count else {
                 return first.value.count > second.value.count
             }
@@ -117,6 +117,14 @@ package struct SearchResult: Hashable, Sendable {
                 ($0?.bytes ?? []).lexicographicallyPrecedes($1?.bytes ?? [])
             }
         }
+    }
+
+    /// Returns a group's value if it is a string.
+    package static func text(of value: AttributeValue) -> String? { Payload(encoding: value.json).string }
+
+    /// Builds the `GET /actors/count` response.
+    package func counts(for search: ActorSearch) -> Payload {
+        let sorted = sortedGroups
         var document = CountsDocument()
         document.count = count
         document.more = sorted.count > search.limit

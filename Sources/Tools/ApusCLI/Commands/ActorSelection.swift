@@ -32,7 +32,7 @@ struct ActorSelection: ParsableArguments {
         do throws(AddressError) {
             _ = try singleAddress
         } catch {
-            throw ValidationError(error.description)
+            throw ValidationError(error.usage)
         }
     }
 

@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import ArgumentParser
 
@@ -18,11 +19,17 @@ struct ActorsCommand: AsyncParsableCommand {
             abstract: "List the actors that match a filter.",
             discussion: """
                 A page has fewer entries than --limit if the actors' states are large. Use --after to \
-                get the next page.
+                get the next page, or --all to get every page.
                 """)
 
         @OptionGroup var common: CommonOptions
         @OptionGroup(title: "Filter") var selection: FilterOptions
+
+        @Argument(help: "List only this kind, like --kind.")
+        var actorKind: String?
+
+        @Flag(help: "List every page. With --json, each page is one line.")
+        var all: Bool = false
 
         @Option(
             help: ArgumentHelp("Sort by key, created, since or attr.NAME.", valueName: "property"))
@@ -31,8 +38,8 @@ struct ActorsCommand: AsyncParsableCommand {
         @Flag(help: "Reverse the order, for example to list the newest actors first.")
         var descending = false
 
-        @Option(help: "The maximum number of actors to list, from 1 to 1000.")
-        var limit = 100
+        @Option(help: "The maximum number of actors on a page, from 1 to 1000 (default: 100).")
+        var limit: Int?
 
         @Option(
             help: ArgumentHelp(
@@ -47,26 +54,50 @@ struct ActorsCommand: AsyncParsableCommand {
                 var search = ActorSearch(try selection.filter)
                 do throws(ActorError) {
                     try search.set("sort", to: sort)
-                    try search.set("limit", to: "\(limit)")
+                    if let limit { try search.set("limit", to: "\(limit)") }
                     if let after { try search.set("after", to: after) }
                 } catch { throw ValidationError(error.message) }
+                if let actorKind {
+                    guard (try? ActorKind(actorKind)) != nil else {
+                        throw ValidationError(
+                            "\"\(actorKind)\" is not a kind; for one actor, use `apus actors show`")
+                    }
+                    search.filter.kinds.insert(actorKind)
+                }
                 if descending { search.sort.isDescending = true }
                 return search
             }
         }
 
         func run(on node: NodeConnection) async throws {
-            let search = try search
+            var search = try search
+            repeat {
+                search.cursor = try await printPage(search, from: node)
+            } while all && search.cursor != nil
+            if common.json, limit == nil, search.cursor != nil {
+                Console.printError("warning: more actors may match; pass --all to list every page")
+            }
+        }
+
+        /// Prints one page, and returns the position of the next.
+        private func printPage(
+            _ search: ActorSearch, from node: NodeConnection
+        ) async throws -> SearchPosition? {
             let bytes = try await node.get(search.path)
-            let list = try node.decode(ListDocument.self, from: bytes)
+            var list = try node.decode(ListDocument.self, from: bytes)
             let page = try node.decode(RunsDocument<RunDocument>.self, from: bytes)
             do throws(ActorError) { try page.checkApplied(search) } catch {
                 throw OperatorFailure.refused(error)
             }
             try await node.checkKinds(of: search.filter, foundNone: list.actors.isEmpty, isJSON: common.json)
-            if common.json { return Console.print(json: bytes) }
-            Console.print(ActorText.list(list, search.filter, now: .now, .automatic))
-            ActorText.warn(unindexed: page.unindexed)
+            if common.json {
+                Console.print(json: bytes)
+            } else {
+                if all { list.more = false }
+                Console.print(ActorText.list(list, search.filter, now: .now, .automatic))
+                ActorText.warn(unindexed: page.unindexed)
+            }
+            return try page.nextCursor
         }
     }
 

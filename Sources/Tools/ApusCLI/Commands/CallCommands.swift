@@ -6,37 +6,12 @@ import NIOHTTP1
 
 /// The options of the commands that use an actor as a client does.
 struct CallArguments: ParsableArguments {
-    private static let fileBytesMax: Int = 16 << 20
-
     @OptionGroup var common: CommonOptions
     @OptionGroup var target: AddressArguments
 
     @Option(
         help: ArgumentHelp("Repeating the command with this key has no further effect.", valueName: "key"))
     var idempotencyKey: String?
-
-    /// Parses the JSON value of an option. `@FILE` reads it from a file, and `-` from standard input.
-    static func json(_ argument: String) throws -> Payload {
-        try Payload.parse(option: text(of: argument)) { "the value is \($0); write a string as '\"text\"'" }
-    }
-
-    private static func text(of argument: String) throws -> String {
-        guard argument == "-" || argument.hasPrefix("@") else { return argument }
-        let path = String(argument.dropFirst())
-        let file: FileHandle? = argument == "-" ? .standardInput : FileHandle(forReadingAtPath: path)
-        guard let file else { throw ValidationError("cannot open the file \"\(path)\"") }
-        var data = Data()
-        while let chunk = try file.read(upToCount: 1 << 16), !chunk.isEmpty {
-            data += chunk
-            guard data.count <= fileBytesMax else {
-                throw ValidationError("the value exceeds \(fileBytesMax) bytes; upload it as a blob")
-            }
-        }
-        guard let text = String(data: data, encoding: .utf8) else {
-            throw ValidationError("the value is not UTF-8")
-        }
-        return text
-    }
 
     /// Warns if a command without `--input` appears to have an input elsewhere.
     func warnOfUnusedInput() {
@@ -49,7 +24,7 @@ struct CallArguments: ParsableArguments {
         guard let part = target.key.last, let first = part.first(where: { !$0.isWhitespace }),
             "{[\"".contains(first)
         else { return nil }
-        let isJSON: Bool = (try? Self.json(part)) != nil
+        let isJSON: Bool = (try? JSONArgument.parse(part)) != nil
         guard isJSON else { return nil }
         return """
             the key part \(part) is JSON; pass an input with --input, or, if the JSON belongs to the key, \
@@ -85,17 +60,6 @@ struct CallArguments: ParsableArguments {
     }
 }
 
-extension Payload {
-    /// Parses the JSON text of an option, or throws a usage error with the given message.
-    static func parse(option text: String, message: (JSONError) -> String) throws -> Payload {
-        do throws(JSONError) {
-            return try JSONSlice.payload(checking: Array(text.utf8).span)
-        } catch {
-            throw ValidationError(message(error))
-        }
-    }
-}
-
 extension ActorsCommand {
     struct Create: AsyncParsableCommand {
         private struct ExistingInput: Decodable {
@@ -111,7 +75,7 @@ extension ActorsCommand {
         @Option(
             parsing: .unconditional,
             help: ArgumentHelp("The actor's input: JSON, @FILE, or - for standard input.", valueName: "json"),
-            transform: CallArguments.json)
+            transform: JSONArgument.parse)
         var input: Payload?
 
         func run() async throws {
@@ -144,7 +108,7 @@ extension ActorsCommand {
             parsing: .unconditional,
             help: ArgumentHelp(
                 "The action's input: JSON, @FILE, or - for standard input.", valueName: "json"),
-            transform: CallArguments.json)
+            transform: JSONArgument.parse)
         var input: Payload?
 
         func run() async throws {
@@ -166,7 +130,7 @@ extension QueuesCommand {
         @Option(
             parsing: .unconditional,
             help: ArgumentHelp("The message: JSON, @FILE, or - for standard input.", valueName: "json"),
-            transform: CallArguments.json)
+            transform: JSONArgument.parse)
         var body: Payload
 
         @Flag(help: "Wait until the run completes the message, and print its reply.")

@@ -124,9 +124,9 @@ extension ClusterCommand {
         var tokenFile: String
 
         func run(on node: NodeConnection) async throws {
-            let text = tokenFile == "-" ? readLine() : try? String(contentsOfFile: tokenFile, encoding: .utf8)
+            let text = tokenFile == "-" ? readLine() : NodeConnection.token(inFile: tokenFile)
             guard let text else { throw ValidationError("cannot read \(tokenFile)") }
-            let token = text.trimmingCharacters(in: .whitespacesAndNewlines)
+            let token = NodeConnection.token(in: Array(text.utf8))
             let request = ClusterRequest.Join(seed: seed.address.description, token: token)
             let bytes = try await node.send(ClusterAPI.join.request(request))
             try common.printResponse(bytes, from: node) { ClusterText.summaryLines($0, .automatic) }

@@ -33,10 +33,7 @@ struct FilterOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            """
-            Select actors that need attention: failedAnswer, approval, deadLetters, backlog, \
-            undelivered, owedRollback or setAsideValues.
-            """,
+            "Select actors that need attention: \(AttentionReason.names).",
             valueName: "reason"))
     var attention: String?
 

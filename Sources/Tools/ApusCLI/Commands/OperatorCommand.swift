@@ -44,6 +44,8 @@ extension AsyncParsableCommand {
     }
 
     package static func parseStrictly(_ arguments: [String]) throws -> any ParsableCommand {
+        let arguments: [String] =
+            Self.self == OperatorCommand.self ? CommonOptions.movedAfterCommand(arguments) : arguments
         let command = try parseAsRoot(arguments)
         if let problem = try RepeatedOption.problem(in: arguments, help: type(of: command)._dumpHelp()) {
             throw ValidationError(problem)
@@ -83,6 +85,29 @@ struct CommonOptions: ParsableArguments {
         if url == nil, let text = Self.nodeFromEnvironment, NodeLocation(argument: text) == nil {
             throw ValidationError("APUS_NODE is \"\(text)\"; expected \(NodeAddress.acceptedForms)")
         }
+    }
+
+    /// The given options that select the node, so that a suggested command reaches the same one.
+    var connectionArguments: [String] {
+        let options: KeyValuePairs<String, String?> = [
+            "--node": url?.description, "--access-token-file": accessTokenFile, "--ca-file": caFile,
+        ]
+        return options.flatMap { name, value in value.map { Remedy.option(name, $0) } ?? [] }
+    }
+
+    /// Moves these options from the start of a command line to the command, which declares them.
+    fileprivate static func movedAfterCommand(_ arguments: [String]) -> [String] {
+        let names: [String] = ["--node", "--access-token-file", "--ca-file"]
+        var rest: ArraySlice<String> = arguments[...]
+        while let word = rest.first {
+            let isComplete: Bool = word == "--json" || names.contains { word.hasPrefix($0 + "=") }
+            guard isComplete || names.contains(word) else { break }
+            rest = rest.dropFirst(isComplete ? 1 : 2)
+        }
+        var moved = Array(rest)
+        moved.insert(
+            contentsOf: arguments[..<rest.startIndex], at: moved.firstIndex(of: "--") ?? moved.endIndex)
+        return moved
     }
 
     private var token: String? {
@@ -143,7 +168,7 @@ struct AddressArguments: ParsableArguments {
     var key: [String] = []
 
     func validate() throws {
-        do throws(AddressError) { _ = try address } catch { throw ValidationError(error.description) }
+        do throws(AddressError) { _ = try address } catch { throw ValidationError(error.usage) }
     }
 
     var address: ActorAddress {
@@ -174,5 +199,16 @@ extension ActorAddress {
         } else {
             self.init(kind: try ActorKind(kind), key: try ActorKey(words))
         }
+    }
+}
+
+extension AddressError {
+    /// The description for a command line.
+    var usage: String {
+        guard self == .keyPartCount(0) else { return description }
+        return """
+            specify both the actor's kind and its key, as KIND KEY or KIND/KEY; to find the kind of a key, \
+            run `apus actors list --search KEY`
+            """
     }
 }

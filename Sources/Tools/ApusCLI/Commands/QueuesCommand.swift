@@ -142,7 +142,7 @@ struct QueuesCommand: AsyncParsableCommand {
         @Option(
             parsing: .unconditional,
             help: ArgumentHelp("A corrected body for the message in --message.", valueName: "json"),
-            transform: CallArguments.json)
+            transform: JSONArgument.parse)
         var body: Payload?
 
         func validate() throws {

@@ -44,20 +44,16 @@ extension RunsCommand {
         @OptionGroup var confirmation: Confirmation
         @OptionGroup var repetition: RepeatArguments
 
-        @Option(help: ArgumentHelp("A new input for the run, as JSON.", valueName: "json"))
-        var input: String?
-
-        func validate() throws { try RunsCommand.validateJSON(input: input) }
+        @Option(
+            parsing: .unconditional,
+            help: ArgumentHelp("A new input: JSON, @FILE, or - for standard input.", valueName: "json"),
+            transform: JSONArgument.parse)
+        var input: Payload?
 
         func run() async throws {
-            let command = Steering.Command.restart(input: input.map { Payload($0) })
+            let command = Steering.Command.restart(input: input)
             try await confirmation.send(command, options: repetition.options, to: target)
         }
-    }
-
-    static func validateJSON(input: String?) throws {
-        guard let input else { return }
-        _ = try Payload.parse(option: input) { "the input is \($0)" }
     }
 }
 

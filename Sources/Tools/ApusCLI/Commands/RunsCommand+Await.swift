@@ -16,10 +16,12 @@ extension RunsCommand {
         @OptionGroup var actors: ActorSelection
 
         @Option(
+            parsing: .unconditional,
             help: ArgumentHelp(
-                "Create the actor with this input first, if it does not exist.", valueName: "json")
-        )
-        var input: String?
+                "Create the actor first if necessary, with this input: JSON, @FILE, or - for standard input.",
+                valueName: "json"),
+            transform: JSONArgument.parse)
+        var input: Payload?
 
         @Option(
             help: ArgumentHelp("Stop waiting after this long, such as 90s, 15m or 1h.", valueName: "time"),
@@ -27,7 +29,6 @@ extension RunsCommand {
         var timeout: Age?
 
         func validate() throws {
-            try RunsCommand.validateJSON(input: input)
             guard input == nil || actors.actorKind != nil else {
                 throw ValidationError("--input requires a single actor; specify it as KIND KEY")
             }
@@ -50,7 +51,7 @@ extension RunsCommand {
 
         private func awaitOne(_ address: ActorAddress, _ node: NodeConnection) async throws {
             let document = try await node.perform(
-                input.map { .getOrCreate(input: Payload($0)) } ?? .describe, on: address)
+                input.map { .getOrCreate(input: $0) } ?? .describe, on: address)
             guard try node.decode(ActorDocument.self, from: document).run != nil else {
                 throw OperatorFailure.ended("\(address) has no run")
             }

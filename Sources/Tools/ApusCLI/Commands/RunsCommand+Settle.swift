@@ -30,7 +30,7 @@ extension RunsCommand {
         @Option(
             parsing: .unconditional,
             help: ArgumentHelp("The result, unless the step returns nothing.", valueName: "json"),
-            transform: CallArguments.json)
+            transform: JSONArgument.parse)
         var result: Payload?
 
         func run() async throws { try await target.send(.completeStep(target.step, result: result)) }

@@ -1,12 +1,18 @@
+import ApusBase
 import ApusProtocol
+import ApusTransport
 import ArgumentParser
+import NIOHTTP1
 
 extension RunsCommand {
     struct Stuck: NodeCommand {
         static let configuration = CommandConfiguration(
-            abstract: "List runs that need attention, with the reason for each.",
+            abstract: "List the problems that the inspector's home page shows, and the commands that help.",
             discussion: """
-                The list includes stalled, parked and quarantined runs, runs that await each other, and \
+                Problems include runs with an error, failed schedules, full queues, dead letters and owed \
+                rollbacks. With --json, the command prints each affected actor, with its `problems`.
+
+                The command also reads all unfinished runs. It adds runs that await each other, and \
                 runs that have been at one operation ten times longer than other runs of their kind. \
                 If there are no other runs to compare with, or the operation is a step or has a failed \
                 branch beside it, the threshold is one hour. A step counts from its first attempt. \
@@ -22,13 +28,76 @@ extension RunsCommand {
                 runs.add($0, $1)
             }
             if try selection.filter != ActorFilter() { try await followAwaits(of: &runs, node) }
+            let report: ProblemsDocument = try await problems(at: node)
             if common.json {
-                for stuck in runs.stuckRuns() {
-                    Console.print(json: try await node.fetchActor(stuck.actor))
-                }
+                try await printActors(of: report, and: runs, node)
                 return
             }
-            for line in runs.lines(.automatic) { Console.print(line) }
+            var table = ProblemTable(now: .now, connectionArguments: common.connectionArguments)
+            for problem in report.problems {
+                let total = report.totals.first { $0.reason == problem.reason }
+                try table.add(
+                    problem, titled: total?.title ?? problem.reason, await firstActors(of: problem, node))
+            }
+            runs.addRows(to: &table)
+            Console.print(table.lines(.automatic))
+        }
+
+        private func problems(at node: NodeConnection) async throws -> ProblemsDocument {
+            let search = ActorSearch(try selection.filter, limit: ActorSearch.limitMax)
+            let report: ProblemsDocument
+            do throws(OperatorFailure) {
+                report = try node.decode(
+                    from: await node.sendWithRetries(.GET, "/v2/problems?" + search.query))
+            } catch .refused(let cause) where cause.is(.routeNotFound) || cause.is(.forbidden) {
+                let reason: String = cause.is(.forbidden) ? cause.message : "the node runs an earlier release"
+                Console.printError("warning: only blocked and slow runs are listed: \(reason)")
+                return ProblemsDocument()
+            } catch {
+                throw error
+            }
+            if !report.unchecked.isEmpty {
+                let reasons: String = report.unchecked.joined(separator: ", ")
+                Console.printError("warning: not checked until the cluster's upgrade finishes: \(reasons)")
+            }
+            if report.more { Console.printError("warning: there are more problems; narrow the filter") }
+            return report
+        }
+
+        private func firstActors(
+            of problem: ProblemsDocument.Problem, _ node: NodeConnection
+        ) async throws -> [RunsDocument<RunDocument>.Actor] {
+            guard let filter = problem.filter else { return [] }
+            // Use the order in which the node selects its example, so that the list begins with it.
+            let order: String = problem.oldest == nil ? "key" : "since"
+            let path: String = "/actors?\(filter)&sort=\(order)&fields=run&limit=\(ProblemTable.actorsMax)"
+            return try node.decode(
+                RunsDocument<RunDocument>.self, from: await node.sendWithRetries(.GET, path)
+            ).actors
+        }
+
+        private func printActors(
+            of report: ProblemsDocument, and runs: StuckRuns, _ node: NodeConnection
+        ) async throws {
+            var reasons: [ActorAddress: [String]] = [:]
+            for problem in report.problems {
+                guard let query = problem.filter else { continue }
+                let filter: ActorFilter = try ActorSearch(query: query[...]).filter
+                try await node.forEachActor(filter, defaultStatuses: []) { address, _ in
+                    reasons[address, default: []].append(problem.reason)
+                }
+            }
+            let stuck: [ActorAddress] = runs.stuckRuns().map(\.actor)
+            for address in stuck + Set(reasons.keys).subtracting(stuck).sorted() {
+                do throws(OperatorFailure) {
+                    let actor = Payload(try await node.fetchActor(address))
+                    Console.print(json: actor.adding(reasons[address] ?? [], as: "problems").bytes)
+                } catch .refused(let cause) where cause.is(.actorNotFound) {
+                    continue
+                } catch {
+                    throw error
+                }
+            }
         }
 
         /// Adds the runs that `runs` await, directly or indirectly, to the await graph. A deadlock can

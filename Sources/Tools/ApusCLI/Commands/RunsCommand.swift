@@ -7,10 +7,20 @@ struct RunsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "runs", abstract: "Inspect, watch and manage runs.",
         subcommands: [
+            List.self,
             Show.self, Watch.self, Await.self, Recover.self, Retry.self, Pause.self, Resume.self, Cancel.self,
             Rewind.self, Restart.self, Owed.self, Resolve.self, Stuck.self, Save.self, Verify.self,
             Fail.self, Complete.self,
         ])
+
+    struct List: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "List actors with the status of their runs, like `apus actors list`.")
+
+        @OptionGroup var list: ActorsCommand.List
+
+        func run() async throws { try await list.common.perform(list.run(on:)) }
+    }
 
     struct Show: NodeCommand {
         static let configuration = CommandConfiguration(

@@ -3,8 +3,9 @@ import ArgumentParser
 
 struct SchedulesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "schedules", abstract: "List and cancel scheduled actions.",
-        subcommands: [List.self, Show.self, Cancel.self], defaultSubcommand: List.self)
+        commandName: "schedules", abstract: "List, pause, run and cancel scheduled actions.",
+        subcommands: [List.self, Show.self, Pause.self, Resume.self, Run.self, Cancel.self],
+        defaultSubcommand: List.self)
 
     struct List: NodeCommand {
         static let configuration = CommandConfiguration(abstract: "List the schedules of all actors.")
@@ -15,7 +16,7 @@ struct SchedulesCommand: AsyncParsableCommand {
         var kind: String?
 
         func run(on node: NodeConnection) async throws {
-            var table = TextTable("ACTOR", "SCHEDULE", "ACTION", "RULE", "NEXT")
+            var table = TextTable("ACTOR", "SCHEDULE", "ACTION", "RULE", "NEXT", "LAST")
             var search = ActorSearch(ActorFilter(fields: ["schedules"]), limit: 500)
             if let kind { search.filter.kinds = [kind] }
             var hasActors = false
@@ -25,9 +26,9 @@ struct SchedulesCommand: AsyncParsableCommand {
                 if common.json { Console.print(json: bytes) }
                 for actor in page.actors {
                     hasActors = true
-                    for schedule in actor.schedules ?? [] {
-                        table.add([ActorText.name(kind: actor.kind, actor.key)] + schedule.cells)
-                    }
+                    table.add(
+                        actor.schedules, failures: actor.failedSchedules,
+                        after: [ActorText.name(kind: actor.kind, actor.key)])
                 }
                 search.cursor = try page.nextCursor
             } while search.cursor != nil
@@ -49,8 +50,8 @@ struct SchedulesCommand: AsyncParsableCommand {
             let actor: ActorDocument = try node.decode(from: await node.fetchActor(address))
             let (document, bytes) = try await node.read(ListFirings(), of: address)
             if common.json { return Console.print(json: bytes) }
-            var table = TextTable("SCHEDULE", "ACTION", "RULE", "NEXT")
-            for schedule in actor.schedules ?? [] { table.add(schedule.cells) }
+            var table = TextTable("SCHEDULE", "ACTION", "RULE", "NEXT", "LAST")
+            table.add(actor.schedules, failures: actor.failedSchedules)
             Console.print(table.isEmpty ? ["\(address) has no schedules"] : table.lines(.automatic))
             guard !document.firings.isEmpty else { return }
             var firings = TextTable("WAS DUE", "SCHEDULE", "STATUS", "TOOK", "RESULT", right: ["TOOK"])
@@ -59,9 +60,40 @@ struct SchedulesCommand: AsyncParsableCommand {
         }
     }
 
+    struct Pause: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Stop a schedule from firing until you resume it.",
+            discussion: "It stays paused if the code declares it again. A running firing continues.")
+
+        @OptionGroup var schedule: ScheduleArguments
+
+        func run() async throws { try await schedule.send(.pause) }
+    }
+
+    struct Resume: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Resume a paused schedule.",
+            discussion: "A recurring schedule skips the times of its pause, unless it has `missed: .all`.")
+
+        @OptionGroup var schedule: ScheduleArguments
+
+        func run() async throws { try await schedule.send(.resume) }
+    }
+
+    struct Run: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Fire a schedule now, or repeat a one-time schedule that failed.",
+            discussion: "The schedule keeps its due time, and a paused schedule stays paused.")
+
+        @OptionGroup var schedule: ScheduleArguments
+
+        func run() async throws { try await schedule.send(.run) }
+    }
+
     struct Cancel: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Cancel a schedule of one actor, or of all matching actors.")
+            abstract: "Cancel a schedule of one actor, or of all matching actors.",
+            discussion: "A schedule that `onWake` declares returns at the next wake; pause it instead.")
 
         @OptionGroup var target: ManagementArguments
         @OptionGroup var confirmation: Confirmation
@@ -73,11 +105,49 @@ struct SchedulesCommand: AsyncParsableCommand {
     }
 }
 
+/// The arguments that select a schedule of one actor, or of all matching actors.
+struct ScheduleArguments: ParsableArguments {
+    @OptionGroup var target: ManagementArguments
+
+    @Option(help: "The schedule's name, as shown by `apus schedules`.")
+    var name: String
+
+    func send(_ action: ScheduleAction) async throws {
+        try await target.send(Steering(action, schedule: name))
+    }
+}
+
+extension TextTable {
+    /// Adds the schedules of one actor. Each row begins with the cells in `prefix`.
+    fileprivate mutating func add(
+        _ schedules: [ScheduleDocument]?, failures: [ListFirings.Firing]?, after prefix: [String] = []
+    ) {
+        for schedule in schedules ?? [] {
+            add(prefix + schedule.cells, last: schedule.last)
+            guard let pause = schedule.paused else { continue }
+            var note: String = "  paused by \(pause.by ?? "an operator") at \(Phrases.time(pause.at))"
+            if let reason = pause.reason { note += ": \(reason)" }
+            addNote(Phrases.oneLine(note), .yellow)
+        }
+        for firing in failures ?? [] {
+            add(prefix + [Phrases.oneLine(firing.schedule), firing.action, "", "ended"], last: firing)
+        }
+    }
+
+    private mutating func add(_ cells: [String], last: ListFirings.Firing?) {
+        let outcome: String? = last.map {
+            "\($0.status), \(Phrases.duration(Instant.now - $0.startedAt)) ago"
+        }
+        add(cells + [outcome ?? ""])
+        if let error = last?.reason { addNote("  failed: \(Phrases.oneLine(error))", .red) }
+    }
+}
+
 extension ScheduleDocument {
     fileprivate var cells: [String] {
         [
             Phrases.oneLine(name), action, timeZone.map { "\(comes) (\($0))" } ?? comes,
-            "\(Phrases.time(next)), \(Phrases.remainingTime(next, .now))",
+            paused == nil ? "\(Phrases.time(next)), \(Phrases.remainingTime(next, .now))" : "paused",
         ]
     }
 }

@@ -50,9 +50,12 @@ package struct NodeConnection: NodeClient {
     }
 
     package static func token(inFile path: String) -> String? {
-        FileManager.default.contents(atPath: path).map {
-            String(decoding: $0, as: UTF8.self).trimmingCharacters(in: .whitespacesAndNewlines)
-        }
+        FileManager.default.contents(atPath: path).map { token(in: Array($0)) }
+    }
+
+    /// Returns a token without the byte order mark and the whitespace that an editor adds.
+    static func token(in bytes: [UInt8]) -> String {
+        String(decoding: UserJSON.utf8(bytes), as: UTF8.self).trimmingCharacters(in: .whitespacesAndNewlines)
     }
 
     /// Sends a GET request and returns the response body.

@@ -1,8 +1,8 @@
 import ApusBase
 import ApusProtocol
 
-/// Finds the runs that need attention: those that are blocked or deadlocked, and those that have spent much
-/// longer at one operation than other runs of their kind.
+/// Compares all unfinished runs, which is too costly for the node's list of problems. It finds deadlocked and
+/// unusually slow runs, and the blocked runs that a node of an earlier release does not report as problems.
 package struct StuckRuns {
     /// A run is stuck if it has spent this many times longer at an operation than the median run at that
     /// operation.
@@ -59,19 +59,14 @@ package struct StuckRuns {
         }.sorted { $0.run.since < $1.run.since }
     }
 
-    package func lines(_ style: Style) -> [String] {
-        let found = stuckRuns()
-        guard !found.isEmpty else { return ["no stuck runs"] }
-        var table = TextTable("ACTOR", "RUN", "FOR", "REASON", right: ["FOR"])
+    package func addRows(to table: inout ProblemTable) {
         let deadlocked = awaitGraph.deadlockedRuns
-        for (actor, run) in found {
-            let reason = awaitGraph.explanation(of: actor, among: deadlocked) ?? run.explanation ?? ""
-            table.add([
-                .init(actor.description),
-                .init(run.status.rawValue, Style.color(ofStatus: run.status.rawValue)),
-                .init(Phrases.duration(now - run.since)), .init(Phrases.oneLine(reason)),
-            ])
+        for (actor, run) in stuckRuns() {
+            if let cycle = awaitGraph.explanation(of: actor, among: deadlocked) {
+                table.add(actor, run, reason: cycle)
+            } else if !table.actors.contains(actor) {
+                table.add(actor, run, reason: run.explanation ?? "")
+            }
         }
-        return table.lines(style)
     }
 }

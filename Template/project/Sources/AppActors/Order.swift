@@ -6,8 +6,9 @@ struct Order: DurableActor {
     struct Queues: Declarations { let approval = Queue<Bool>() }
     struct Actions: Declarations { let status = Query<String> { $0.state.status } }
 
+    // An order must be created first, so that an approval for a mistyped key charges nobody.
     // If a rollback fails, it is retried until it succeeds or an operator resolves it.
-    let options: ActorOptions = ActorOptions(failedRollbacks: .retry)
+    let options: ActorOptions = ActorOptions(creation: .explicit, failedRollbacks: .retry)
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         // Waits for minutes or months, across restarts.

@@ -194,8 +194,8 @@ struct LongQueueTests {
             try await node.restart()
             let metrics = await node.host.metrics()
             let attention = metrics.filter { $0.name == "apus_actors_needing_attention" }
-            #expect(attention.flatMap(\.labels).map(\.value) == ["lab", "backlog"])
-            #expect(attention.map(\.value) == [1])
+            #expect(attention.flatMap(\.labels).map(\.value) == ["lab", "backlog", "lab", "fullQueue"])
+            #expect(attention.map(\.value) == [1, 1])
             #expect(metrics.filter { $0.name == "apus_queued_messages" }.map(\.value) == [11])
             return true
         }

@@ -51,6 +51,7 @@ import Testing
             $0.limits = [.string("q")]
             $0.queues = ["s": 1, "r": 2]
             $0.schedules = [ScheduleDocument()]
+            $0.failedSchedules = [ListFirings.Firing()]
         }
         for member in Array(Mirror(reflecting: actor).children) + Array(Mirror(reflecting: run).children) {
             #expect("\(member.value)" != "nil", "set \(member.label ?? "") in this test")

@@ -11,6 +11,9 @@ struct Schedules: Feature {
         case declareAtWake
         case cancel(name: String)
         case cancelAsOperator(name: String)
+        /// Pauses or resumes an existing schedule, which `index` selects.
+        case togglePause(index: Int)
+        case runNow(index: Int)
         /// The action that a schedule invokes. `count` exists only to give each firing a different input.
         case fire(count: Int)
     }
@@ -23,6 +26,7 @@ struct Schedules: Feature {
     private static let microsPerSecond: UInt64 = 1_000_000
     private static let cronName = "cron"
     private var pending: [String: PendingSchedule] = [:]
+    private var pausedNames: Set<String> = []
     /// The due times that have fired, in microseconds.
     private var firedTimes: [Int] = []
 
@@ -32,12 +36,22 @@ struct Schedules: Feature {
         return dice.pick([
             .once(name: name, afterSeconds: seconds), .once(name: name, afterSeconds: seconds),
             .every(name: name, seconds: 90 + seconds), .declareAtWake, .cancel(name: name),
-            .cancelAsOperator(name: name), .cancelAsOperator(name: name),
+            .cancelAsOperator(name: name), .cancelAsOperator(name: name), .togglePause(index: seconds),
+            .togglePause(index: seconds), .runNow(index: seconds),
         ])
     }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         let now = actor.deployment.now
+        defer { pausedNames.formIntersection(pending.keys) }
+        switch operation {
+        case .togglePause(let index), .runNow(let index):
+            try await manage(operation, index: index, on: actor)
+            return
+        // The model cannot predict whether the new declaration keeps an overdue time.
+        case .declareAtWake where pausedNames.contains(Self.cronName): return
+        default: break
+        }
         if case .cancelAsOperator(let name) = operation {
             let response = try await actor.sendCommand("unschedule", #"{"schedule":"\#(name)"}"#)
             try verify(
@@ -61,13 +75,32 @@ struct Schedules: Feature {
             pending[Self.cronName] = PendingSchedule(
                 dueMicros: (now / interval + 1) * interval, interval: interval)
         case .cancel(let name): pending[name] = nil
-        case .cancelAsOperator, .fire: break
+        case .cancelAsOperator, .fire, .togglePause, .runNow: break
         }
     }
 
+    private mutating func manage(_ operation: Operation, index: Int, on actor: TestActor) async throws {
+        guard !pending.isEmpty, actor.deployment.formatVersion >= .v8 else { return }
+        let name: String = pending.keys.sorted()[index % pending.count]
+        let body: String = #"{"schedule":"\#(name)"}"#
+        if case .runNow = operation {
+            let response = try await actor.sendCommand("run-schedule", body)
+            try verify(
+                response.didChange != actor.isParked, "a schedule runs unless it is parked", "\(response)")
+            if response.didChange { firedTimes.append(Int(actor.deployment.now)) }
+            return
+        }
+        let command: String = pausedNames.contains(name) ? "resume-schedule" : "pause-schedule"
+        let response = try await actor.sendCommand(command, body)
+        try verify(response.didChange, "a schedule can be paused and resumed", "\(response)")
+        pausedNames.formSymmetricDifference([name])
+    }
+
+    private var active: [String: PendingSchedule] { pending.filter { !pausedNames.contains($0.key) } }
+
     mutating func check(_ actor: TestActor) async throws {
         while !actor.isParked,
-            let (name, next) = pending.min(by: { $0.value.dueMicros < $1.value.dueMicros }),
+            let (name, next) = active.min(by: { $0.value.dueMicros < $1.value.dueMicros }),
             next.dueMicros <= actor.deployment.now
         {
             firedTimes.append(Int(next.dueMicros))
@@ -77,7 +110,7 @@ struct Schedules: Feature {
         }
         let found = actor.list(Self.name)
         let detail = "\(actor.key) fired at \(found), expected \(firedTimes)"
-        try verify(found.sorted() == firedTimes, "each due time of a schedule fires once", detail)
+        try verify(found.sorted() == firedTimes.sorted(), "each due time of a schedule fires once", detail)
         try verify(found == firedTimes, "schedules fire in the order of their due times", detail)
         let listed = actor.description?["schedules"]?.array?.compactMap { $0["name"]?.string } ?? []
         try verify(
@@ -99,7 +132,7 @@ struct Schedules: Feature {
         case .fire:
             let due = Int(turn.scheduledAt?.rawValue ?? 0)
             turn.append(due, to: name)
-        case .cancelAsOperator: break
+        case .cancelAsOperator, .togglePause, .runNow: break
         }
     }
 

@@ -30,6 +30,7 @@ struct Workpiece: DurableActor {
         turn.append(7, to: Self.log)
         turn.finish(Self.log)
         turn.send(5, to: \.orders)
+        turn.schedule(every: .days(1), named: "daily") { $0.add(1) }
         if input == 0 { turn.send(true, to: \.approval) }
     }
 

@@ -138,6 +138,7 @@ struct LimitPageTests {
             Limit("Schedule name", bytes: Schedule.nameBytesMax),
             Limit("Input of a scheduled action", bytes: SchedulePart.inputBytesMax),
             Limit("Shortest interval", ScheduleRule.intervalMin),
+            Limit("Failed one-time schedules kept per actor", ScheduleTable.endedFailuresMax),
             Limit("Past firings kept per actor", ScheduleTable.firingsMax),
             Limit("Output kept with a firing", bytes: Firing.outputBytesMax),
         ]

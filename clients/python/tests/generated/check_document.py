@@ -22,7 +22,7 @@ CHECKS = [
 ]
 # Random data rarely names an existing blob, message, step or lease, so these operations may never succeed.
 MAY_BE_REJECTED = (
-    "blob|load|class_stream|database|restore|image|cancel_message|purge|redeliver|rewind|unschedule|job"
+    "blob|load|class_stream|database|restore|image|cancel_message|purge|redeliver|rewind|schedule|job"
 )
 
 document = json.loads(Path("openapi.json").read_text())

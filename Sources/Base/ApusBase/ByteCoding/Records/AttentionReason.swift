@@ -16,6 +16,12 @@ package enum AttentionReason: String, CaseIterable, Sendable {
     case backlog
     /// A rollback has failed or was abandoned, and is not resolved. The item needs format version 8.
     case owedRollback
+    /// A queue has reached or exceeded its capacity, and rejects its clients.
+    case fullQueue
+    /// The last firing of a schedule has failed. The item needs format version 8.
+    case failedSchedule
+
+    package static var names: String { allCases.map(\.rawValue).joined(separator: ", ") }
 
     /// The reasons that a chat reports.
     package static let chatReasons: [Self] = [.failedAnswer, .approval]
@@ -26,14 +32,14 @@ package enum AttentionReason: String, CaseIterable, Sendable {
     /// The oldest format version in which a search accepts this reason.
     package var firstVersion: FormatVersion {
         switch self {
-        case .owedRollback: .v8
+        case .owedRollback, .fullQueue, .failedSchedule: .v8
         case .backlog: .v7
         case .undelivered: .v6
         default: .v4
         }
     }
 
-    package var isDerivedFromQueues: Bool { self == .deadLetters || self == .backlog }
+    package var isDerivedFromQueues: Bool { self == .deadLetters || self == .backlog || self == .fullQueue }
 
     package var itemID: [UInt8] { Array(rawValue.utf8) }
 }

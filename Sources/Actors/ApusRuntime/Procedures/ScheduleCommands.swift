@@ -1,0 +1,104 @@
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+
+/// Cancels, pauses, resumes or runs one schedule for an operator.
+struct ScheduleCommands {
+    private static let listedNamesMax: Int = 10
+    private static let textBytesMax: Int = 256
+
+    let name: String
+    let steering: Steering
+    let actor: LiveActor
+    let recordCommand: (String) -> RunChange
+
+    private var part: SchedulePart { actor.parts.schedules }
+    private var subject: String { "schedule \"\(name)\"" }
+    private var hasEndedWithFailure: Bool {
+        part.table[name] == nil && part.table.statuses[name].failedFiring != nil
+    }
+
+    func perform() throws -> RunCommandResult {
+        guard let action = steering.scheduleAction else { return cancel() }
+        guard actor.admission.version >= .v8 else {
+            throw ActorError.upgradePending("the \(steering.name) command", needs: .v8)
+        }
+        let repeatsFailure: Bool = action == .run && hasEndedWithFailure
+        guard part.table[name] != nil || repeatsFailure else {
+            // A filter also selects actors that lack the schedule.
+            if steering.condition.filter != nil { return .unchanged(detail: absence) }
+            throw ActorError.validation(absence, field: "schedule")
+        }
+        switch action {
+        case .pause: return pause()
+        case .resume: return resume()
+        case .run: return run()
+        }
+    }
+
+    private func cancel() -> RunCommandResult {
+        let verb: String = steering.isPreview ? "would be" : "was"
+        var detail: String =
+            hasEndedWithFailure
+            ? "the failure of \(subject) \(verb) dismissed" : "\(subject) \(verb) cancelled"
+        if part.table.statuses[name].isDeclaredOnWake {
+            detail += """
+                ; `onWake` declared it, and brings it back when the actor next wakes; to keep it off, use \
+                `apus schedules pause` while it exists
+                """
+        } else if actor.admission.version < .v8 {
+            detail += "; if `onWake` declares it, it returns when the actor next wakes"
+        }
+        if steering.isPreview {
+            let exists: Bool = part.table[name] != nil || hasEndedWithFailure
+            return exists ? .previewed(detail: detail) : .unchanged(detail: absence)
+        }
+        return record(part.cancel(name), detail, otherwise: absence)
+    }
+
+    private func pause() -> RunCommandResult {
+        let pause = ScheduleStatus.Pause(
+            at: actor.now, by: steering.by.prefix(bytes: Self.textBytesMax),
+            reason: steering.reason.prefix(bytes: Self.textBytesMax))
+        let operations: [TurnOperation] = part.update { $0.pause(name, pause) }
+        return record(operations, "\(subject) was paused", otherwise: "\(subject) is already paused")
+    }
+
+    private func resume() -> RunCommandResult {
+        let now: Timestamp = actor.now
+        let operations: [TurnOperation] = part.update { $0.resume(name, at: now) }
+        var detail: String = "\(subject) was resumed"
+        if let next = part.table[name]?.nextDueTime, let time = next.rawValue.instant.text {
+            detail += next <= now ? ", and has been due since \(time)" : ", and is next due at \(time)"
+        }
+        return record(operations, detail, otherwise: "\(subject) is not paused")
+    }
+
+    private func run() -> RunCommandResult {
+        let now: Timestamp = actor.now
+        let operations: [TurnOperation] = part.update { $0.addFiring(of: name, at: now) }
+        return record(
+            operations, "a firing of \(subject) was queued; `apus schedules show` lists its outcome",
+            otherwise: "a firing of \(subject) has not finished yet")
+    }
+
+    private func record(
+        _ operations: [TurnOperation], _ detail: String, otherwise reason: @autoclosure () -> String
+    ) -> RunCommandResult {
+        guard !operations.isEmpty else { return .unchanged(detail: reason()) }
+        actor.record(RunChange(operations: operations) + recordCommand(detail))
+        actor.armTimer()
+        return .recorded
+    }
+
+    /// Reports that the schedule does not exist, and names those that do.
+    private var absence: String {
+        let text: String = "\(subject) does not exist"
+        let names: [String] = part.table.schedules.values.map(\.name).sorted()
+        if let similar = Spelling.nearest(to: name, among: names) {
+            return "\(text); did you mean \"\(similar)\"?"
+        }
+        guard 1...Self.listedNamesMax ~= names.count else { return text }
+        return "\(text); the actor has " + names.map { "\"\($0)\"" }.joined(separator: ", ")
+    }
+}

@@ -1,0 +1,94 @@
+import ApusBase
+import ApusProtocol
+import Foundation
+
+/// Finds the schedule, queue or rollback that causes a problem in one actor. It wakes no actor.
+///
+/// An actor can change or move between the reads. The example then has fewer details, and the problem is
+/// still listed.
+struct ExampleReader {
+    private static let timeoutMillis: UInt64 = 2_000
+
+    let access: SearchAccess
+    let service: any ActorService
+
+    func example(of reason: ProblemReason, matching filter: ActorFilter) async -> ProblemExample? {
+        var search = ActorSearch(filter, limit: 1)
+        search.filter.fields = ["run", "schedules", "undelivered"]
+        guard let (address, actor) = try? await access.page(search).actors.first,
+            let status = actor["run"]?["status"]?.string
+        else { return nil }
+        var example = ProblemExample(address, status: RunStatus(rawValue: status))
+        switch reason {
+        case .failedSchedule: addSchedule(of: actor, to: &example)
+        case .fullQueue: await addFullQueue(to: &example)
+        case .deadLetters: await addDeadLetter(to: &example)
+        case .owedRollback: await addRollback(to: &example)
+        case .undelivered: example.message = actor["undelivered"]?["last"]?.elements?.last?["error"]?.string
+        default: break
+        }
+        return example
+    }
+
+    private func addSchedule(of actor: Payload, to example: inout ProblemExample) {
+        let schedules: [ScheduleDocument] = actor["schedules"]?.document([ScheduleDocument].self) ?? []
+        let failed: [ScheduleDocument] = schedules.filter { $0.last?.reason != nil }
+        let active: ScheduleDocument? = failed.first { $0.paused == nil }
+        if let schedule = active ?? failed.first, let error = schedule.last?.reason {
+            let state: String = schedule.paused == nil ? "" : ", which is paused,"
+            example.subject = .schedule(schedule.name)
+            example.message = "schedule \"\(schedule.name)\"\(state) failed: \(error)"
+        } else if let firing = actor["failedSchedules"]?.document([ListFirings.Firing].self)?.first {
+            example.subject = .endedSchedule(firing.schedule)
+            example.message = "the scheduled action \"\(firing.action)\" failed: \(firing.reason ?? "")"
+        }
+    }
+
+    private func addFullQueue(to example: inout ProblemExample) async {
+        let queues: [ListQueues.Queue] = await read(ListQueues(), of: example.address)?.queues ?? []
+        let deadLetterQueues: [String] = queues.compactMap(\.deadLetter)
+        for queue in queues where !deadLetterQueues.contains(queue.name) {
+            guard let capacity = queue.capacity, queue.count >= capacity else { continue }
+            example.subject = .fullQueue(queue.name)
+            example.message = """
+                queue "\(queue.name)" has \(queue.count) of \(capacity) messages, and the run is \
+                \(example.status.rawValue)
+                """
+            return
+        }
+    }
+
+    private func addDeadLetter(to example: inout ProblemExample) async {
+        let queues: [ListQueues.Queue] = await read(ListQueues(), of: example.address)?.queues ?? []
+        let deadLetterQueues: [String] = queues.compactMap(\.deadLetter)
+        let filled = queues.first { $0.count > 0 && deadLetterQueues.contains($0.name) }
+        guard let queue = filled else { return }
+        let page = await read(ListMessages(queue: queue.name, limit: 1), of: example.address)
+        guard let letter = page?.messages.first else { return }
+        example.subject = .deadLetter(letter.id, queue: queue.name)
+        let error: String = letter.failure.map { "; message \(letter.id) failed: \($0.error.message)" } ?? ""
+        example.message = "\(queue.count) in queue \"\(queue.name)\"" + error
+    }
+
+    private func addRollback(to example: inout ProblemExample) async {
+        let page = await read(ListOwedRollbacks(), of: example.address)
+        guard let rollback = page?.rollbacks.first else { return }
+        example.subject = .rollback(rollback.id, canRetry: rollback.canRetry == true)
+        example.message = "the rollback of \"\(rollback.operation)\" failed: \(rollback.error.message)"
+    }
+
+    private func read<Read: ReadOperation>(_ read: Read, of address: ActorAddress) async -> Read.Output? {
+        let request = ActorRequest(
+            target: address, operation: .read(read), timeLeftMillis: Self.timeoutMillis)
+        switch try? await request.reply(from: service.submit) {
+        case .document(let json)?, .output(let json)?: return json.document(Read.Output.self)
+        default: return nil
+        }
+    }
+}
+
+extension Payload {
+    func document<Document: Decodable>(_ type: Document.Type) -> Document? {
+        try? JSONDecoder().decode(type, from: Data(bytes))
+    }
+}

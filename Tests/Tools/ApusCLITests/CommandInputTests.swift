@@ -1,0 +1,121 @@
+import ApusBase
+import ApusProtocol
+import ArgumentParser
+import Foundation
+import Testing
+
+@testable import ApusCLI
+
+@Suite("Command lines that operators type or paste")
+final class CommandInputTests: Sendable {
+    private let folder: String = NSTemporaryDirectory() + "apus-input-\(UUID())"
+
+    init() throws {
+        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+    }
+    deinit { try? FileManager.default.removeItem(atPath: folder) }
+
+    private func file(_ bytes: some Sequence<UInt8>) throws -> String {
+        let path: String = "\(folder)/\(UUID())"
+        try Data(bytes).write(to: URL(fileURLWithPath: path))
+        return path
+    }
+
+    /// Parses `GROUP COMMAND …` with that command alone, because validating all commands each time is slow.
+    private func parse(_ arguments: [String]) throws -> any ParsableCommand {
+        var command: any ParsableCommand.Type = OperatorCommand.self
+        for name in arguments.prefix(2) {
+            let found = command.configuration.subcommands.first { $0._commandName == name }
+            guard let found else { throw ValidationError("unknown command \(name)") }
+            command = found
+        }
+        return try command.parse(Array(arguments.dropFirst(2)))
+    }
+
+    private func rejection(_ arguments: String...) -> String {
+        do {
+            _ = try parse(arguments)
+            return "accepted"
+        } catch {
+            return OperatorCommand.message(for: error)
+        }
+    }
+
+    /// Returns the arguments that a shell passes to `apus`.
+    private func words(of command: String) throws -> [String] {
+        let shell = Process()
+        let output = Pipe()
+        shell.executableURL = URL(fileURLWithPath: "/bin/bash")
+        shell.arguments = ["-c", #"apus() { printf '%s\0' "$@"; }; "# + command]
+        shell.standardOutput = output
+        try shell.run()
+        let bytes: Data = output.fileHandleForReading.readDataToEndOfFile()
+        return bytes.split(separator: 0).map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    @Test(
+        "Every suggested command parses, and a shell preserves its arguments",
+        arguments: [
+            "o-1", "--help", "--", "it's $(echo a) `echo b` *;\\", "a/b%2F,=~", "'\u{301}é\n1\u{1B}[0m",
+        ])
+    func suggestedCommandsParse(text: String) throws {
+        let kind = try ActorKind(text == "--" ? "-order" : "order")
+        let address = ActorAddress(kind: kind, key: try ActorKey([text, ""]))
+        let subjects: [ProblemExample.Subject?] = [
+            nil, .schedule(text), .endedSchedule(text), .fullQueue(text), .deadLetter(7, queue: text),
+            .rollback(7, canRetry: true), .rollback(7, canRetry: false),
+        ]
+        var remedies: Set<Remedy> = []
+        for status in ActorFilter.statusNames {
+            for subject in subjects {
+                let example = ProblemExample(address, status: RunStatus(rawValue: status), subject: subject)
+                remedies.formUnion(ProblemReason.allCases.flatMap { example.remedies(for: $0) })
+            }
+        }
+        let body: String = try "@" + file("1".utf8)
+        for remedy in remedies.map({ $0.adding(options: ["--node", "127.0.0.1:1"]) }) {
+            #expect(Phrases.oneLine(remedy.command) == remedy.command)
+            #expect(try words(of: remedy.command) == remedy.arguments)
+            let parsed = try parse(
+                remedy.arguments.map { $0 == "@corrected.json" ? body : $0 })
+            guard let run = parsed as? SchedulesCommand.Run else { continue }
+            #expect(run.schedule.name == text)
+            #expect(try run.schedule.target.actors.singleAddress == address)
+        }
+    }
+
+    @Test("Every JSON option reads a file, and names the cause of a mistake")
+    func jsonOptionsShareOneReader() throws {
+        let valid: String = try file([0xFF, 0xFE, 0x31, 0x00])
+        let invalid: String = try file("{\r\n \"a\": 1,\r\n }".utf8)
+        let expected: [String: String] = [
+            "@" + valid: "accepted", "-5": "accepted", valid: "write @\(valid)",
+            "@" + folder: "is a directory",
+            "@" + invalid: "remove the trailing comma (line 3, column 2)",
+            "@\(folder)/none": "does not exist",
+            "": "is empty",
+        ]
+        for (group, command) in [("runs", "restart"), ("runs", "await"), ("actors", "create")] {
+            for (value, message) in expected {
+                #expect(rejection(group, command, "order/a", "--input", value).contains(message))
+            }
+        }
+    }
+
+    @Test("A token file can have a byte order mark")
+    func tokenFileWithByteOrderMark() throws {
+        #expect(NodeConnection.token(inFile: try file("\u{FEFF}t\r\n".utf8)) == "t")
+        #expect(NodeConnection.token(inFile: try file([0xFF, 0xFE, 0x74, 0, 0x0A, 0])) == "t")
+    }
+
+    @Test("Common guesses work, or name the right form")
+    func commonGuesses() throws {
+        #expect(rejection("runs", "list", "--failing") == "accepted")
+        #expect(rejection("actors", "list", "order", "--all") == "accepted")
+        #expect(rejection("runs", "show", "o-1").contains("KIND KEY"))
+        #expect(rejection("runs", "cancel", "o-1").contains("KIND KEY"))
+        let parsed = try OperatorCommand.parseStrictly(["--node", "127.0.0.1:1", "--json", "status"])
+        let status = try #require(parsed as? StatusCommand)
+        #expect(status.common.connectionArguments == ["--node", "http://127.0.0.1:1"])
+    }
+}
