@@ -243,6 +243,12 @@ static const unsigned char route_js[] = {
 static const unsigned char run_fields_js[] = {
 #embed "pages/inspector/run-fields.js"
 };
+static const unsigned char schedule_list_js[] = {
+#embed "pages/inspector/schedule-list.js"
+};
+static const unsigned char schedules_page_js[] = {
+#embed "pages/inspector/schedules-page.js"
+};
 static const unsigned char schema_form_js[] = {
 #embed "pages/inspector/schema-form.js"
 };
@@ -371,6 +377,8 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/problems.js", SCRIPT, problems_js),
     PAGE("/inspector/route.js", SCRIPT, route_js),
     PAGE("/inspector/run-fields.js", SCRIPT, run_fields_js),
+    PAGE("/inspector/schedule-list.js", SCRIPT, schedule_list_js),
+    PAGE("/inspector/schedules-page.js", SCRIPT, schedules_page_js),
     PAGE("/inspector/schema-form.js", SCRIPT, schema_form_js),
     PAGE("/inspector/sentence.js", SCRIPT, sentence_js),
     PAGE("/inspector/session.js", SCRIPT, session_js),

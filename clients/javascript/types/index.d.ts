@@ -160,7 +160,7 @@ export interface Filter<Name extends string = string> {
   /** Selects actors that need attention although their runs have not failed. */
   attention?:
     "failedAnswer" | "approval" | "deadLetters" | "backlog" | "undelivered" | "setAsideValues"
-    | "owedRollback"
+    | "owedRollback" | "fullQueue" | "failedSchedule"
   /** The minimum time that the run has had its status, such as `90s`, `15m`, `1h` or `2d`. */
   older?: string
   newer?: string

@@ -5,10 +5,11 @@ import { json } from "./json-view.js"
 import { ask } from "./node.js"
 import { actorLink, factList } from "./parts.js"
 import { link, requestPath } from "./route.js"
+import { scheduleTable, schedulesOf } from "./schedule-list.js"
 import { awaitsChatSignal } from "./sentence.js"
 import { may } from "./session.js"
 import { View } from "./view.js"
-import { clock, count, isInternal } from "./words.js"
+import { clock, count } from "./words.js"
 import "./actor-connections.js"
 import "./actor-streams.js"
 
@@ -49,6 +50,7 @@ export class ActorFacts extends View {
     const now = Date.now()
     return h("div.facts",
       run?.owedRollbacks > 0 && this.#owedRollbacks(now),
+      this.#schedules(),
       h("section", h("h2", "State"), json(state)),
       input !== undefined && h("section", h("h2", "Input"), json(input)),
       this.hasWorkflow && run?.output !== undefined && h("section", h("h2", "Result"), json(run.output)),
@@ -62,7 +64,6 @@ export class ActorFacts extends View {
             operation ? `, ${operation}: ` : action ? `, action “${action}”: ` : `, queue “${queue}”: `,
             h("b", error)),
           json(body)))),
-      this.#schedules(now),
       h("actor-connections", { key: "connections", ".actor": this.actor }),
       h("actor-streams", { key: "streams", ".actor": this.actor }),
       h("section", h("h2", "Placement"), factList([
@@ -97,17 +98,10 @@ export class ActorFacts extends View {
       others > 0 && h("p", `${count(others)} more are listed by “apus runs owed”.`))
   }
 
-  /** @param {number} now */
-  #schedules(now) {
-    const schedules = this.actor.schedules?.filter(({ action }) => !isInternal(action)) ?? []
-    return schedules.length > 0 && h("section", h("h2", "Schedules"),
-      h("ul.log", schedules.map(({ name, action, comes, timeZone, next }) => h("li",
-        h("b", name),
-        ` calls ${action} (${[comes, timeZone].filter(Boolean).join(", ")}), next at ${clock(next, now)} `,
-        may("operate") && h("button.quiet", {
-          "aria-label": `Cancel schedule ${name}`,
-          onclick: () => this.command("unschedule", { schedule: name }),
-        }, "Cancel…")))))
+  #schedules() {
+    const schedules = schedulesOf(this.actor)
+    return schedules.length > 0 && h("section.full-width", { key: "schedules" }, h("h2", "Schedules"),
+      scheduleTable(schedules, (command, { name }) => this.command(command, { schedule: name })))
   }
 }
 

@@ -5,7 +5,7 @@ import { chipsOf, filterOf, typedCondition } from "./filter.js"
 import { menu } from "./menu.js"
 import { load } from "./node.js"
 import { attributeLinks, badge } from "./parts.js"
-import { attentionReasons } from "./problems.js"
+import { remedyViews } from "./problems.js"
 import { addressOf, link, parse, toActor, typedAddress } from "./route.js"
 import { glance } from "./sentence.js"
 import { may, permittedKinds } from "./session.js"
@@ -22,6 +22,8 @@ const orders = { "": "Key order", "-since": "Latest change first", since: "Oldes
 /** The search form and one page of the actors that match it. Property: `query`, from the URL. */
 export class ActorList extends View {
   query = /** @type {Record<string, string>} */ ({})
+  /** The node's reasons for problems. @type {import("./problems.js").Total[]} */
+  reasons = []
   /** @type {string[]} */
   #kinds = []
   /** The names of the indexed attributes. @type {string[]} */
@@ -64,7 +66,7 @@ export class ActorList extends View {
     if (this.#opensMatch && page.value) this.#openMatch(query.q, page.value.actors)
     return h("section.card", { "aria-labelledby": "actors" },
       h("h2", { id: "actors" }, "Actors"), this.#form(query, filter), this.#chips(query),
-      table(page.value?.actors ?? [], attentionReasons[query.attention]?.view),
+      table(page.value?.actors ?? [], remedyViews[query.attention]),
       this.#footer(page, total, String(filter) !== ""))
   }
 
@@ -88,7 +90,9 @@ export class ActorList extends View {
       ...Object.entries(spans).map(([span, text]) => pair(`newer=${span}`, `Changed in the last ${text}`)),
       ...Object.entries(spans).map(([span, text]) => pair(`older=${span}`, `Unchanged for ${text}`))])
     if (!ages.has(age)) ages.set(age, age.replace("=", " than "))
-    const statuses = Object.entries({ ...groups, ...attentionReasons })
+    const statuses = new Map(Object.entries(groups).map(([name, { title }]) => pair(name, title)))
+    for (const { attention, title } of this.reasons) if (attention) statuses.set(attention, title)
+    if (query.attention && !statuses.has(query.attention)) statuses.set(query.attention, query.attention)
     const possible = forMany.filter(name => may("operate") && statusesFor(name, filter).length > 0)
     const hint = `Search by ${[...this.#attributes.slice(0, 1), "key", "step"].join(", ")} or error`
     return h("div.filter", { role: "search" },
@@ -102,7 +106,7 @@ export class ActorList extends View {
       }),
       select("Kind", query.kind, [["", "All kinds"], ...kinds.map(kind => [kind, kind])], kind => ({ kind })),
       select("Status", query.attention || query.group,
-        [["", "Any status"], ...statuses.map(([name, { title }]) => [name, title])],
+        [["", "Any status"], ...statuses],
         name => ({ status: "", group: "", attention: "", [name in groups ? "group" : "attention"]: name })),
       select("Time in status", age, [...ages],
         value => ({ older: "", newer: "", ...Object.fromEntries(new URLSearchParams(value)) })),

@@ -149,9 +149,31 @@ export const commands = {
   },
   unschedule: {
     title: "Cancel schedule",
-    says: "Removes the schedule, so that its action is not started again.",
-    fields: ["schedule", "reason", "by"], isGrave: true,
-    perform: (actor, values) => actor.unschedule(values.schedule, who(values)),
+    says: "Removes the schedule, or dismisses the failure of one that has ended. "
+      + "The actor's code can declare it again; to keep it off, pause it.",
+    fields: ["schedule", "reason", "by"], isGrave: true, hasPlan: true,
+    perform: (actor, values) => actor.call("apus:unschedule", { ...who(values), schedule: values.schedule }),
+  },
+  pauseSchedule: {
+    title: "Pause schedule",
+    says: "Stops the schedule from firing until you resume it, even if the code declares it again.",
+    fields: ["schedule", "reason", "by"], fits: [],
+    perform: (actor, { schedule, ...values }) =>
+      actor.call("apus:pause-schedule", { ...who(values), schedule }),
+  },
+  resumeSchedule: {
+    title: "Resume schedule",
+    says: "Ends the pause. A recurring schedule skips the times that passed, unless it has missed: .all.",
+    fields: ["schedule", "reason", "by"], fits: [],
+    perform: (actor, { schedule, ...values }) =>
+      actor.call("apus:resume-schedule", { ...who(values), schedule }),
+  },
+  runSchedule: {
+    title: "Run schedule",
+    says: "Starts the schedule's action now. The schedule keeps its due time, and a pause continues.",
+    fields: ["schedule", "reason", "by"], fits: [],
+    perform: (actor, { schedule, ...values }) =>
+      actor.call("apus:run-schedule", { ...who(values), schedule }),
   },
   cancelMessage: {
     title: "Cancel message",

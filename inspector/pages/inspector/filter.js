@@ -23,7 +23,9 @@ export function filterOf(query) {
       filter.set(name, name === "q" ? value.trim() : value)
     }
   }
-  if (!query.status) for (const status of groups[query.group]?.statuses ?? []) filter.append("status", status)
+  const statuses = filter.get("status")?.split(",") ?? groups[query.group]?.statuses ?? []
+  filter.delete("status")
+  for (const status of statuses) filter.append("status", status)
   if (query.failing) filter.set("failing", query.failing)
   for (const name of query.none?.split(",") ?? []) {
     if (Object.hasOwn(labels, name) || name.startsWith("attr.")) filter.append("missing", name)
@@ -33,14 +35,14 @@ export function filterOf(query) {
 }
 
 /**
- * The query that selects one group of a count.
- * @param {Record<string, string | null>} values
+ * The query that selects the actors of a problem.
+ * @param {string} filter the parameters of the node's search
  * @returns {Query}
  */
-export function queryOfGroup(values) {
-  const none = Object.keys(values).filter(name => !values[name])
-  const present = Object.entries(values).flatMap(([name, value]) => value ? [[name, value]] : [])
-  return { ...Object.fromEntries(present), failing: "true", none: none.join(",") }
+export function queryOfFilter(filter) {
+  const parameters = new URLSearchParams(filter)
+  return Object.fromEntries([...parameters.keys()].map(name =>
+    [name === "missing" ? "none" : name, parameters.getAll(name).join(",")]))
 }
 
 /**

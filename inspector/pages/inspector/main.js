@@ -9,6 +9,7 @@ import { View } from "./view.js"
 import "./actor-page.js"
 import "./cluster-page.js"
 import "./home-page.js"
+import "./schedules-page.js"
 
 const keys = [
   ["/", "Search"], ["g then h", "Go to the home page"], ["g then c", "Go to the cluster"],
@@ -67,6 +68,7 @@ class Inspector extends View {
     return [
       h("nav.top", { "aria-label": "Pages" },
         h("a.logo", { href: "#/", "aria-current": current("home") }, "Apus"),
+        h("a", { href: "#/schedules", "aria-current": current("schedules") }, "Schedules"),
         h("a", { href: "#/cluster", "aria-current": current("cluster") }, "Cluster"),
         h("button.quiet.search", { onclick: () => this.#search() }, "Search"),
         userBadge(),

@@ -2,9 +2,9 @@ import { parse } from "./apus/json.js"
 import { openBulk } from "./bulk.js"
 import { commands } from "./commands.js"
 import { h } from "./dom.js"
-import { filterOf, queryOfGroup } from "./filter.js"
+import { filterOf, queryOfFilter } from "./filter.js"
 import { actorLink, badge } from "./parts.js"
-import { byUrgency, needsRestart, problemsMax } from "./problems.js"
+import { needsRestart, problemsMax, remedyViews, severityColors } from "./problems.js"
 import { link, requestPath, typedAddress } from "./route.js"
 import { may } from "./session.js"
 import { brief, count, several, since } from "./words.js"
@@ -17,18 +17,19 @@ const remedies = {
 
 /**
  * The table of problems on the home page.
- * @param {{ groups: import("./problems.js").Problem[], more: boolean } | undefined} response
+ * @param {import("./problems.js").Report | undefined} response
  * @param {import("./poll.js").Polls} polls
  */
 export function problemList(response, polls) {
-  if (!response?.groups.length) return undefined
+  const problems = response?.problems.filter(({ status }) => status) ?? []
+  if (problems.length === 0) return undefined
   const headings = ["Status", "Cause", "Runs", "Oldest", "Bulk action"]
   return h("section.card", { key: "problems", "aria-labelledby": "problems" },
     h("h2", { id: "problems" }, "Problems"),
     h("table.list.problems",
       h("thead", h("tr", headings.map(heading => h("th", { scope: "col" }, heading)))),
-      h("tbody", byUrgency(response.groups).map(problem => row(problem, remediesFor(problem, polls))))),
-    response.more && h("p.notice", `These are the ${problemsMax} most frequent causes. `,
+      h("tbody", problems.map(problem => row(problem, remediesFor(problem, polls))))),
+    response?.more && h("p.notice", `These are the ${problemsMax} most frequent causes of each status. `,
       h("a", { href: link({ query: { failing: "true" } }) }, "List all runs with an error")))
 }
 
@@ -38,7 +39,7 @@ export function problemList(response, polls) {
  * @param {import("./poll.js").Polls} polls
  * @returns {string[]}
  */
-function remediesFor({ values: { status }, example = "", oldest }, polls) {
+function remediesFor({ status = "", example = "", oldest }, polls) {
   if (!may("operate")) return []
   const { kind, key } = typedAddress(example) ?? {}
   if (status !== "failed" || !kind || !key) return remedies[status] ?? []
@@ -53,13 +54,13 @@ function remediesFor({ values: { status }, example = "", oldest }, polls) {
 }
 
 /** @param {import("./problems.js").Problem} problem @param {string[]} offers the names of commands */
-function row({ values, count: runs, oldest, message, example }, offers) {
-  const { kind, status, step, errorType } = values
-  const query = queryOfGroup(values)
-  return h("tr", { key: JSON.stringify(values) },
+function row(problem, offers) {
+  const { kind, status, step, errorType, count: runs, oldest, filter = "" } = problem
+  const query = queryOfFilter(filter)
+  return h("tr", { key: filter },
     h("td", badge(status)),
     h("td.cause", h("b", kind), step && [" at step ", h("b", step)], errorType && `: ${errorType}`,
-      message && h("div.message", example && [actorLink(example), ": "], brief(message, 240))),
+      exampleOf(problem)),
     h("td.runs", h("a", { href: link({ query }) }, several(runs, "run"))),
     h("td.time", oldest && since(oldest, Date.now())),
     h("td.actions", offers.map(name =>
@@ -68,17 +69,33 @@ function row({ values, count: runs, oldest, message, example }, offers) {
 }
 
 /**
- * The table of failed answers, dead letters, open approvals and retry waits on the home page.
- * @param {{ check: any, poll: import("./poll.js").Poll }[]} counts the actors of each check, by kind
+ * A link to one affected actor, its error, and the commands that help it.
+ * @param {import("./problems.js").Problem} problem
  */
-export function attentionList(counts) {
-  const rows = counts.flatMap(({ check, poll }) => (poll.value?.groups ?? []).map(group => {
-    const [{ title, color, noun, advice, query }, { kind }] = [check, group.values]
-    const href = link({ query: { kind, ...query } })
-    return h("tr", { key: `${title} ${kind}` },
-      h("td", h("span.badge", { class: color }, title)), h("td", h("b", kind)),
-      h("td.runs", h("a", { href }, several(group.count, noun))), h("td.cause.quiet", advice))
-  }))
+function exampleOf({ reason, example = "", message, remedies }) {
+  const place = typedAddress(example)
+  return [
+    h("div.message",
+      place && h("a", { href: link({ ...place, query: { view: remedyViews[reason] } }) }, example),
+      place && message && ": ", message && brief(message, 240)),
+    h("ul.remedies", remedies.map(({ purpose, command }) => h("li", `${purpose}: `, h("code", command)))),
+  ]
+}
+
+/**
+ * The table of the problems that are not a run's error.
+ * @param {import("./problems.js").Report | undefined} report
+ */
+export function attentionList(report) {
+  const rows = (report?.totals ?? []).flatMap(({ reason, title, severity }) =>
+    (report?.problems ?? []).filter(problem => problem.reason === reason && !problem.status).map(problem => {
+      const { kind, task, filter, count: actors } = problem
+      return h("tr", { key: `${reason} ${kind ?? task}` },
+        h("td", h("span.badge", { class: severityColors[severity] }, title)), h("td", h("b", kind ?? task)),
+        h("td.runs",
+          filter && h("a", { href: link({ query: queryOfFilter(filter) }) }, several(actors, "actor"))),
+        h("td.cause", exampleOf(problem)))
+    }))
   const headings = ["Reason", "Kind", "Actors", "Next step"]
   return rows.length > 0 && h("section.card", { key: "attention", "aria-labelledby": "attention" },
     h("h2", { id: "attention" }, "Needs attention"),

@@ -2,7 +2,7 @@
 
 /**
  * @typedef {object} Place
- * @property {"home" | "actor" | "cluster"} page
+ * @property {"home" | "actor" | "cluster" | "schedules"} page
  * @property {string} [kind]
  * @property {string[]} [key]
  * @property {Record<string, string>} query filters, and which part of a page
@@ -14,6 +14,7 @@ export function parse(hash) {
   const query = Object.fromEntries(new URLSearchParams(search))
   const parts = path.split("/").slice(1)
   if (parts[0] === "cluster") return { page: "cluster", query }
+  if (parts[0] === "schedules") return { page: "schedules", query }
   if (parts[0] === "actors" && parts.length > 2) {
     try {
       const [kind, ...key] = parts.slice(1).map(decodeURIComponent)
@@ -25,7 +26,7 @@ export function parse(hash) {
 
 /** The link to a place; a query's empty values are left out. @param {Partial<Place>} place */
 export function link({ page = "home", kind = "", key = [], query = {} }) {
-  const path = { home: "/", cluster: "/cluster",
+  const path = { home: "/", cluster: "/cluster", schedules: "/schedules",
     actor: `/${["actors", kind, ...key].map(part => encodeURIComponent(part)).join("/")}` }
   const search = new URLSearchParams(Object.entries(query).filter(([, value]) => value)).toString()
   return `#${path[page]}${search && `?${search}`}`

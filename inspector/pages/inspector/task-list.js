@@ -16,7 +16,7 @@ const workersMax = 3
 export const tasksPath = `tasks?limit=${tasksMax}`
 
 /** Whether steps wait for a task that has no worker, or only draining ones. @param {Task} task */
-export const lacksWorkers = task => task.waiting > 0 && task.slots === 0
+const lacksWorkers = task => task.waiting > 0 && task.slots === 0
 
 /**
  * The table of remote tasks on the home page.

@@ -313,7 +313,7 @@ test("a problem offers Restart after a rollback, and the timeline marks Recover 
   await page.evaluate(`{
     const request = fetch
     window.fetch = async (url, options) => {
-      if (String(url).includes("actors/count")) await new Promise(resolve => setTimeout(resolve, 1000))
+      if (String(url).includes("v2/problems")) await new Promise(resolve => setTimeout(resolve, 1000))
       return request(url, options)
     }
     window.offers = new Set()

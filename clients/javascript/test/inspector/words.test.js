@@ -8,8 +8,8 @@ const { explain } = await import(`${pages}/sentence.js`)
 const { duration, instant } = await import(`${pages}/words.js`)
 const route = await import(`${pages}/route.js`)
 const { changes } = await import(`${pages}/cluster-changes.js`)
-const { filterOf, queryOfGroup, typedCondition } = await import(`${pages}/filter.js`)
-const { needsRestart, summarize } = await import(`${pages}/problems.js`)
+const { filterOf, queryOfFilter, typedCondition } = await import(`${pages}/filter.js`)
+const { needsRestart } = await import(`${pages}/problems.js`)
 const { appendSample, parseMetrics, quantiles, rates } = await import(`${pages}/metrics.js`)
 
 const now = Date.parse("2026-03-01T12:00:00Z")
@@ -122,16 +122,9 @@ test("a failover is told in words", () => {
     ["2 partitions moved from node 1 to node 2.", "All partitions have an owner and all replicas."])
 })
 
-test("the headline counts the runs with an error, the most urgent first", () => {
-  const totals = Object.entries({ retrying: 9, waiting: 1, sleeping: 2, failed: 1, parked: 4 })
-    .map(([status, count]) => ({ values: { status }, count }))
-  assert.deepEqual(summarize(totals),
-    ["1 run failed", "9 runs retrying", "4 runs parked", "3 runs active with an error"])
-})
-
 test("a problem's link selects exactly its group, also if the group has no step", () => {
-  const values = { kind: "order", status: "failed", step: null, errorType: "A&B" }
-  const { query } = route.parse(route.link({ query: queryOfGroup(values) }))
+  const filter = "kind=order&status=failed&errorType=A%26B&failing=true&missing=step"
+  const { query } = route.parse(route.link({ query: queryOfFilter(filter) }))
   assert.equal(String(filterOf(query)),
     "errorType=A%26B&failing=true&kind=order&missing=step&status=failed")
   assert.equal(String(filterOf({ group: "stuck", q: " a ", view: "x", none: "kind" })),
