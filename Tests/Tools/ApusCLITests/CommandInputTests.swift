@@ -2,11 +2,13 @@ import ApusBase
 import ApusProtocol
 import ArgumentParser
 import Foundation
+import TestTiers
 import Testing
 
 @testable import ApusCLI
 
-@Suite("Command lines that operators type or paste")
+#if SYSTEM_TIER
+@Suite("Command lines that operators type or paste", .systemTier)
 final class CommandInputTests: Sendable {
     private let folder: String = NSTemporaryDirectory() + "apus-input-\(UUID())"
 
@@ -119,3 +121,4 @@ final class CommandInputTests: Sendable {
         #expect(status.common.connectionArguments == ["--node", "http://127.0.0.1:1"])
     }
 }
+#endif
