@@ -7,6 +7,8 @@ extension Sections {
         let cluster = try BenchCluster(size: 3)
         defer { cluster.end() }
         try waitUntilBalanced(cluster)
+        // A new cluster spends its first seconds creating and syncing a state store for each replica.
+        try cluster.waitUntilApplied()
         let paced = try pacedRuns(cluster)
         return try parallelRuns(cluster) + paced
     }
