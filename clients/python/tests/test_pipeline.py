@@ -1,13 +1,12 @@
 """The WebSocket that carries the requests of a worker's jobs."""
 
 import asyncio
-import base64
-import hashlib
 import random
 import threading
 import uuid
 
 import pytest
+import wsproto
 from relay import Relay
 from servers import TOKEN, Node, wait_until
 from test_worker import begin, working
@@ -15,6 +14,7 @@ from test_worker import begin, working
 import apus
 from apus import _pipeline
 from apus._address import Address
+from apus._outgoing import parse_node
 from apus._pool import PooledTransport
 from apus._routing import Router
 from apus._session import Session
@@ -22,9 +22,9 @@ from apus._websocket import WebSocket
 
 
 def acceptance(websocket: WebSocket) -> bytes:
-    key = websocket.handshake.headers[b"Sec-WebSocket-Key"]
-    digest = hashlib.sha1(key + b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11").digest()
-    return b"HTTP/1.1 101 Switching Protocols\r\nSec-WebSocket-Accept: %s\r\n\r\n" % base64.b64encode(digest)
+    server = wsproto.WSConnection(wsproto.ConnectionType.SERVER)
+    server.receive_data(websocket.take_output())
+    return server.send(wsproto.events.AcceptConnection())
 
 
 def frame(first_byte: int, payload: bytes) -> bytes:
@@ -38,8 +38,9 @@ def frame(first_byte: int, payload: bytes) -> bytes:
 @pytest.mark.parametrize("seed", range(20))
 def test_messages_survive_any_fragmentation(seed: int) -> None:
     generator = random.Random(seed)
-    websocket = WebSocket("http://127.0.0.1:1")
-    messages = [generator.randbytes(generator.choice([0, 1, 125, 126, 65_535, 65_536])) for _ in range(8)]
+    websocket = WebSocket(parse_node("http://127.0.0.1:1"), greeting="")
+    sizes = generator.choices([0, 1, 125, 126, 65_535, 65_536], k=8)
+    messages = ["".join(generator.choices("abé🐦", k=size)).encode() for size in sizes]
     stream = acceptance(websocket)
     for message in messages:
         cut = generator.choice([0, len(message) // 2])
@@ -49,13 +50,13 @@ def test_messages_survive_any_fragmentation(seed: int) -> None:
         count = generator.choice([1, 1, 2, 7, 300])
         received += websocket.receive(stream[:count])
         stream = stream[count:]
-    assert received == messages
-    assert websocket.take_output()[::6] == b"\x8a" * len(messages)
+    assert received == [message.decode() for message in messages]
+    assert websocket.take_output()[::6] == b"\x81" + b"\x8a" * len(messages)
 
 
 @pytest.mark.parametrize("data", [b"\x88\x00", b"\x82\x00", b"\x81\x80", b"\x81\x7f" + b"\xff" * 8])
 def test_an_unusable_frame_ends_the_connection(data: bytes) -> None:
-    websocket = WebSocket("http://127.0.0.1:1")
+    websocket = WebSocket(parse_node("http://127.0.0.1:1"), greeting="")
     with pytest.raises(ValueError, match="frame"):
         websocket.receive(acceptance(websocket) + data)
 
@@ -78,6 +79,22 @@ def test_each_request_of_a_batch_has_its_own_outcome(node: Node, monkeypatch: py
         return [outcome and outcome.code for outcome in outcomes]
 
     assert asyncio.run(main()) == ["lost", None, "lost"]
+
+
+def test_an_oversized_message_ends_the_connection() -> None:
+    websocket = WebSocket(parse_node("http://127.0.0.1:1"), greeting="")
+    with pytest.raises(ValueError, match="oversized"):
+        websocket.receive(acceptance(websocket) + frame(0x01, b"a" * (3 << 20)))
+
+
+def test_a_worker_without_wsproto_uses_http(
+    node: Node, client: apus.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_pipeline, "HAS_WSPROTO", False)
+    task = uuid.uuid4().hex
+    with Relay(node.address) as relay, working(relay.url, task, lambda job, number: number):
+        assert begin(client, task, 1, steps=3, retries=0).result() == 1
+        assert not any(b"GET /connect" in data for data in relay.uploads)
 
 
 @pytest.mark.parametrize("fault", ["none", "rejected", "silent", "lost reply"])

@@ -26,7 +26,7 @@ class Node:
 
 
 @lru_cache(maxsize=1024)
-def _parse_node(text: str) -> Node:
+def parse_node(text: str) -> Node:
     url = httpx.URL(text)
     return Node(url, url.raw_scheme + b"://" + url.netloc, url.netloc, url.raw_path.rstrip(b"/"))
 
@@ -48,7 +48,7 @@ class Outgoing:
 
     @property
     def node(self) -> Node:
-        return _parse_node(self.node_url)
+        return parse_node(self.node_url)
 
     def for_httpx(self, timeout: httpx.Timeout) -> httpx.Request:
         url = self.node_url + self.path

@@ -8,16 +8,22 @@ import asyncio
 import json
 import time
 import uuid
+from importlib.util import find_spec
 from typing import Any, NamedTuple, TypeAlias, cast
 
 from ._address import Address
 from ._codec import parse
 from ._errors import error_from
 from ._job import logger
+from ._outgoing import parse_node
 from ._proxies import port_of
 from ._session import FIRST_ATTEMPT_SECONDS, SMALL_BODY_BYTES, Session
 from ._transport import Transport
-from ._websocket import WebSocket
+
+# A program that has a copy of this package, instead of an installation, may have only `httpx`.
+HAS_WSPROTO: bool = find_spec("wsproto") is not None
+if HAS_WSPROTO:
+    from ._websocket import WebSocket
 
 # A later reply closes the connection, so that a slow link or one large input cannot delay the renewals.
 REPLY_SECONDS: float = 1
@@ -31,10 +37,12 @@ class Pipelines:
     def __init__(self, session: Session) -> None:
         self._session: Session = session
         self._by_url: dict[str, _Pipeline] = {}
+        if not HAS_WSPROTO:
+            logger.info("the package wsproto is missing, so the worker uses HTTP, which is slower")
 
     async def fetch(self, actor: Address, operation: str, body: bytes) -> Frame | None:
         """Returns a reply with an `output`, or `None` if the request needs HTTP. Raises a lease's errors."""
-        if len(body) > SMALL_BODY_BYTES:
+        if not HAS_WSPROTO or len(body) > SMALL_BODY_BYTES:
             return None
         url = await self._session.route(actor, time.monotonic() + FIRST_ATTEMPT_SECONDS)
         pipeline = self._pipeline(url)
@@ -78,7 +86,10 @@ class _Pipeline(asyncio.Protocol):
         self._http: Transport = http
         self._loop: asyncio.AbstractEventLoop = asyncio.get_running_loop()
         self._created_at: float = self._loop.time()
-        self._websocket: WebSocket = WebSocket(url)
+        hello = {"type": "hello", "version": 1, "session": str(uuid.uuid4())}
+        if token:
+            hello["token"] = token
+        self._websocket: WebSocket = WebSocket(parse_node(url), greeting=json.dumps(hello))
         self._socket: asyncio.Transport | None = None
         self._last_id: int = 0
         # The oldest call is first.
@@ -95,7 +106,7 @@ class _Pipeline(asyncio.Protocol):
         """The result is `None` if the connection closes first."""
         self._last_id += 1
         head = {"type": "call", "id": self._last_id, "kind": actor.kind, "key": actor.key, "action": action}
-        self._websocket.send(b'%s,"input":%s}' % (json.dumps(head).encode()[:-1], body))
+        self._websocket.send(f'{json.dumps(head)[:-1]},"input":{body.decode()}}}')
         call = _PendingCall(self._loop.create_future(), self._loop.time() + REPLY_SECONDS)
         self._pending[self._last_id] = call
         if not self._is_write_scheduled:
@@ -117,11 +128,7 @@ class _Pipeline(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._socket = cast(asyncio.Transport, transport)
-        self._socket.write(self._websocket.handshake.encoded())
-        hello = {"type": "hello", "version": 1, "session": str(uuid.uuid4())}
-        if self.token:
-            hello["token"] = self.token
-        self._websocket.send(json.dumps(hello).encode())
+        self._write()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.close(exc or "the server has closed the connection")
@@ -129,7 +136,7 @@ class _Pipeline(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         try:
             for message in self._websocket.receive(data):
-                frame = parse(message)
+                frame = parse(message.encode())
                 if frame["type"] == "welcome":
                     self.is_ready = self._socket is not None
                 elif frame["type"] in ("reply", "error"):
@@ -139,7 +146,7 @@ class _Pipeline(asyncio.Protocol):
         self._write()
 
     async def _connect(self) -> None:
-        url = self._websocket.handshake.node.url
+        url = parse_node(self._url).url
         if self._http.proxies.choose(url) is not None:
             return
         try:
