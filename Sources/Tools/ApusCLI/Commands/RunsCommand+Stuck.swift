@@ -10,7 +10,7 @@ extension RunsCommand {
             abstract: "List the problems that the inspector's home page shows, and the commands that help.",
             discussion: """
                 Problems include runs with an error, failed schedules, full queues, dead letters and owed \
-                rollbacks. With --json, the command prints each affected actor, with its `problems`.
+                rollbacks.
 
                 The command also reads all unfinished runs. It adds runs that await each other, and \
                 runs that have been at one operation ten times longer than other runs of their kind. \
@@ -21,6 +21,10 @@ extension RunsCommand {
 
         @OptionGroup var common: CommonOptions
         @OptionGroup(title: "Filter") var selection: FilterOptions
+
+        // Scripts act on the JSON output, so it must not gain healthy runs unless they ask for that.
+        @Flag(help: "With --json, print every actor that has a problem, not only blocked and slow runs.")
+        var all: Bool = false
 
         func run(on node: NodeConnection) async throws {
             var runs = StuckRuns(now: .now)
@@ -88,7 +92,11 @@ extension RunsCommand {
                 }
             }
             let stuck: [ActorAddress] = runs.stuckRuns().map(\.actor)
-            for address in stuck + Set(reasons.keys).subtracting(stuck).sorted() {
+            let others: [ActorAddress] = Set(reasons.keys).subtracting(stuck).sorted()
+            if !all, !others.isEmpty {
+                Console.printError("warning: other actors with problems: \(others.count); --all lists them")
+            }
+            for address in all ? stuck + others : stuck {
                 do throws(OperatorFailure) {
                     let actor = Payload(try await node.fetchActor(address))
                     Console.print(json: actor.adding(reasons[address] ?? [], as: "problems").bytes)

@@ -34,7 +34,7 @@ package struct ProblemTable {
         }
         if let task = problem.task { table.add(["task \(Phrases.oneLine(task))", "", "", title]) }
         if problem.filter != nil, problem.count > first.count {
-            table.addNote("  and \(problem.count - first.count) more; --json lists all")
+            table.addNote("  and \(problem.count - first.count) more; --json --all lists them")
         }
         // Unlike a cell, a note is not truncated on a narrow terminal.
         if let message = problem.message, let subject = problem.example ?? problem.task {

@@ -1,6 +1,7 @@
 // An operator resolves each incident from the home page: open the actor, select a command, and confirm it.
 
 import assert from "node:assert/strict"
+import { spawnSync } from "node:child_process"
 import { after, before, test } from "node:test"
 import { seriousFindings } from "../support/axe.js"
 import { Chromium } from "../support/chromium.js"
@@ -72,6 +73,16 @@ test("the home page names each problem and its command", async () => {
     "schedules run job/billing --name nightly", "runs resume sender/full",
   ]) await page.shows(`apus ${command}`)
   assert.deepEqual(await seriousFindings(page), [])
+})
+
+test("the JSON of `runs stuck` has only blocked and slow runs, unless a script asks for all", () => {
+  const stuck = (...options) => spawnSync(`${process.env.APUS_PROGRAMS}/apus`,
+    ["runs", "stuck", "--json", "--node", nodes.urls[0], ...options], { encoding: "utf8" })
+  const keys = ({ stdout }) => stdout.trim().split("\n").map(line => JSON.parse(line).key[0]).sort()
+  const blocked = stuck()
+  assert.deepEqual(keys(blocked), ["trap"])
+  assert.match(blocked.stderr, /other actors with problems: 4/)
+  assert.deepEqual(keys(stuck("--all")), ["bad", "billing", "full", "p-1", "trap"])
 })
 
 test("the schedules page shows a failure and a pause, and warns before a cancellation", async () => {
