@@ -60,7 +60,7 @@ extension LogEvent {
             let isSpacing: Bool = scalar == " " || scalar == "\t" || scalar == "\n"
             if isLineStart, !isSpacing { result += "  " }
             isLineStart = scalar == "\n"
-            if !isSpacing, scalar.properties.generalCategory == .control {
+            if !isSpacing, scalar.properties.generalCategory == .control || scalar.properties.isBidiControl {
                 result += scalar.escaped(asASCII: true)
             } else {
                 result.unicodeScalars.append(scalar)

@@ -88,6 +88,8 @@ extension RunDocument {
         activities = diagnosis.activities.nonEmpty?.map { ActivityDocument($0.activity, at: $0.path) }
         explanation = RunExplanation.text(run, parking, next: next)
         (step, error, failure) = (facts.step.nonEmpty, facts.error?.document(), run.failure?.document())
+        // A run that only retries owed rollbacks has not failed.
+        if case .resume? = run.pendingCommand?.action, !run.isRollingBackWholeRun { failure = nil }
         (waits, awaits) = (diagnosis.waits.nonEmpty, diagnosis.awaitedRuns.nonEmpty)
         failedBranches = diagnosis.failedBranches.nonEmpty?.map { $0.failure.document(path: $0.path) }
         (output, steering) = (run.output.map(JSONValue.encoded), run.commandDocuments)

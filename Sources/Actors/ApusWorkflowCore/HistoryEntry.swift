@@ -47,8 +47,9 @@ package struct HistoryEntry: Hashable, Sendable {
     }
 
     var isSkipMark: Bool {
-        guard case .attempt = operation else { return false }
-        return path.components.last == SkippedIterations.markComponent
+        guard case .attempt(let failure?) = operation else { return false }
+        return failure.type == SkippedIterations.markType
+            && path.components.last == SkippedIterations.markComponent
     }
 
     var isAttachment: Bool { operation.kind.isAttachment || isRollbackCall }

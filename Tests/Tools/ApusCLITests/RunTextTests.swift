@@ -161,11 +161,16 @@ struct RunTextTests {
                 "  OPERATION  KIND  STATUS     TOOK  TRIES  AT            RESULT",
                 "  tasks      loop  running                 03:43:26.417  iteration 7",
                 "    #6",
-                #"      take   next  completed               03:43:26.500  tasks {"url":"/x"}"#,
+                #"      take   next  completed               03:43:26.500  tasks {"url":"/x"} (ID 9)"#,
                 "      work   turn  completed               03:43:26.600  41",
                 "    #7",
                 "      take   next  waiting                 03:43:27.500",
             ])
+    }
+
+    @Test("Text cannot change the writing direction of a line")
+    func directionOverridesAreReplaced() {
+        #expect(Phrases.oneLine("a\u{202E}b\u{2066}c") == "a b c")
     }
 
     static let statusCases: [(String, String, String)] = [

@@ -11,7 +11,7 @@ enum LoopRunner {
             var iteration = workflow.iteration(place.iteration, of: name, scope: place.scope)
             do {
                 try await body(&iteration)
-            } catch  where place.isSkipped {
+            } catch _ where place.isSkipped {
                 // The error only ends the replay of the iteration.
             } catch {
                 try await workflow.driver.failScope(place.scope, error)

@@ -56,7 +56,8 @@ extension ListOwedRollbacks: ActorReader {
     func read(_ actor: DescribedActor) throws -> Output {
         var page = Output()
         guard let record = try actor.runRecord(), record.owedRollbackCount > 0 else { return page }
-        let rollbacks = Rollbacks(in: try actor.history(of: record))
+        let history: WorkflowCore = try actor.history(of: record)
+        let rollbacks = Rollbacks(in: history)
         var byteCount: Int = 0
         try actor.owedItems().scan(after: after) { owed in
             page.more = page.rollbacks.count >= Self.countMax || byteCount >= Self.bytesMax
@@ -65,6 +66,13 @@ extension ListOwedRollbacks: ActorReader {
             document.input = owed.input.map(JSONValue.encoded)
             document.result = owed.result.map(JSONValue.encoded)
             document.canRetry = rollbacks.canRetry(owed.work.rollback)
+            if let node = rollbacks.node(of: owed.work.rollback), rollbacks.isPending(node),
+                case .rollback(_, _, let log, _)? = history.recordedOperation(at: node)
+            {
+                var failure: FailureRecord = log.lastError ?? owed.failure
+                failure.message += "; the rollback is being retried, so do not finish it by hand yet"
+                document.error = failure.document()
+            }
             page.rollbacks.append(document)
             byteCount += owed.encoded().count
             return .more

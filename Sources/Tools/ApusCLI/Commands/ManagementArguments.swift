@@ -94,7 +94,7 @@ struct Attribution: ParsableArguments {
 }
 
 extension CommonOptions {
-    /// Sends a command to one actor, and prints its outcome. Fails if a settlement finds nothing to settle.
+    /// Sends a command to one actor, and prints its outcome. Fails if a settlement or correction has no match.
     func send(_ steering: Steering, to address: ActorAddress) async throws {
         var applies: Bool = true
         try await perform { node in
@@ -104,7 +104,8 @@ extension CommonOptions {
             if json { return Console.print(json: document) }
             Console.print("\(address)  \(Phrases.oneLine(outcome.detail))")
         }
-        if steering.settlement != nil, !applies { throw ExitCode(1) }
+        let needsMatch: Bool = steering.settlement != nil || steering.correctedBody != nil
+        if needsMatch, !applies { throw ExitCode(1) }
     }
 }
 

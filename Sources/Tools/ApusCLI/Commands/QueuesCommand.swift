@@ -7,8 +7,7 @@ struct QueuesCommand: AsyncParsableCommand {
         commandName: "queues", abstract: "Manage queued and undelivered messages.",
         subcommands: [
             Send.self, Show.self, Cancel.self, Skip.self, Purge.self, Redeliver.self, Undelivered.self,
-            Resend.self,
-            Discard.self,
+            Resend.self, Discard.self,
         ])
 
     struct Show: NodeCommand {
@@ -90,7 +89,7 @@ struct QueuesCommand: AsyncParsableCommand {
 
     struct Skip: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
-            abstract: "Make a consumer abandon its current message, and keep that as a dead letter.",
+            abstract: "Make a consumer abandon a failing message, and keep it as a dead letter.",
             discussion: """
                 The message's work is rolled back, and the consumer continues with the next message. The \
                 command also ends a quarantine or a stall.
@@ -102,7 +101,7 @@ struct QueuesCommand: AsyncParsableCommand {
         @Option(help: "The message's queue, if the run holds messages of several queues.")
         var queue: String?
 
-        @Option(help: ArgumentHelp("Skip only the message with this ID.", valueName: "id"))
+        @Option(help: ArgumentHelp("Skip only this message, even if it is not failing.", valueName: "id"))
         var message: UInt64?
 
         @Flag(help: "Do not run or await the rollbacks. They become owed.")

@@ -104,7 +104,9 @@ extension ListOwedRollbacks.Rollback {
             "input": input.map { Phrases.preview($0, 200) },
             "result": result.map { Phrases.preview($0, 200) },
             "step key": idempotencyKey,
-            "retry": canRetry == true ? nil : "impossible, because a replay cannot reach the operation",
+            "retry": canRetry == true
+                ? "possible while the history has the operation; a loop keeps only its last iterations"
+                : "impossible, because a replay cannot reach the operation; use `apus runs resolve`",
         ]
         let details: [String] = facts.compactMap { title, value in
             value.map { ActorText.line(title, Phrases.oneLine($0), .automatic) }

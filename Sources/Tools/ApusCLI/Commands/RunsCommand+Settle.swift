@@ -43,7 +43,7 @@ struct StepArguments: ParsableArguments {
     @OptionGroup var actor: AddressArguments
     @OptionGroup var attribution: Attribution
 
-    @Option(help: "The step's name or path. Omit it if only one step is retrying.")
+    @Option(help: "The step's name or path, or a rollback's path. Omit it if only one step is retrying.")
     var step: String?
 
     @Flag(help: "Show what the command would do, and change nothing.")

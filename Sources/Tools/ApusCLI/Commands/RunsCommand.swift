@@ -9,8 +9,8 @@ struct RunsCommand: AsyncParsableCommand {
         subcommands: [
             List.self,
             Show.self, Watch.self, Await.self, Recover.self, Retry.self, Pause.self, Resume.self, Cancel.self,
-            Rewind.self, Restart.self, Owed.self, Resolve.self, Stuck.self, Save.self, Verify.self,
-            Fail.self, Complete.self,
+            Rewind.self, Restart.self, Fail.self, Complete.self, Owed.self, Resolve.self, Stuck.self,
+            Save.self, Verify.self,
         ])
 
     struct List: AsyncParsableCommand {

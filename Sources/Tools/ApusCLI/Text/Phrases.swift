@@ -58,7 +58,10 @@ package enum Phrases {
     }
 
     private static func isControl(_ character: Character) -> Bool {
-        character.isNewline || character.unicodeScalars.contains { $0.properties.generalCategory == .control }
+        if character.isNewline { return true }
+        return character.unicodeScalars.contains {
+            $0.properties.generalCategory == .control || $0.properties.isBidiControl
+        }
     }
 
     private static let dateFormat = Date.ISO8601FormatStyle(dateTimeSeparator: .space).year().month().day()

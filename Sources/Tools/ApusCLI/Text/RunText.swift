@@ -139,7 +139,7 @@ package struct RunText: Sendable {
             if let messages = entry.messages, let first = messages.first {
                 let more = messages.count > 1 ? " and \(messages.count - 1) more" : ""
                 let sender: String = first.sender.map { " from \(Phrases.oneLine($0))" } ?? ""
-                return "\(first.queue) \(Phrases.preview(first.body))\(sender)\(more)"
+                return "\(first.queue) \(Phrases.preview(first.body)) (ID \(first.id))\(sender)\(more)"
             }
             return entry.deadline.map { "times out \(Phrases.remainingTime($0, now))" } ?? ""
         case "send": return entry.to.map { "to \($0)" } ?? ""

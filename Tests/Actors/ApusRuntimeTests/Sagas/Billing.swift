@@ -201,6 +201,10 @@ struct Billing {
         try read(ListMessages(queue: "\(queue):failed"))["messages"]?.elements ?? []
     }
 
+    func messageID(at path: String) throws -> UInt64 {
+        try #require(try entry(path)?["messages"]?.elements?.first?["id"]?.integer)
+    }
+
     func entry(_ path: String) throws -> Payload? {
         guard case .document(let history) = try node.perform(.history, on: Self.payer) else { return nil }
         return history["entries"]?.elements?.first { $0["path"]?.string == path }

@@ -52,7 +52,9 @@ struct GeneratedCommandTests {
             case 13: _ = try billing.sendIfAllowed(.recover)
             case 14: try billing.send(pick([.pause(reason: ""), .resume, .retryNow]))
             case 15, 16: try settle(.skipMessage(nil, queue: nil), options.subtracting(.rollback))
-            case 17: try settle(.failStep(nil))
+            case 17:
+                try settle(
+                    .failStep(pick([nil, billing.service.state.charges.last.map { $0.path + "/#0" }])))
             case 18: try shipByHand()
             default: try resolveOne()
             }

@@ -74,7 +74,7 @@ struct MessageSkipTests {
         // Only a hibernated run does not replay between this restart and the skip.
         if seed % 4 == 1 { billing.node.restart(crashingAfter: .random(in: 1...5, using: &random)) }
         let visits: Int = billing.service.state.price
-        try billing.settle(Self.skip)
+        try billing.settle(.skipMessage(billing.messageID(at: "orders/#0/next"), queue: nil))
         try billing.send(.resume)
         try billing.node.run(for: .days(2))
         #expect(billing.service.state.price == visits, "\(work)")
@@ -149,7 +149,7 @@ struct MessageSkipTests {
             try await workflow.turn("total") { $0.state.deliveries = total }
         }
         try billing.node.send(#""bad""#, to: "orders", of: Billing.payer)
-        try billing.settle(Self.skip)
+        try billing.settle(.skipMessage(billing.messageID(at: "orders/#1/order"), queue: nil))
         billing.node.restart()
         try billing.node.send(#""last""#, to: "orders", of: Billing.payer)
         #expect(try billing.state("deliveries") == 2)
@@ -171,6 +171,100 @@ struct MessageSkipTests {
         try billing.node.run(for: .minutes(1))
         #expect(try billing.deadLetters().map { $0["body"]?.string } == ["lamp"])
         #expect(try billing.state("deliveries") == 1)
+    }
+
+    @Test("A repeated skip spares a healthy message, and the responses name the IDs to use")
+    func healthyMessageIsSpared() throws {
+        let script: Payer.Script = { workflow, service in
+            try await workflow.consume("orders", from: \.orders) { scope, order in
+                if order.body == "lamp" { try await scope.buy(service) }
+                _ = try await scope.attempt("caught") {
+                    try await $0.step("optional") { () -> Int in throw Unretryable("rejected") }
+                }
+                try await scope.step("slow", timeout: nil) { try await Task.sleep(for: .days(1)) }
+            }
+        }
+        let billing = try Billing(script) { $0.shipping = .busy }
+        try billing.node.send(#""desk""#, to: "orders", of: Billing.payer)
+        let first: String = try billing.settle(Self.skip)
+        let letter: UInt64 = try #require(try billing.deadLetters().first?["id"]?.integer)
+        #expect(first.contains("new IDs: \(letter) in \"orders:failed\""))
+        let healthy: UInt64 = try billing.messageID(at: "orders/#1/next")
+        #expect(try billing.settle(Self.skip).contains("\(healthy) in \"orders\" anyway, pass --message"))
+        #expect(try billing.deadLetters().count == 1)
+    }
+
+    @Test("A skip in a stalled run warns that its rollback can stay owed")
+    func stalledRunIsSkipped() throws {
+        let billing = try Billing { workflow, service in
+            try await workflow.consume("orders", from: \.orders) { scope, _ in
+                try await scope.turn("price \(service.state.price)") { _ in }
+                try await scope.charge(service)
+                try await scope.sleep("wait", for: .hours(1))
+            }
+        }
+        billing.service.change { $0.price = 200 }
+        try billing.node.run(for: .hours(2))
+        #expect(try billing.status == "stalled")
+        #expect(try billing.settle(Self.skip).contains("cannot replay stays owed"))
+        #expect(try billing.status == "waiting")
+        #expect(try billing.owed.count == 1)
+        billing.service.change { $0.price = 100 }
+        #expect(try billing.send(.recover).contains("if the code can replay it"))
+        #expect(billing.refunds == [true])
+    }
+
+    @Test("A backlog ends a refund's retries, unless the kind awaits it", arguments: [false, true])
+    func backlogLimitsRetries(waits: Bool) throws {
+        let options = ActorOptions(retainedIterations: 2, failedRollbacks: waits ? .retry : .owe)
+        let billing = try Billing(Billing.consumer, options: options) {
+            $0.shipping = .busy
+            $0.refunding = .rejecting
+        }
+        for _ in 0..<5 { try billing.node.send(#""desk""#, to: "orders", of: Billing.payer) }
+        billing.service.change { $0.shipping = .up }
+        #expect(try billing.settle(Self.skip).contains("only for the next 2 iterations"))
+        let error: String = try #require(try billing.owed.first?["error"]?["message"]?.string)
+        #expect(error.hasPrefix("rejected"))
+        #expect(error.contains("is being retried") == waits)
+        #expect(try billing.node.json("run", "failure", of: Billing.payer) == nil)
+        billing.repair()
+        #expect(try billing.send(.recover).contains("`resolve`") == !waits)
+        #expect(billing.refunds.first == waits)
+    }
+
+    @Test("A user's scope with the name of the mark is neither a skip nor overwritten")
+    func ownScopeIsNotMark() throws {
+        let script: Payer.Script = { workflow, service in
+            _ = try await workflow.loop("orders", state: 0) { (iteration, _) -> LoopStep<Int> in
+                _ = try await iteration.next("order", from: \.orders)
+                _ = try await iteration.attempt("(skipped)") {
+                    try await $0.step("optional") { () -> Int in throw Unretryable("rejected") }
+                }
+                try await iteration.buy(service)
+                return .done(0)
+            }
+        }
+        let billing = try Billing(script) { $0.shipping = .busy }
+        #expect(throws: ActorError.self) { try billing.settle(Self.skip) }
+        billing.repair()
+        try billing.node.run(for: .hours(2))
+        #expect(try billing.status == "completed")
+    }
+
+    @Test("The history and the dead letter name the sender")
+    func senderIsShown() throws {
+        let billing = try Billing(Billing.consumer, queue: "never") { $0.shipping = .busy }
+        var request = ActorRequest(
+            target: try #require(ActorAddress(path: Billing.payer)),
+            operation: .send(queue: "orders", body: Payload(#""desk""#), options: MessageOptions()))
+        request.context = RequestContext(name: "shop")
+        billing.node.host.submit(request) { _ in }
+        try billing.node.run()
+        let taken: Payload? = try billing.entry("orders/#0/next")?["messages"]?.elements?.first
+        #expect(taken?["sender"]?.string == "shop")
+        try billing.settle(Self.skip)
+        #expect(try billing.deadLetters().first?["sender"]?.string == "shop")
     }
 
     @Test("A message outside a loop cannot be skipped")

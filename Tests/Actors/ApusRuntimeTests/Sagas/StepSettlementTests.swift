@@ -55,7 +55,10 @@ struct StepSettlementTests {
             $0.shipping = .rejecting
             $0.refunding = .rejecting
         }
-        try billing.settle(completes ? .completeStep("charge", result: nil) : .failStep(nil))
+        for name in [nil, "charge"] {
+            #expect(try billing.settle(.failStep(name)).hasSuffix(#"--step with its path: "charge/#0""#))
+        }
+        try billing.settle(completes ? .completeStep("charge/#0", result: nil) : .failStep("charge/#0"))
         #expect(try billing.status == "failed")
         #expect(try [billing.state("credit"), billing.owed.count] == (completes ? [0, 0] : [100, 1]))
     }

@@ -28,7 +28,8 @@ struct MessageSkip {
     private var isQuarantined: Bool { record.parking?.cause == .quarantined }
     private var release: String { isQuarantined ? "; this ends the quarantine" : "" }
 
-    /// Skips the held messages that have this number and this queue. A nil value matches all.
+    /// Skips the held messages that have this number and this queue. Without a number, skips only a
+    /// failing iteration, so that a repeated command spares the next healthy message.
     func perform(_ number: UInt64?, in queue: String?) throws -> RunCommandResult {
         try requireRunnableCode()
         if record.status.hasEnded {
@@ -42,18 +43,29 @@ struct MessageSkip {
             return .unchanged(
                 detail: all.isEmpty ? "the run holds no message" : "the run holds only \(list(all))")
         }
-        let selected: [Held] = matching.filter { stored.history.loop(of: $0.scope) != nil }
-        guard let iteration = selected.first?.scope else {
+        let inLoops: [Held] = matching.filter { stored.history.loop(of: $0.scope) != nil }
+        guard !inLoops.isEmpty else {
             throw ActorError.notRecoverable(
                 """
                 the run took \(list(matching)) outside of `consume` and of a loop's own scope, so it cannot \
                 continue without it; use `runs fail`, `runs complete` or `runs cancel`
                 """)
         }
+        let selected: [Held] = number == nil ? failing(among: inLoops, in: stored.history) : inLoops
+        guard let iteration = selected.first?.scope else {
+            return .unchanged(
+                detail: "no message is failing; to skip \(list(inLoops)) anyway, pass --message with its ID")
+        }
         guard selected.allSatisfy({ $0.scope == iteration }) else {
             throw ActorError.validation(
-                "several loops hold messages; select a queue or a message among \(list(selected))",
+                "several loops hold messages; pass --queue or --message for one of \(list(selected))",
                 field: "message")
+        }
+        let path: HistoryPath = stored.history.path(of: iteration)
+        let mark = HistoryPath(path.components + [SkippedIterations.markComponent])
+        guard stored.history.node(at: mark) == nil else {
+            throw ActorError.notRecoverable(
+                "a skip would overwrite the operation \"\(mark)\"; use `runs fail` or `runs complete`")
         }
         _ = try commands.reasonToSkip(.restart)
         let numbers = Set(selected.map(\.message.number))
@@ -61,16 +73,16 @@ struct MessageSkip {
             .skip(numbers, iteration: iteration, abandons: steering.options.contains(.abandon)))
         let steps = InterruptedSteps(in: stored.history.entries)
         let consequences: String =
-            PlanText(plan).consequences + release
+            PlanText(plan).consequences + rollbackWarnings(for: plan) + release
             + steps.summary(runName: host.runName(record.lineage), lineage: record.lineage)
         if steering.isPreview {
             return .previewed(
                 detail: "the run would skip \(list(selected))" + consequences, PlanText(plan).totals)
         }
-        let path: HistoryPath = stored.history.path(of: iteration)
         let change: RunChange = try apply(
             plan, to: path, because: cause(in: stored.history.entries(under: path)))
-        resume(change + commands.request.recordCommand("the run skipped \(list(selected))" + consequences))
+        let detail: String = "the run skipped \(list(selected))" + consequences + newIDs(after: plan)
+        resume(change + commands.request.recordCommand(detail))
         return .recorded
     }
 
@@ -85,7 +97,8 @@ struct MessageSkip {
         }
         guard isInLoop else { return .unchanged(detail: absence) }
         if isQuarantined { return try perform(number, in: queue) }
-        return .unchanged(detail: "\(absence), because the run is handling it; use `apus queues skip`")
+        return .unchanged(
+            detail: "\(absence), because the run is handling it; use `apus queues skip --message \(number)`")
     }
 
     private func held(_ number: UInt64?, in queue: String?, by stored: StoredRun) -> [Held] {
@@ -93,6 +106,44 @@ struct MessageSkip {
             if let number, message.number != number { return false }
             return queue == nil || host.kind.storedNames.queue(message.queue) == queue
         }
+    }
+
+    private func failing(among held: [Held], in history: WorkflowCore) -> [Held] {
+        if isQuarantined || record.status == .stalled { return held }
+        let scopes: Set<WorkflowCore.Node> = Set(held.map(\.scope)).filter { scope in
+            InterruptedSteps(in: history.entries(under: history.path(of: scope))).entries.contains {
+                switch $0.operation {
+                case .step(_, _, let log, _), .rollback(_, _, let log, _): log.lastError != nil
+                default: false
+                }
+            }
+        }
+        return held.filter { scopes.contains($0.scope) }
+    }
+
+    /// Names the dead letters that an applied plan has created, because other commands need their IDs.
+    private func newIDs(after plan: RunPlan) -> String {
+        let origins: Set<UInt64> = Set(plan.messages(.deadLetter).map(\.message.firstNumber))
+        let numbers: [UInt64] = host.queues.mailbox.movedMessages.compactMap {
+            origins.contains($0.origin) ? $0.number : nil
+        }
+        let letters: [QueuedMessage] = numbers.sorted().compactMap { host.queues.mailbox.message($0) }
+        guard !letters.isEmpty else { return "" }
+        return "; the dead letters have new IDs: " + PlanText.list(letters.map(TakenMessage.init))
+    }
+
+    private func rollbackWarnings(for plan: RunPlan) -> String {
+        if plan.awaited.isEmpty { return plan.abandoned.isEmpty ? "" : retryLimit }
+        guard record.status == .stalled else { return retryLimit }
+        return "; the run is stalled, so a rollback that its code cannot replay stays owed" + retryLimit
+    }
+
+    private var retryLimit: String {
+        """
+        ; check `runs owed`: `recover` can retry a rollback that stays owed only for the next \
+        \(host.options.retainedIterations) iterations, after which you must finish it by hand and use \
+        `resolve`
+        """
     }
 
     private func list(_ held: [Held]) -> String {
@@ -136,7 +187,7 @@ struct MessageSkip {
         run.ledger.abandon(plan.awaited + plan.abandoned, because: "the message was \(decision)")
         // The remaining rollbacks belong to operations that have had no effect.
         change.operations += run.compensations.removeAll(under: iteration)
-        let failure = FailureRecord(type: Self.failureType, message: "the message was \(decision)")
+        let failure = FailureRecord(type: SkippedIterations.markType, message: "the message was \(decision)")
         change.operations.append(TurnOperation(shared.core.markSkipped(path, because: failure, at: host.now)))
         if record.status != .paused {
             shared.core.resume(at: host.now)
@@ -162,7 +213,7 @@ struct MessageSkip {
         }
         let references: [RollbackReference] = awaited.map(rollbacks.reference)
         let outcome: String =
-            "without the rollback of \(PlanText.list(references)), which stays owed" + release
+            "without the rollback of \(PlanText.list(references)), which stays owed" + retryLimit + release
         if steering.isPreview { return .previewed(detail: "the run would continue \(outcome)") }
         run.interruptions.suspend()
         host.execution.close(isCancelled: true)

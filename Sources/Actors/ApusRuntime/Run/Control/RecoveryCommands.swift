@@ -205,8 +205,14 @@ struct RecoveryCommands {
 
     private func describeRetry(of failed: [RollbackReference]) -> String {
         let inputs: String = acceptsInputs ? " with the recorded inputs" : ""
-        let text: String =
+        var text: String =
             "the rollback of \(PlanText.list(failed.map(\.operation))) will be retried\(inputs)"
+        // A skip can have ended a stall, so the status does not show that the code is incompatible.
+        if failed.compactMap(rollbacks.node).contains(
+            where: SkippedIterations(in: shared.core.history).contains)
+        {
+            text += " if the code can replay it; check the outcome with `runs owed`"
+        }
         guard !status.hasEnded, !status.isSuspended else { return text }
         let steps = InterruptedSteps(in: shared.core.entriesIfInterrupted(at: host.now))
         guard !steps.entries.isEmpty else { return text }

@@ -83,12 +83,14 @@ struct StepSettlement {
         let matching: [HistoryPath] = Self.select(name, among: open)
         guard let path = matching.first else {
             let absence: String = name.map { "step \"\($0)\" is not retrying" } ?? "no step is retrying"
-            let others: String? = PlanText.clause("you can name these unfinished steps", open.map(\.path))
+            let others: String? = PlanText.clause(
+                "to settle an unfinished step or rollback, pass --step with its path", open.map(\.path))
             return .unchanged(detail: absence + PlanText.joined([others]))
         }
         guard matching.count == 1 else {
             throw ActorError.validation(
-                "several steps are retrying; name one of \(PlanText.list(matching))", field: "step")
+                "several steps are retrying; pass --step with one of \(PlanText.list(matching))",
+                field: "step")
         }
         let node: WorkflowCore.Node? = shared.core.history.node(at: path)
         let ticket = shared.core.stepTickets(under: .root).first { shared.core.steps[$0]?.node == node }
@@ -107,19 +109,13 @@ struct StepSettlement {
         return shared.core.record.failure == nil ? open : open.filter { $0.operation.kind == .rollback }
     }
 
-    /// Only its whole path selects a step without an error. A consumer may have reached a healthy message
-    /// since the operator has looked.
+    /// Only its whole path selects a rollback, or a step without an error. A repeated command would otherwise
+    /// settle the rollback that it has started, or a step of the next healthy message.
     private static func select(_ name: String?, among open: [HistoryEntry]) -> [HistoryPath] {
         if let exact = open.first(where: { $0.path.description == name }) { return [exact.path] }
         return open.compactMap { entry in
-            var step: HistoryPath = entry.path
-            switch entry.operation {
-            case .step(_, _, let log, _) where log.lastError != nil: break
-            case .rollback(_, _, let log, _) where log.lastError != nil:
-                step = HistoryPath(step.components.dropLast())
-            default: return nil
-            }
-            return [nil, step.name, step.description].contains(name) ? entry.path : nil
+            guard case .step(_, _, let log, _) = entry.operation, log.lastError != nil else { return nil }
+            return [nil, entry.path.name].contains(name) ? entry.path : nil
         }
     }
 
