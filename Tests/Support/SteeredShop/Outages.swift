@@ -32,6 +32,17 @@ struct Outages: Registry {
         }
     }
 
+    struct Alarm: DurableActor {
+        struct Actions: Declarations {
+            // This trap is the incident under test.
+            let ring = Action<NoInput, NoOutput> { _ in preconditionFailure("the bell is broken") }
+        }
+
+        func onWake(_ turn: inout Turn<Self>) {
+            turn.schedule(every: .days(1), named: "ring") { $0.ring() }
+        }
+    }
+
     struct Payment: DurableActor {
         func run(_ workflow: inout Workflow<Self>) async throws {
             try await workflow.step("charge", retry: .never) {
@@ -44,6 +55,7 @@ struct Outages: Registry {
     }
 
     let sender: Sender = Sender()
+    let alarm: Alarm = Alarm()
     let job: Job = Job()
     let payment: Payment = Payment()
 }

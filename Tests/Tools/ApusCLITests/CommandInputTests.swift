@@ -65,7 +65,8 @@ final class CommandInputTests: Sendable {
         let address = ActorAddress(kind: kind, key: try ActorKey([text, ""]))
         let subjects: [ProblemExample.Subject?] = [
             nil, .schedule(text), .endedSchedule(text), .fullQueue(text), .deadLetter(7, queue: text),
-            .rollback(7, canRetry: true), .rollback(7, canRetry: false),
+            .rollback(7, canRetry: true), .rollback(7, canRetry: false), .pausedSchedule(text),
+            .quarantinedSchedule(text, hasEnded: true),
         ]
         var remedies: Set<Remedy> = []
         for status in ActorFilter.statusNames {
@@ -82,8 +83,38 @@ final class CommandInputTests: Sendable {
                 remedy.arguments.map { $0 == "@corrected.json" ? body : $0 })
             guard let run = parsed as? SchedulesCommand.Run else { continue }
             #expect(run.schedule.name == text)
-            #expect(try run.schedule.target.actors.singleAddress == address)
+            #expect(try run.target.actors.singleAddress == address)
         }
+    }
+
+    @Test("The run's history selects the suggested commands")
+    func historySelectsRemedies() throws {
+        let address = try ActorAddress(kind: ActorKind("order"), key: ActorKey(["a"]))
+        func commands(
+            _ status: RunStatus, _ entry: EntryDocument, _ subject: ProblemExample.Subject? = nil
+        ) throws -> [String] {
+            var example = ProblemExample(address, status: status, subject: subject)
+            example.history = HistorySummary([entry])
+            let remedies: [Remedy] = example.remedies(for: .failed)
+            for remedy in remedies { _ = try parse(remedy.arguments) }
+            return remedies.map(\.command)
+        }
+        var refund = EntryDocument()
+        refund.kind = "rollback"
+        refund.path = "charge/#0"
+        refund.status = "completed"
+        #expect(try !commands(.failed, refund).contains("apus runs recover order/a"))
+        refund.status = "failed"
+        #expect(try commands(.failed, refund).first == "apus runs recover order/a")
+        refund.retryAt = Instant(seconds: 1)
+        #expect(try commands(.retrying, refund).last == "apus runs fail order/a --step 'charge/#0'")
+        var message = EntryDocument.ReceivedMessage()
+        message.id = 7
+        message.queue = "q"
+        var receive = EntryDocument()
+        receive.messages = [message]
+        let unblocking: [String] = try commands(.sleeping, receive, .fullQueue("q"))
+        #expect(unblocking[1] == "apus queues skip order/a --queue q --message 7")
     }
 
     @Test("Every JSON option reads a file, and names the cause of a mistake")

@@ -4,7 +4,7 @@ import { commands } from "./commands.js"
 import { h } from "./dom.js"
 import { filterOf, queryOfFilter } from "./filter.js"
 import { actorLink, badge } from "./parts.js"
-import { needsRestart, problemsMax, remedyViews, severityColors } from "./problems.js"
+import { commandFor, needsRestart, problemsMax, remedyViews, severityColors } from "./problems.js"
 import { link, requestPath, typedAddress } from "./route.js"
 import { may } from "./session.js"
 import { brief, count, several, since } from "./words.js"
@@ -78,7 +78,8 @@ function exampleOf({ reason, example = "", message, remedies }) {
     h("div.message",
       place && h("a", { href: link({ ...place, query: { view: remedyViews[reason] } }) }, example),
       place && message && ": ", message && brief(message, 240)),
-    h("ul.remedies", remedies.map(({ purpose, command }) => h("li", `${purpose}: `, h("code", command)))),
+    h("ul.remedies", remedies.map(remedy =>
+      h("li", `${remedy.purpose}: `, h("code", commandFor(remedy, document.baseURI))))),
   ]
 }
 

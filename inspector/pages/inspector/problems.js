@@ -21,7 +21,9 @@
  * @property {string} [filter] the search that lists the actors
  * @property {string} [example] the address of the actor to which `message` and `remedies` refer
  * @property {string} [message]
- * @property {{ purpose: string, command: string }[]} remedies
+ * @property {Remedy[]} remedies
+ *
+ * @typedef {{ purpose: string, command: string, arguments: string[] }} Remedy
  *
  * @typedef {{ totals: Total[], problems: Problem[], more: boolean, unchecked: string[] }} Report
  */
@@ -52,4 +54,20 @@ export function needsRestart(entries) {
   const rollbacks = entries.filter(({ kind, status, path }) =>
     kind === "rollback" && status !== "due" && !handled.some(scope => path.startsWith(`${scope.path}/`)))
   return rollbacks.length > 0 && rollbacks.every(({ status }) => status !== "failed")
+}
+
+/**
+ * Returns a remedy's command for the node that serves the page.
+ * @param {Remedy} remedy
+ * @param {string} pageURL
+ * @returns {string}
+ */
+export function commandFor(remedy, pageURL) {
+  const node = new URL(".", pageURL)
+  // `--node` accepts no path, so the tool cannot use a proxy that adds one.
+  if (node.pathname !== "/") return remedy.command
+  const url = node.origin
+  const option = `--node ${/^[\w.:/-]+$/.test(url) ? url : `'${url.replaceAll("'", "'\\''")}'`}`
+  if (!remedy.arguments.includes("--")) return `${remedy.command} ${option}`
+  return `apus ${option}${remedy.command.slice("apus".length)}`
 }

@@ -358,6 +358,14 @@ package struct ScheduleTable: Sendable {
         return markStarted(firing)
     }
 
+    /// Returns a schedule's unfinished firings that this activation is not running.
+    package func interruptedFirings(of name: String) -> [Firing] {
+        firings.filter {
+            $0.outcome == .running && !activeFirings.contains($0.number)
+                && $0.schedule.utf8.elementsEqual(name.utf8)
+        }
+    }
+
     // MARK: Changed code
 
     /// The invocations of all schedules and unfinished firings.

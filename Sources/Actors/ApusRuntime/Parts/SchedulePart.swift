@@ -267,7 +267,7 @@ final class SchedulePart: ActorPart {
         host.deadlinesChanged()
     }
 
-    private func end(_ firing: Firing, _ outcome: Firing.Outcome, _ host: any PartHost) -> [TurnOperation] {
+    func end(_ firing: Firing, _ outcome: Firing.Outcome, _ host: any PartHost) -> [TurnOperation] {
         let now: Timestamp = host.now
         let operations: [TurnOperation] = table.end(firing, outcome, at: now).operations
         guard host.admission.version >= .v8 else { return operations }

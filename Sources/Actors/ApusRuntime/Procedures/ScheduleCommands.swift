@@ -1,6 +1,7 @@
 import ApusActorCore
 import ApusBase
 import ApusProtocol
+import ApusWorkflowCore
 
 /// Cancels, pauses, resumes or runs one schedule for an operator.
 struct ScheduleCommands {
@@ -16,6 +17,15 @@ struct ScheduleCommands {
     private var subject: String { "schedule \"\(name)\"" }
     private var hasEndedWithFailure: Bool {
         part.table[name] == nil && part.table.statuses[name].failedFiring != nil
+    }
+
+    /// The firings that would start again after a quarantine, and could cause the next one.
+    private var quarantinedFirings: [Firing] {
+        actor.run.record.parking?.cause == .quarantined ? part.table.interruptedFirings(of: name) : []
+    }
+    private var quarantineNote: String {
+        quarantinedFirings.isEmpty
+            ? "" : "; this fails its unfinished firing, and `apus runs recover` then ends the quarantine"
     }
 
     func perform() throws -> RunCommandResult {
@@ -41,27 +51,36 @@ struct ScheduleCommands {
         var detail: String =
             hasEndedWithFailure
             ? "the failure of \(subject) \(verb) dismissed" : "\(subject) \(verb) cancelled"
+        detail += quarantineNote
         if part.table.statuses[name].isDeclaredOnWake {
-            detail += """
-                ; `onWake` declared it, and brings it back when the actor next wakes; to keep it off, use \
-                `apus schedules pause` while it exists
-                """
+            detail += "; `onWake` declared it, and brings it back when the actor next wakes; to keep it off, "
+            detail +=
+                steering.isPreview
+                ? "use `apus schedules pause` instead"
+                : "use `apus schedules pause` after the actor has hibernated and a call has woken it"
         } else if actor.admission.version < .v8 {
             detail += "; if `onWake` declares it, it returns when the actor next wakes"
         }
         if steering.isPreview {
-            let exists: Bool = part.table[name] != nil || hasEndedWithFailure
+            let exists: Bool = part.table[name] != nil || hasEndedWithFailure || !quarantinedFirings.isEmpty
             return exists ? .previewed(detail: detail) : .unchanged(detail: absence)
         }
-        return record(part.cancel(name), detail, otherwise: absence)
+        return record(failQuarantinedFirings() + part.cancel(name), detail, otherwise: absence)
     }
 
     private func pause() -> RunCommandResult {
         let pause = ScheduleStatus.Pause(
             at: actor.now, by: steering.by.prefix(bytes: Self.textBytesMax),
             reason: steering.reason.prefix(bytes: Self.textBytesMax))
-        let operations: [TurnOperation] = part.update { $0.pause(name, pause) }
-        return record(operations, "\(subject) was paused", otherwise: "\(subject) is already paused")
+        let detail: String = "\(subject) was paused" + quarantineNote
+        let operations: [TurnOperation] = failQuarantinedFirings() + part.update { $0.pause(name, pause) }
+        return record(operations, detail, otherwise: "\(subject) is already paused")
+    }
+
+    private func failQuarantinedFirings() -> [TurnOperation] {
+        quarantinedFirings.flatMap {
+            part.end($0, .failed("an operator ended the firing while the actor was quarantined"), actor)
+        }
     }
 
     private func resume() -> RunCommandResult {
@@ -93,6 +112,8 @@ struct ScheduleCommands {
 
     /// Reports that the schedule does not exist, and names those that do.
     private var absence: String {
+        if !quarantinedFirings.isEmpty { return "\(subject) has ended; cancel it to end its last firing" }
+        if hasEndedWithFailure { return "\(subject) has ended with a failure; run or cancel it" }
         let text: String = "\(subject) does not exist"
         let names: [String] = part.table.schedules.values.map(\.name).sorted()
         if let similar = Spelling.nearest(to: name, among: names) {

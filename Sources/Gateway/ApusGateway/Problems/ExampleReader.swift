@@ -30,13 +30,41 @@ struct ExampleReader {
         return example
     }
 
+    /// Adds the details that select the remedies for a run with an error.
+    func addRunDetails(to example: inout ProblemExample) async {
+        let statuses: [RunStatus] = [.failed, .retrying, .quarantined]
+        guard statuses.contains(example.status) else { return }
+        example.history = await history(of: example.address)
+        if example.status == .quarantined { example.subject = await dueSchedule(of: example.address) }
+    }
+
+    private func history(of address: ActorAddress) async -> HistorySummary? {
+        let document: HistoryDocument? = await reply(to: .history, of: address)
+        return document.map { HistorySummary($0.entries) }
+    }
+
+    private func dueSchedule(of address: ActorAddress) async -> ProblemExample.Subject? {
+        guard let actor: ActorDocument = await reply(to: .describe, of: address), let run = actor.run else {
+            return nil
+        }
+        let schedules: [ScheduleDocument] = actor.schedules ?? []
+        let firings: [ListFirings.Firing] = await read(ListFirings(), of: address)?.firings ?? []
+        if let name = firings.last(where: { $0.status == "running" })?.schedule {
+            return .quarantinedSchedule(name, hasEnded: !schedules.contains { $0.name == name })
+        }
+        // A synchronous action that traps stores no firing, so its schedule remains due.
+        let faultTime: Instant = run.strikes?.last?.at ?? run.since
+        let due: ScheduleDocument? = schedules.first { $0.paused == nil && $0.next <= faultTime }
+        return due.map { .quarantinedSchedule($0.name, hasEnded: false) }
+    }
+
     private func addSchedule(of actor: Payload, to example: inout ProblemExample) {
         let schedules: [ScheduleDocument] = actor["schedules"]?.document([ScheduleDocument].self) ?? []
         let failed: [ScheduleDocument] = schedules.filter { $0.last?.reason != nil }
         let active: ScheduleDocument? = failed.first { $0.paused == nil }
         if let schedule = active ?? failed.first, let error = schedule.last?.reason {
             let state: String = schedule.paused == nil ? "" : ", which is paused,"
-            example.subject = .schedule(schedule.name)
+            example.subject = active == nil ? .pausedSchedule(schedule.name) : .schedule(schedule.name)
             example.message = "schedule \"\(schedule.name)\"\(state) failed: \(error)"
         } else if let firing = actor["failedSchedules"]?.document([ListFirings.Firing].self)?.first {
             example.subject = .endedSchedule(firing.schedule)
@@ -50,6 +78,7 @@ struct ExampleReader {
         for queue in queues where !deadLetterQueues.contains(queue.name) {
             guard let capacity = queue.capacity, queue.count >= capacity else { continue }
             example.subject = .fullQueue(queue.name)
+            example.history = await history(of: example.address)
             example.message = """
                 queue "\(queue.name)" has \(queue.count) of \(capacity) messages, and the run is \
                 \(example.status.rawValue)
@@ -78,10 +107,15 @@ struct ExampleReader {
     }
 
     private func read<Read: ReadOperation>(_ read: Read, of address: ActorAddress) async -> Read.Output? {
-        let request = ActorRequest(
-            target: address, operation: .read(read), timeLeftMillis: Self.timeoutMillis)
+        await reply(to: .read(read), of: address)
+    }
+
+    private func reply<Document: Decodable>(
+        to operation: ActorRequest.Operation, of address: ActorAddress
+    ) async -> Document? {
+        let request = ActorRequest(target: address, operation: operation, timeLeftMillis: Self.timeoutMillis)
         switch try? await request.reply(from: service.submit) {
-        case .document(let json)?, .output(let json)?: return json.document(Read.Output.self)
+        case .document(let json)?, .output(let json)?: return json.document(Document.self)
         default: return nil
         }
     }

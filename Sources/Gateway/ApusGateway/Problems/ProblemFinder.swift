@@ -7,6 +7,8 @@ struct ProblemFinder {
     private typealias Problem = ProblemsDocument.Problem
 
     private static let messageBytesMax: Int = 1_024
+    /// The number of problems of each reason for which the example's history is read.
+    private static let detailedProblemCount: Int = 5
 
     private let access: SearchAccess
     private let service: any ActorService
@@ -102,6 +104,9 @@ struct ProblemFinder {
             if filter.errorType == nil { filter.missing.insert("errorType") }
             var example = ProblemExample(oldest.address, status: RunStatus(rawValue: status))
             example.message = oldest.message
+            if problems[reason, default: []].count < Self.detailedProblemCount {
+                await ExampleReader(access: access, service: service).addRunDetails(to: &example)
+            }
             var problem: Problem = Self.problem(reason, count: group.count, filter, example)
             problem.status = status
             problem.step = filter.step

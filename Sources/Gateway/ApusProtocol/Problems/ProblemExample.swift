@@ -6,6 +6,9 @@ package struct ProblemExample: Sendable {
     package enum Subject: Sendable {
         case schedule(String)
         case endedSchedule(String)
+        case pausedSchedule(String)
+        /// A schedule that was due or firing when the actor was quarantined.
+        case quarantinedSchedule(String, hasEnded: Bool)
         case fullQueue(String)
         case deadLetter(UInt64, queue: String)
         case rollback(UInt64, canRetry: Bool)
@@ -15,6 +18,8 @@ package struct ProblemExample: Sendable {
     package let status: RunStatus
     package var subject: Subject?
     package var message: String?
+    /// Nil if the history was not read. The remedies then state their conditions.
+    package var history: HistorySummary?
 
     package init(_ address: ActorAddress, status: RunStatus, subject: Subject? = nil) {
         self.address = address
@@ -42,21 +47,41 @@ package struct ProblemExample: Sendable {
         }
     }
 
+    private var restart: Remedy {
+        remedy("Or start over, which repeats every step and its external effects", "runs restart --rollback")
+    }
+
+    private var skips: [Remedy] {
+        if history?.lastMessages.isEmpty == true { return [] }
+        return [remedy("Or, in a consumer, make its message a dead letter", "queues skip")]
+    }
+
+    /// Returns the command for a consumer that is busy with one message, but has no error.
+    private func skips(blocking queue: String) -> [Remedy] {
+        let busyStatuses: [RunStatus] = [.running, .sleeping, .waiting]
+        guard busyStatuses.contains(status), let id = history?.lastMessages[queue] else { return [] }
+        let purpose: String = "If message \(id) blocks a consumer, roll it back and make it a dead letter"
+        return [remedy(purpose, "queues skip", ["--queue": queue, "--message": "\(id)"])]
+    }
+
     private var runRemedies: [Remedy] {
-        let skip: Remedy = remedy("Or, in a consumer, make its message a dead letter", "queues skip")
         switch status {
-        case .failed:
+        case .failed where history?.isRolledBack == true:
             return [
-                remedy("Fix the cause, then continue the run", "runs recover"),
-                remedy("Or, if it was rolled back, start it again", "runs restart --rollback"),
+                remedy("The run was rolled back; read its history", "runs show"),
+                remedy("To close the problem, delete the actor and all its data", "actors delete"), restart,
             ]
-        case .quarantined: return [remedy("Deploy a fix, then continue", "runs recover"), skip]
+        case .failed:
+            let condition: String = history == nil ? ", unless it was rolled back" : ""
+            return [remedy("Fix the cause, then continue the run" + condition, "runs recover"), restart]
+        case .quarantined: return [remedy("Deploy a fix, then release the actor", "runs recover")] + skips
         case .stalled: return [remedy("Deploy compatible code, then continue", "runs recover")]
         case .retrying:
-            return [
-                remedy("Fix the cause, then retry without the delay", "runs retry"),
-                remedy("Or end the step's retries", "runs fail"), skip,
-            ]
+            let retry: Remedy = remedy("Fix the cause, then retry without the delay", "runs retry")
+            guard let path = history?.retryingRollback else {
+                return [retry, remedy("Or fail the step, which can fail the run", "runs fail")] + skips
+            }
+            return [retry, remedy("Or fail the rollback, which stays owed", "runs fail", ["--step": path])]
         case .paused: return [remedy("Resume the run", "runs resume")]
         case .parked: return [remedy("Release the actor", "actors release")]
         default: return [remedy("Read the run's history", "runs show")]
@@ -75,10 +100,22 @@ package struct ProblemExample: Sendable {
                 remedy("Fix the cause, then repeat the action", "schedules run", ["--name": name]),
                 remedy("Or dismiss the failure", "schedules cancel", ["--name": name]),
             ]
-        case .fullQueue(let queue):
-            return runRemedies + [
-                remedy("Or delete the queue's messages", "queues purge", ["--queue": queue])
+        case .pausedSchedule(let name):
+            return [
+                remedy("Fix the cause, then run the schedule", "schedules run", ["--name": name]),
+                remedy("Then resume it", "schedules resume", ["--name": name]),
             ]
+        case .quarantinedSchedule(let name, let hasEnded):
+            let stop: Remedy = remedy(
+                "If this schedule causes the fault, stop it and discard any unfinished firing",
+                hasEnded ? "schedules cancel" : "schedules pause", ["--name": name])
+            return [stop, remedy("Then, or after you deploy a fix, release the actor", "runs recover")]
+                + skips
+        case .fullQueue(let queue):
+            let purge: Remedy = remedy(
+                "Or permanently delete all waiting messages, which does not unblock the run", "queues purge",
+                ["--queue": queue])
+            return runRemedies + skips(blocking: queue) + [purge]
         case .deadLetter(let id, let queue):
             return [
                 remedy("Read the dead letters", "queues show", ["--queue": queue]),

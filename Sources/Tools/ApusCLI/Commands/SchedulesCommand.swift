@@ -65,9 +65,10 @@ struct SchedulesCommand: AsyncParsableCommand {
             abstract: "Stop a schedule from firing until you resume it.",
             discussion: "It stays paused if the code declares it again. A running firing continues.")
 
-        @OptionGroup var schedule: ScheduleArguments
+        @OptionGroup var target: ManagementArguments
+        @OptionGroup var schedule: ScheduleName
 
-        func run() async throws { try await schedule.send(.pause) }
+        func run() async throws { try await target.send(Steering(.pause, schedule: schedule.name)) }
     }
 
     struct Resume: AsyncParsableCommand {
@@ -75,9 +76,10 @@ struct SchedulesCommand: AsyncParsableCommand {
             abstract: "Resume a paused schedule.",
             discussion: "A recurring schedule skips the times of its pause, unless it has `missed: .all`.")
 
-        @OptionGroup var schedule: ScheduleArguments
+        @OptionGroup var target: ManagementArguments
+        @OptionGroup var schedule: ScheduleName
 
-        func run() async throws { try await schedule.send(.resume) }
+        func run() async throws { try await target.send(Steering(.resume, schedule: schedule.name)) }
     }
 
     struct Run: AsyncParsableCommand {
@@ -85,9 +87,10 @@ struct SchedulesCommand: AsyncParsableCommand {
             abstract: "Fire a schedule now, or repeat a one-time schedule that failed.",
             discussion: "The schedule keeps its due time, and a paused schedule stays paused.")
 
-        @OptionGroup var schedule: ScheduleArguments
+        @OptionGroup var target: ManagementArguments
+        @OptionGroup var schedule: ScheduleName
 
-        func run() async throws { try await schedule.send(.run) }
+        func run() async throws { try await target.send(Steering(.run, schedule: schedule.name)) }
     }
 
     struct Cancel: AsyncParsableCommand {
@@ -105,16 +108,10 @@ struct SchedulesCommand: AsyncParsableCommand {
     }
 }
 
-/// The arguments that select a schedule of one actor, or of all matching actors.
-struct ScheduleArguments: ParsableArguments {
-    @OptionGroup var target: ManagementArguments
-
+/// Keep this group beside `ManagementArguments`: each level of nested groups multiplies the parsing time.
+struct ScheduleName: ParsableArguments {
     @Option(help: "The schedule's name, as shown by `apus schedules`.")
     var name: String
-
-    func send(_ action: ScheduleAction) async throws {
-        try await target.send(Steering(action, schedule: name))
-    }
 }
 
 extension TextTable {

@@ -16,11 +16,11 @@ package struct ProblemTable {
         self.connectionArguments = connectionArguments
     }
 
-    mutating func add(_ actor: ActorAddress, _ run: RunDocument, reason: String) {
+    mutating func add(_ actor: ActorAddress, _ run: RunDocument, reason: String, showsAge: Bool = true) {
         actors.insert(actor)
         table.add([
             .init(actor.description), .init(run.status.rawValue, Style.color(ofStatus: run.status.rawValue)),
-            .init(Phrases.duration(now - run.since)), .init(Phrases.oneLine(reason)),
+            .init(showsAge ? Phrases.duration(now - run.since) : ""), .init(Phrases.oneLine(reason)),
         ])
     }
 
@@ -29,8 +29,9 @@ package struct ProblemTable {
     ) throws {
         for actor in first {
             guard let run = actor.run else { continue }
-            let explanation: String? = problem.status == nil ? nil : run.explanation
-            add(try actor.address, run, reason: explanation ?? title)
+            let isRunError: Bool = problem.status != nil
+            let explanation: String? = isRunError ? run.explanation : nil
+            add(try actor.address, run, reason: explanation ?? title, showsAge: isRunError)
         }
         if let task = problem.task { table.add(["task \(Phrases.oneLine(task))", "", "", title]) }
         if problem.filter != nil, problem.count > first.count {

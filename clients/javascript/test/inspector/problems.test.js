@@ -71,7 +71,7 @@ test("the home page names each problem and its command", async () => {
   for (const command of [
     "queues skip sender/trap", "queues skip sender/bad", "runs recover payment/p-1",
     "schedules run job/billing --name nightly", "runs resume sender/full",
-  ]) await page.shows(`apus ${command}`)
+  ]) await page.shows(`apus ${command} --node ${new URL(server.url).origin}`)
   assert.deepEqual(await seriousFindings(page), [])
 })
 
@@ -112,5 +112,22 @@ for (const [reason, address, button, confirmation] of [
     await perform(button, confirmation)
     await isResolved(reason)
     assert.deepEqual(page.complaints, [])
+  })
+}
+
+for (const command of ["pause-schedule", "unschedule"]) {
+  test(`${command} and recover end a firing that traps`, async () => {
+    const actor = `alarm/${command}`
+    await request(actor, "PUT")
+    await request(`${actor}/run-schedule`, "POST", { schedule: "ring" })
+    await until("the actor is quarantined", async () => (await reasons()).includes("quarantined"), reasons)
+    const { problems } = await ask(`${nodes.urls[0]}/v2/problems?kind=alarm`)
+    assert.deepEqual(problems[0].remedies.map(remedy => remedy.command),
+      [`apus schedules pause ${actor} --name ring`, `apus runs recover ${actor}`])
+    assert.match((await request(`${actor}/${command}`, "POST", { schedule: "ring" })).detail, /runs recover/)
+    await request(`${actor}/recover`, "POST", {})
+    const { firings } = await request(`${actor}/history?of=schedules`)
+    assert.deepEqual(firings.map(({ status }) => status), ["failed"])
+    await isResolved("quarantined")
   })
 }
