@@ -171,6 +171,19 @@ struct OwedRollbackTests {
         #expect(billing.node.logLines(with: "rollbackCommit").count == 1)
     }
 
+    @Test("W51: a loop warns when it prunes an iteration that has a rollback", arguments: [2, 3, 6])
+    func prunedRollbackIsReported(iterations: Int) throws {
+        let script: Payer.Script = { workflow, service in
+            _ = try await workflow.loop("all", state: 0) { (iteration, count) -> LoopStep<Int> in
+                try await iteration.charge(service)
+                count += 1
+                return count < iterations ? .again : .done(count)
+            }
+        }
+        let billing = try Billing(script, options: ActorOptions(retainedIterations: 2))
+        #expect(billing.node.logLines(with: "cannot roll back").count == (iterations > 2 ? 1 : 0))
+    }
+
     @Test("W160: a stall shows both inputs, and an accepted step continues with the recorded one")
     func recordedInputIsAccepted() throws {
         let script: Payer.Script = { workflow, service in

@@ -144,9 +144,25 @@ struct ScopeRunner {
     private func prune(_ loop: Node, current: UInt64, keepsIterations: Bool) {
         let retained = keepsIterations ? UInt64(max(0, host.options.retainedIterations)) : 0
         guard current > retained else { return }
+        if let first = shared.core.history.firstIterationToCompensate(of: loop), first < current - retained {
+            warnOfPrunedCompensations(in: loop, retained: retained)
+        }
         let deletions = shared.core.prune(loop, before: current - retained).map(
             TurnOperation.deleteEntry)
         host.addToCommit(deletions)
+    }
+
+    /// Warns once for each kind and loop that a failure can no longer reverse its early iterations (W51).
+    private func warnOfPrunedCompensations(in loop: Node, retained: UInt64) {
+        let name = recorder.path(of: loop).name
+        let isFirst = host.kind.stateCoding.markReported(
+            path: "pruned rollbacks of \(host.address.kind.name) in \(name)")
+        guard isFirst else { return }
+        host.logger.warning(
+            """
+            loop "\(name)" of \(host.address) keeps \(retained) finished iterations, so a failure cannot \
+            roll back the earlier ones; if it must, use `for` or an unpaged `forEach`
+            """)
     }
 
     /// Adds an entry to the in-memory history, and queues it to be written with the actor's next record.
