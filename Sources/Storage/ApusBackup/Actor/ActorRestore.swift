@@ -23,15 +23,20 @@ package struct ActorRestore: Sendable {
     let node: any NodeClient
     let folder: BackupFolder
     let operatorName: String
+    let reason: String
     /// The backup's state store file, set by `image(in:)`. It is kept so that the actor's blobs can be read
     /// from it later.
     private var backupFile: ScratchFile?
 
-    package init(address: ActorAddress, node: any NodeClient, folder: BackupFolder, operatorName: String) {
+    package init(
+        address: ActorAddress, node: any NodeClient, folder: BackupFolder, operatorName: String,
+        reason: String = ""
+    ) {
         self.address = address
         self.node = node
         self.folder = folder
         self.operatorName = operatorName
+        self.reason = reason
     }
 
     // MARK: Images
@@ -304,7 +309,7 @@ package struct ActorRestore: Sendable {
     }
 
     private func sendCommand(_ command: Steering.Command) async throws(OperatorFailure) -> SteeringOutcome {
-        let json = try await performOnce(.steer(Steering(command, by: operatorName)))
+        let json = try await performOnce(.steer(Steering(command, options: [], reason: reason, by: operatorName)))
         // A command that has no HTTP route is sent as an action, which returns its result under the `output`
         // key.
         return try node.decode(SteeringOutcome.self, from: Payload(json)["output"]?.bytes ?? json)

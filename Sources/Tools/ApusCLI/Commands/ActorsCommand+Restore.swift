@@ -37,10 +37,7 @@ extension ActorsCommand {
         @Flag(help: "Perform the restore instead of previewing it.")
         var yes = false
 
-        @Option(
-            help: ArgumentHelp(
-                "The name to record if the node requires no token (default: $USER).", valueName: "name"))
-        var by: String?
+        @OptionGroup var attribution: Attribution
 
         func validate() throws {
             try s3.validate(location: from)
@@ -51,9 +48,11 @@ extension ActorsCommand {
             // The file for --undo contains all of the actor's data, so keep it private.
             umask(0o077)
             let address = try target.address
-            let person = ManagementArguments.operatorName(by)
+            let person = ManagementArguments.operatorName(attribution.by)
             let folder = try s3.folder(at: from)
-            var restore = ActorRestore(address: address, node: node, folder: folder, operatorName: person)
+            var restore = ActorRestore(
+                address: address, node: node, folder: folder, operatorName: person, reason: attribution.reason
+            )
             let cluster =
                 if let cluster = selection.cluster {
                     cluster

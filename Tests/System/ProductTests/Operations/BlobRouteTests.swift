@@ -130,8 +130,10 @@ struct BlobRouteTests {
         _ = try await wire.send("DELETE album/b")
         #expect(try await wire.send("GET \(path)").status == 404)
         try await world.runCLI(
-            ["actors", "restore", "album", "b", "--from", folder, "--yes"], port: wire.port)
+            ["actors", "restore", "album", "b", "--from", folder, "--yes", "--reason", "ticket 7"],
+            port: wire.port)
         let isRestored = try await wire.send("GET \(path)").text == text
         #expect(isRestored)
+        #expect(try await wire.send("GET album/b/history").text.contains("reason: ticket 7"))
     }
 }
