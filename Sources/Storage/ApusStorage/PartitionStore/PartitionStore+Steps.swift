@@ -19,7 +19,7 @@ extension PartitionStore {
     /// - Returns: Whether there was any work.
     package func stepApplier(isRound: Bool) -> Bool {
         requireStepped()
-        guard case .worked = applier.step(isRound ? .all : .none) else { return false }
+        guard case .worked = applier.step(isRound ? .all : .none, isRound: isRound) else { return false }
         return true
     }
 

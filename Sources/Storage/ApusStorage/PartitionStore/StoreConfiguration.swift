@@ -21,6 +21,7 @@ package struct StoreConfiguration: Sendable {
     package var batchRecordsMax = 16_384
     /// The time between two rounds of the applier. Committed records wait for at most four rounds, or one
     /// round for every 64 partitions if that is longer.
+    /// A round spreads its work over the following interval.
     package var applyInterval: Duration = .seconds(1)
     /// Once a partition's unapplied records reach this size, they are applied without waiting for
     /// `applyInterval`.

@@ -262,6 +262,21 @@ import Testing
         #expect(configuration.openStateStoresMax == open)
     }
 
+    @Test("D80: a round's partitions are due one at a time, and all before the next round's")
+    func roundIsSpreadOverItsInterval() {
+        var pacer = SweepPacer(interval: .milliseconds(64))
+        pacer.beginRound(of: Array(0..<64), at: .zero)
+        for number in 0..<10 {
+            #expect(pacer.nextDueTime == .milliseconds(number))
+            #expect(pacer.takeDue(at: .milliseconds(number)) == [PartitionID(number)])
+        }
+        #expect(pacer.takeDue(at: .milliseconds(29)) == (10...29).map { PartitionID($0) })
+        pacer.beginRound(of: [64, 65], at: .milliseconds(64))
+        #expect(pacer.takeDue(at: .milliseconds(64)) == (30...64).map { PartitionID($0) })
+        #expect(pacer.takeDue(at: .milliseconds(65)) == [PartitionID(65)])
+        #expect(pacer.nextDueTime == nil)
+    }
+
     @Test("A round applies the next partitions of the sweep, and the urgent ones")
     func roundAppliesNextPartitionsAndUrgentOnes() {
         var queue = ApplyQueue(applied: Array(repeating: .zero, count: 8), urgentBytes: .max)
@@ -273,8 +288,8 @@ import Testing
         _ = queue.commit(records.map(\.mark))
         #expect(queue.takeDuePartitions(.none).apply.isEmpty)
         _ = queue.requestApply([PartitionID(2)])
-        #expect(queue.takeDuePartitions(.sweep).apply == [0, 1, 2])
-        #expect(queue.takeDuePartitions(.sweep).apply == [3])
+        #expect(queue.takeRound() == [0, 1, 2])
+        #expect(queue.takeRound() == [3])
         #expect(queue.takeDuePartitions(.all).apply == [4, 5, 6, 7])
     }
 
@@ -303,7 +318,7 @@ import Testing
                 _ = queue.commit([record.mark])
                 waitingSince[index] = waitingSince[index] ?? round
             }
-            let due = queue.takeDuePartitions(.sweep).apply
+            let due = queue.takeRound()
             largestRound = max(largestRound, due.count)
             for index in due where queue.take(index, recordsMax: .max).last?.position == ends[index] {
                 longestWait = max(longestWait, round + 1 - waitingSince.removeValue(forKey: index)!)
@@ -384,5 +399,14 @@ import Testing
                 #expect(error.description.contains(path))
             }
         }
+    }
+}
+
+extension ApplyQueue {
+    /// Returns the urgent partitions and those of the sweep's next round, without pacing.
+    fileprivate mutating func takeRound() -> [Int] {
+        let swept: [PartitionID] = advanceSweep().map { PartitionID($0) }
+        _ = requestApply(swept)
+        return takeDuePartitions(.none).apply
     }
 }

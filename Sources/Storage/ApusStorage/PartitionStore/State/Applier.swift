@@ -200,18 +200,27 @@ final class Applier: Sendable {
     func run() {
         defer { exitSemaphore.signal() }
         var nextRound = clock() + interval
+        var pacer = SweepPacer(interval: interval)
         while true {
             let now = clock()
             var selection = ApplyQueue.Selection.none
-            if now >= nextRound {
+            let isRound: Bool = now >= nextRound
+            if isRound {
                 nextRound = now + interval
-                selection = mayDefer ? .sweep : .all
+                if mayDefer {
+                    pacer.beginRound(of: queue.withLock { $0.advanceSweep() }, at: now)
+                } else {
+                    selection = .all
+                }
             }
-            switch step(selection, yieldsUntil: selection == .none ? nil : now + yieldDurationMax) {
+            let swept: [PartitionID] = pacer.takeDue(at: now)
+            queue.withLock { _ = $0.requestApply(swept) }
+            switch step(selection, isRound: isRound, yieldsUntil: isRound ? now + yieldDurationMax : nil) {
             case .worked: continue
             case .idle:
                 let next = min(
-                    nextRound, reclaimer.withLock { $0.nextStepTime } ?? nextRound,
+                    nextRound, pacer.nextDueTime ?? nextRound,
+                    reclaimer.withLock { $0.nextStepTime } ?? nextRound,
                     migrations.withLock { $0.nextStepTime } ?? nextRound,
                     recovery.withLock { $0.nextStepTime } ?? nextRound)
                 wakeSignal.wait(atMost: max(.zero, next - clock()))
@@ -228,9 +237,8 @@ final class Applier: Sendable {
 
     /// Applies the committed records of all urgent partitions and of the partitions in `selection`, and then
     /// reclaims disk space.
-    func step(_ selection: ApplyQueue.Selection, yieldsUntil: Duration? = nil) -> StepResult {
+    func step(_ selection: ApplyQueue.Selection, isRound: Bool, yieldsUntil: Duration? = nil) -> StepResult {
         guard failureLatch.error == nil else { return .ended }
-        let isRound = selection != .none
         let lostPath: String? = isRound ? journalFiles.firstLostPath() : nil
         let (due, isClosing) = queue.withLock { queue in
             // The state stores outlast a lost journal, so they receive all committed records.

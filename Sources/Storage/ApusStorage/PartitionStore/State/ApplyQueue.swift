@@ -32,8 +32,6 @@ struct ApplyQueue {
     /// The partitions to apply in addition to the urgent ones.
     enum Selection: Equatable {
         case none
-        /// The next partitions of the sweep, which visits all partitions in turn.
-        case sweep
         case all
     }
 
@@ -178,7 +176,6 @@ struct ApplyQueue {
         apply.formUnion(sync)
         switch selection {
         case .none: break
-        case .sweep: apply.formUnion(advanceSweep())
         case .all: apply.formUnion(slots.indices.filter { slots[$0].isReady })
         }
         for index in apply {
@@ -190,7 +187,8 @@ struct ApplyQueue {
     }
 
     /// Advances the sweep by one round, and returns the visited partitions that have committed records.
-    private mutating func advanceSweep() -> [Int] {
+    /// The sweep visits all partitions in turn.
+    mutating func advanceSweep() -> [Int] {
         let length: Int = max(slots.count, Self.sweepRoundsMin)
         var ready: [Int] = []
         for _ in 0..<length / Self.sweepRoundsMin where ready.count < Self.partitionsPerRoundMax {
