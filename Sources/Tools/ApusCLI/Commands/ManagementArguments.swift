@@ -94,7 +94,7 @@ struct Attribution: ParsableArguments {
 }
 
 extension CommonOptions {
-    /// Sends a command to one actor, and prints its outcome. Fails if a settlement or correction has no match.
+    /// Sends a command to one actor, and prints its outcome. Fails if it finds nothing to settle or correct.
     func send(_ steering: Steering, to address: ActorAddress) async throws {
         var applies: Bool = true
         try await perform { node in
