@@ -35,8 +35,8 @@ actor RunCountCache {
                     nextExpiry = min(nextExpiry, Timestamp(rawValue: queue.earliestArrival) + retention)
                 }
                 queuedMessages[name, default: [:]][queue.name, default: 0] += Double(queue.count)
-                // Dead letters wait for an operator, so their age is not a lag.
-                guard kind?.deadLetters.contains(queue.name) != true else { continue }
+                // No run reads a default dead-letter queue, so its age is not a lag.
+                guard kind?.deadLetters.source(ofDefault: queue.name) == nil else { continue }
                 let known = oldestMessages[name]?[queue.name] ?? .max
                 oldestMessages[name, default: [:]][queue.name] = min(known, queue.earliestArrival)
             }

@@ -130,7 +130,7 @@ struct QueuePartTests {
         #expect(!queues.expireIfDue(recent.number, host))
     }
 
-    @Test("Neither named nor default dead letters count as a queue's lag")
+    @Test("A default dead-letter queue has no lag, unlike a declared queue, which a run can read")
     func deadLettersHaveNoAge() {
         var mailbox = MailboxCore()
         for queue in ["jobs", "failed", "quotes:failed"] {
@@ -138,7 +138,7 @@ struct QueuePartTests {
         }
         var counts = RunCountCache.PartitionCounts(position: LogPosition(rawValue: 1))
         counts.add(mailbox.summaries { _ in 0 }, of: "workshop", host.kind)
-        #expect(counts.oldestMessages == ["workshop": ["jobs": 5]])
+        #expect(counts.oldestMessages == ["workshop": ["jobs": 5, "failed": 5]])
     }
 
     @Test("A failed message moves to the dead-letter queue")
