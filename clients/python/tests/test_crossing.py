@@ -4,6 +4,7 @@ import asyncio
 import copy
 import dataclasses
 import json
+import random
 import subprocess
 import sys
 import time
@@ -19,11 +20,14 @@ import pydantic
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from servers import TOKEN, Node, Process
+from servers import TOKEN, Node, Process, wait_until
 from value_strategies import DATES, DECIMALS, FLOATS, INTEGERS, TEXTS, seeded
 
 import apus
+from apus._address import Address
 from apus._codec import decode, encode, parse
+from apus._pipeline import _Pipeline
+from apus._pool import PooledTransport
 
 # The Python type and the values of each property of `Sample` in ValueKinds.swift.
 FIELDS: dict[str, tuple[Any, st.SearchStrategy[Any]]] = {
@@ -182,6 +186,29 @@ def test_values_pass_through_a_job_and_its_checkpoint(values_node: Node, values_
             await serving
 
     assert asyncio.run(relay(Batch(children=EXTREMES))) == Batch(children=EXTREMES)
+
+
+def test_a_workers_websocket_returns_the_same_values_as_http(
+    values_node: Node, values_client: apus.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("apus._pipeline.REPLY_SECONDS", 120)
+    generator = random.Random(1)
+    seconds = [-63_145_526_400, -63_140_400_000.5, -63_114_076_800, 252_423_993_599.99997, -1e-7, 0, 1 / 128]
+    for _ in range(400):
+        number = generator.uniform(-6, 25) * 10 ** generator.randint(-6, 10)
+        seconds.append(round(number, generator.choice([0, 3, 6, 12])))
+    sample = {"children": EXTREMES + [{"date": each} for each in seconds]}
+
+    async def echo() -> Any:
+        pipeline = _Pipeline(values_node.url, TOKEN, PooledTransport(None))
+        await asyncio.to_thread(wait_until, lambda: pipeline.is_ready)
+        reply = await pipeline.call(Address("echo", ("python",)), "echo", encode(sample))
+        pipeline.close("the test has ended")
+        return reply["output"]["children"]
+
+    expected = values_client.actor("echo", "python").call("echo", sample)["children"]
+    for received, wanted in zip(asyncio.run(echo()), expected, strict=True):
+        assert received == wanted
 
 
 def test_generated_types_describe_what_arrives(values_client: apus.Client, actors: ModuleType) -> None:

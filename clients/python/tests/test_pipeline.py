@@ -99,8 +99,9 @@ def test_a_worker_without_wsproto_uses_http(
 
 @pytest.mark.parametrize("fault", ["none", "rejected", "silent", "lost reply"])
 def test_jobs_run_once_whatever_happens_to_the_websocket(
-    node: Node, client: apus.Client, fault: str, monkeypatch: pytest.MonkeyPatch
+    node: Node, client: apus.Client, fault: str, monkeypatch: pytest.MonkeyPatch, caplog
 ) -> None:
+    caplog.set_level("INFO")
     if fault != "silent":
         monkeypatch.setattr(_pipeline, "REPLY_SECONDS", 120)
     task = uuid.uuid4().hex
@@ -127,5 +128,7 @@ def test_jobs_run_once_whatever_happens_to_the_websocket(
         assert first.result() == 1
         assert begin(client, task, 2, steps=20, parallel=True, retries=0).result() == 2
         assert len(keys) == len(set(keys)) == 21
+        if fault == "rejected":
+            assert caplog.text.count("rejected the WebSocket with status 400") == 1
         if fault == "none":
             assert sum(data.count(b"/job/") for data in relay.uploads) <= 2

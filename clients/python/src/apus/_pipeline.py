@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, TypeAlias, cast
 
 from ._address import Address
 from ._codec import parse
+from ._codec.marked_dates import dates_as_text
 from ._errors import error_from
 from ._job import logger
 from ._outgoing import parse_node
@@ -37,6 +38,7 @@ class Pipelines:
     def __init__(self, session: Session) -> None:
         self._session: Session = session
         self._by_url: dict[str, _Pipeline] = {}
+        self._reported_urls: set[str] = set()
         if not HAS_WSPROTO:
             logger.info("the package wsproto is missing, so the worker uses HTTP, which is slower")
 
@@ -47,6 +49,7 @@ class Pipelines:
         url = await self._session.route(actor, time.monotonic() + FIRST_ATTEMPT_SECONDS)
         pipeline = self._pipeline(url)
         if not pipeline.is_ready:
+            self._report_fallback(url, pipeline.failure)
             return None
         reply = await pipeline.call(actor, f"apus:job-{operation}", body)
         if reply is None or "output" in reply:
@@ -58,6 +61,11 @@ class Pipelines:
     def close(self) -> None:
         for pipeline in self._by_url.values():
             pipeline.close("the worker has stopped")
+
+    def _report_fallback(self, url: str, failure: str | None) -> None:
+        if failure is not None and url not in self._reported_urls:
+            self._reported_urls.add(url)
+            logger.info("using HTTP, which is slower, while the WebSocket is unavailable: %s", failure)
 
     def _pipeline(self, url: str) -> "_Pipeline":
         token = self._session.current_token().strip()
@@ -82,6 +90,8 @@ class _Pipeline(asyncio.Protocol):
     def __init__(self, url: str, token: str, http: Transport) -> None:
         self.token: str = token
         self.is_ready: bool = False
+        # Why the connection has closed.
+        self.failure: str | None = None
         self._url: str = url
         self._http: Transport = http
         self._loop: asyncio.AbstractEventLoop = asyncio.get_running_loop()
@@ -121,6 +131,7 @@ class _Pipeline(asyncio.Protocol):
         self._connecting.cancel()
         if self._socket:
             logger.debug("closing the WebSocket to %s: %s", self._url, reason)
+            self.failure = str(reason)
             self._socket.abort()
             self._socket = None
         for number in list(self._pending):
@@ -136,7 +147,7 @@ class _Pipeline(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         try:
             for message in self._websocket.receive(data):
-                frame = parse(message.encode())
+                frame = parse(dates_as_text(message).encode())
                 if frame["type"] == "welcome":
                     self.is_ready = self._socket is not None
                 elif frame["type"] in ("reply", "error"):
