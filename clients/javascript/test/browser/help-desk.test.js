@@ -68,6 +68,9 @@ test("a reply in flight, attachments and presence survive the loss of the ticket
   assert.match(replies[0].text, /We will refund the payment/)
   assert.match(await downloadAttachment(), /Ridge 2 tent/)
   await page.shows("Jonas Weber is also viewing")
+  // A tab that has not reconnected yet cannot leave, and would stay present for the grace period.
+  await colleague.call("Page.bringToFront")
+  await colleague.shows("Delivered ·")
   await colleague.close()
   await until("the colleague has left", async () => !(await page.text).includes("also viewing"))
   await assert.rejects(
