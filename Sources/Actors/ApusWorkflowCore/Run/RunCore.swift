@@ -48,13 +48,13 @@ package struct RunCore: ~Copyable, Sendable {
 
     private let storage: RunStorage
     package internal(set) var history: WorkflowCore {
-        _read { yield storage.history }
-        _modify { yield &storage.history }
+        unsafeAddress { UnsafePointer(storage.history) }
+        unsafeMutableAddress { storage.history }
     }
     /// The run's stored status.
     package internal(set) var record: RunRecord {
-        _read { yield storage.record }
-        _modify { yield &storage.record }
+        unsafeAddress { UnsafePointer(storage.record) }
+        unsafeMutableAddress { storage.record }
     }
     /// Whether the actor's next journal record must include `record`.
     package var isChanged = false
@@ -93,7 +93,7 @@ package struct RunCore: ~Copyable, Sendable {
     package init(_ record: RunRecord, wake: WakeTime) {
         storage = RunStorage(record)
         let hasCrashed = wake == .interrupted && !record.status.hasEnded
-        if hasCrashed { storage.record.crashWakeCount += 1 }
+        if hasCrashed { storage.record.pointee.crashWakeCount += 1 }
         needsReplay = wake != .interrupted
         // An ordinary stall stores `.nextStart`; see `wakeTime`.
         isQuarantined = record.status == .stalled && wake == .never
