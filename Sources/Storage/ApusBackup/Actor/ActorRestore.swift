@@ -309,7 +309,8 @@ package struct ActorRestore: Sendable {
     }
 
     private func sendCommand(_ command: Steering.Command) async throws(OperatorFailure) -> SteeringOutcome {
-        let json = try await performOnce(.steer(Steering(command, options: [], reason: reason, by: operatorName)))
+        let steering = Steering(command, options: [], reason: reason, by: operatorName)
+        let json = try await performOnce(.steer(steering))
         // A command that has no HTTP route is sent as an action, which returns its result under the `output`
         // key.
         return try node.decode(SteeringOutcome.self, from: Payload(json)["output"]?.bytes ?? json)
