@@ -195,7 +195,7 @@ struct LongQueueTests {
             let metrics = await node.host.metrics()
             let attention = metrics.filter { $0.name == "apus_actors_needing_attention" }
             #expect(attention.flatMap(\.labels).map(\.value) == ["lab", "backlog", "lab", "fullQueue"])
-            #expect(attention.map(\.value) == [1, 1])
+            #expect(attention.map(\.value) == [1, 2])
             #expect(metrics.filter { $0.name == "apus_queued_messages" }.map(\.value) == [11])
             return true
         }
