@@ -9,6 +9,15 @@ extension DescribedActor {
         return OwedItems(storage: storage, count: try runRecord()?.owedRollbackCount ?? 0)
     }
 
+    /// Also returns the rollbacks that failed before format version 8, which only the history may contain.
+    fileprivate func owedItems(including history: WorkflowCore, _ lineage: RunLineage) throws -> OwedItems {
+        let name: [UInt8] = LiveActor.runName(store.identity, address, id, lineage)
+        var items: OwedItems = try owedItems()
+        try items.include(
+            OwedRollbackBuilder(history: history, lineage: lineage, runName: name).buildFailed())
+        return items
+    }
+
     /// Returns the first owed rollbacks of each message, by the message's first number.
     func owedRollbacks(of messages: Set<UInt64>) throws -> [UInt64: [ListOwedRollbacks.Rollback]] {
         var found: [UInt64: [ListOwedRollbacks.Rollback]] = [:]
@@ -55,11 +64,11 @@ extension ListOwedRollbacks: ActorReader {
 
     func read(_ actor: DescribedActor) throws -> Output {
         var page = Output()
-        guard let record = try actor.runRecord(), record.owedRollbackCount > 0 else { return page }
+        guard let record = try actor.runRecord() else { return page }
         let history: WorkflowCore = try actor.history(of: record)
         let rollbacks = Rollbacks(in: history)
         var byteCount: Int = 0
-        try actor.owedItems().scan(after: after) { owed in
+        try actor.owedItems(including: history, record.lineage).scan(after: after) { owed in
             page.more = page.rollbacks.count >= Self.countMax || byteCount >= Self.bytesMax
             if page.more { return .stop }
             var document = Rollback(summaryOf: owed)

@@ -13,7 +13,7 @@ struct OwedItems {
 
     let storage: any ActorStorage
     /// The number in the run's record. Most actors owe nothing, and need no read.
-    let count: UInt64
+    private(set) var count: UInt64
     /// The changes that the state store may lack, by ID.
     var changes: [UInt64: Change] = [:]
 
@@ -24,6 +24,14 @@ struct OwedItems {
     func contains(_ id: UInt64) throws -> Bool {
         guard count > 0 else { return false }
         return try (changes[id] ?? storedState(of: id)) != .deleted
+    }
+
+    /// Adds the rollbacks that are not stored yet to this view, without writing them.
+    mutating func include(_ rollbacks: [OwedRollback]) throws {
+        for owed in rollbacks where try !contains(owed.id) {
+            changes[owed.id] = .put(owed.encoded())
+            count += 1
+        }
     }
 
     func work() throws -> [OwedWork] {

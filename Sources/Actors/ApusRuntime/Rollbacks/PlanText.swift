@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
@@ -67,20 +68,29 @@ struct PlanText {
     }
 
     /// Warns of the rollbacks that can be owed after a restart or a rewind has discarded their history.
-    func lostRetries(given rollbacks: Rollbacks, _ options: RepeatOptions) -> String {
-        func isLost(_ reference: RollbackReference) -> Bool {
-            let isDiscarded: Bool = plan.rewind?.recovery.deletedSequences.contains(reference.id) ?? true
-            return isDiscarded && rollbacks.canRetry(reference)
+    func lostRetries(given rollbacks: Rollbacks, _ options: RepeatOptions, at format: FormatVersion) -> String
+    {
+        func isDiscarded(_ reference: RollbackReference) -> Bool {
+            plan.rewind?.recovery.deletedSequences.contains(reference.id) ?? true
         }
-        let lost: [RollbackReference] = (plan.owed + plan.abandoned).filter(isLost)
+        let lost: [RollbackReference] = (plan.owed + plan.abandoned).filter(isDiscarded)
         // Any other failure stalls the command, which keeps the history.
-        let atRisk: [RollbackReference] = plan.awaited.filter(isLost).filter { reference in
+        let atRisk: [RollbackReference] = plan.awaited.filter(isDiscarded).filter { reference in
             if options.abandons { return true }
             return plan.rewind == nil && rollbacks.isOfConsumer(reference)
         }
+        guard format >= .v8 else {
+            let warning: String = """
+                before format version 8, these rollbacks will not be listed or retried, so finish them by \
+                hand before you redeliver their messages
+                """
+            return Self.joined([Self.clause(warning, lost), Self.clause("if they fail \(warning)", atRisk)])
+        }
         return Self.joined([
-            Self.clause("without --rollback, these rollbacks can never be retried", lost),
-            Self.clause("if these rollbacks fail, they can never be retried", atRisk),
+            Self.clause(
+                "without --rollback, these rollbacks can never be retried", lost.filter(rollbacks.canRetry)),
+            Self.clause(
+                "if these rollbacks fail, they can never be retried", atRisk.filter(rollbacks.canRetry)),
         ])
     }
 

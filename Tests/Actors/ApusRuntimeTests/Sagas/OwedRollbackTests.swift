@@ -95,6 +95,28 @@ struct OwedRollbackTests {
         billing.node.restart()
         try order(1, from: billing)
         #expect(try billing.owed.count == 1)
+        #expect(try billing.node.json("run", "owedRollbacks", of: Billing.payer) == "1")
+    }
+
+    @Test("A run that ended before format version 8 lists its failed rollback", arguments: [false, true])
+    func earlierFailureOfEndedRunIsListed(isResolved: Bool) throws {
+        let billing = try owing(Billing.saga, format: .v7)
+        billing.node.store.formatVersion = .current
+        billing.node.restart()
+        let owed = try #require(try billing.owed.first)
+        #expect(owed["idempotencyKey"]?.string == billing.service.state.charges[0].key)
+        billing.repair()
+        try billing.send(isResolved ? .resolveRollback(owed["id"]?.integer) : .recover, reason: "by hand")
+        #expect(try billing.owed.isEmpty)
+        #expect(billing.refunds == [!isResolved])
+    }
+
+    @Test("A restart warns exactly if it forgets an owed rollback", arguments: [FormatVersion.v7, .v8])
+    func restartWarnsOfForgottenRollback(format: FormatVersion) throws {
+        let billing = try owing(Billing.consumer, format: format)
+        let warns: Bool = try billing.send(.restart()).contains("will not be listed")
+        billing.node.store.formatVersion = .current
+        #expect(try warns == billing.owed.isEmpty)
     }
 
     /// Credits the price to two wallets, and reverses both in one turn.

@@ -267,7 +267,8 @@ struct RunCommands {
     // MARK: Describing the outcome
 
     private func lostRetries(_ plan: RunPlan) -> String {
-        PlanText(plan).lostRetries(given: Rollbacks(in: shared.core.history), repeatOptions)
+        PlanText(plan).lostRetries(
+            given: Rollbacks(in: shared.core.history), repeatOptions, at: host.formatVersion)
     }
 
     private func describe(_ plan: RunPlan, interrupting steps: InterruptedSteps) -> String {

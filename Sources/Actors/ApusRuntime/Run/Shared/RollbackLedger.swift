@@ -41,8 +41,11 @@ struct RollbackLedger {
     /// Stores the rollbacks at `nodes` as owed, or replaces their errors.
     func owe(_ nodes: [Node], because failure: FailureRecord) {
         guard host.formatVersion >= .v8 else { return }
+        let lineage: RunLineage = shared.core.record.lineage
+        let builder = OwedRollbackBuilder(
+            history: shared.core.history, lineage: lineage, runName: host.runName(lineage))
         for (node, work) in zip(nodes, rollbacks.work(of: nodes)) {
-            let owed: OwedRollback = describe(node, as: work, failure: failure)
+            let owed: OwedRollback = builder.build(node, as: work, failure: failure, at: host.now.rawValue)
             if !contains(owed.id) {
                 if shared.core.record.owedRollbackCount == 0 {
                     host.addToCommit([.put(.attention, id: Self.attentionID, AttentionReason.itemValue)])
@@ -167,25 +170,6 @@ struct RollbackLedger {
             }
             shared.ledger.changes[id] = nil
         }
-    }
-
-    private func describe(_ node: Node, as work: OwedWork, failure: FailureRecord) -> OwedRollback {
-        let cause: FailureRecord = rollbacks.hasReversedEffect(node) ? failure.ofRollbackCommit() : failure
-        var owed = OwedRollback(work, failure: cause, at: host.now.rawValue)
-        guard let parent = shared.core.history.parent(of: node),
-            let entry = shared.core.history.entry(at: parent)
-        else { return owed }
-        owed.input = entry.operation.recordedInput
-        owed.result = entry.operation.recordedResult
-        switch entry.operation {
-        case .step:
-            let lineage: RunLineage = shared.core.record.lineage
-            let seed: [UInt8] = lineage.stepKeySeed(runName: host.runName(lineage), sequence: entry.sequence)
-            owed.idempotencyKey = entry.idempotencyKey(run: seed)
-        case .call(let sent, _, _), .send(let sent): owed.target = sent.target
-        default: break
-        }
-        return owed
     }
 }
 
