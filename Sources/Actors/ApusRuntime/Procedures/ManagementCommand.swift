@@ -63,8 +63,8 @@ struct ManagementCommand {
             throw .validation("\(steering.name) does not support one of these options", field: "options")
         }
         // An older node cannot parse these options, and forwards the command without checking its scope.
-        if !steering.options.isDisjoint(with: [.preview, .rollback]), actor.admission.version < .v8 {
-            throw .upgradePending("this option of \(steering.name)", needs: .v8)
+        if actor.admission.version < steering.firstVersionOfOptions {
+            throw .upgradePending("this option of \(steering.name)", needs: steering.firstVersionOfOptions)
         }
         if steering.settlement != nil || steering.correctedBody != nil, actor.admission.version < .v8 {
             throw .upgradePending("the \(steering.name) command", needs: .v8)

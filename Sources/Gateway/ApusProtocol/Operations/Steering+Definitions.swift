@@ -111,6 +111,13 @@ extension Steering {
     /// string in `preview` or `rollback`, but can perform a command whose flag it does not know.
     private static let requiredOption: String = "required"
 
+    /// The oldest format version at which every node understands the command's options.
+    package var firstVersionOfOptions: FormatVersion {
+        if options.contains(.rollback) { return .v8 }
+        if case .rewind = command { return .v1 }
+        return options.contains(.preview) ? .v8 : .v1
+    }
+
     var optionMembers: JSONMembers {
         var members: JSONMembers = [
             "abandon": options.contains(.abandon).nilIfFalse,
@@ -187,5 +194,13 @@ extension Steering {
 
     private static func queue(_ input: OperationArguments) throws -> String {
         try input.name("queue", of: "one of the actor's queues")
+    }
+}
+
+extension ActorRequest.Operation {
+    /// The oldest format version that supports this operation with its options.
+    package var firstVersion: FormatVersion {
+        guard case .steer(let steering) = self else { return definition.firstVersion }
+        return max(definition.firstVersion, steering.firstVersionOfOptions)
     }
 }

@@ -41,7 +41,7 @@ extension NodeConnection {
         var isNone = true
         var unindexed = 0
         repeat {
-            let page: RunsDocument<RunDocument> = try decode(from: await sendWithRetries(.GET, search.path))
+            let page: RunsDocument<RunDocument> = try decode(from: await fetchPage(of: search))
             do {
                 try page.checkApplied(search, checksAge: false)
             } catch {
@@ -63,6 +63,15 @@ extension NodeConnection {
         } while search.cursor != nil
         ActorText.warn(unindexed: unindexed)
         try await checkKinds(of: filter, foundNone: isNone)
+    }
+
+    private func fetchPage(of search: ActorSearch) async throws(OperatorFailure) -> [UInt8] {
+        do {
+            return try await sendWithRetries(.GET, search.path)
+        } catch {
+            let reason: AttentionReason? = search.filter.attention.flatMap(AttentionReason.init(rawValue:))
+            throw error.naming(reason?.firstVersion ?? .v1)
+        }
     }
 
     /// Reports each kind of the filter that the node does not have. That is an error if no actor matched, and

@@ -96,13 +96,16 @@ package struct NodeConnection: NodeClient {
     ) async throws(OperatorFailure) -> [UInt8] {
         let deadline = self.deadline ?? .now + max(time, .seconds(60))
         var pause = Duration.zero
+        var hasReportedUpgrade: Bool = false
         while true {
             let left = max(deadline - .now, .seconds(1))
             do throws(OperatorFailure) {
                 return try await send(method, path, body, key: key, within: min(left, time))
             } catch {
-                if !waitsForUpgrade, case .refused(let cause) = error, cause.is(.upgradePending) {
-                    throw error
+                if case .refused(let cause) = error, cause.is(.upgradePending) {
+                    guard waitsForUpgrade else { throw error }
+                    if !hasReportedUpgrade { Console.printError("waiting for an upgrade: \(cause.message)") }
+                    hasReportedUpgrade = true
                 }
                 guard reachability.hasConnected.load(ordering: .relaxed), error.isTransient, deadline > .now
                 else {
@@ -187,8 +190,12 @@ package struct NodeConnection: NodeClient {
         let (method, path) = (
             HTTPMethod(rawValue: definition.route?.method ?? "POST"), address.requestPath + target
         )
-        guard let time else { return try await sendWithRetries(method, path, body, key: key) }
-        return try await send(method, path, body, key: key, within: time)
+        do throws(OperatorFailure) {
+            guard let time else { return try await sendWithRetries(method, path, body, key: key) }
+            return try await send(method, path, body, key: key, within: time)
+        } catch {
+            throw error.naming(operation.firstVersion)
+        }
     }
 
     /// Performs a read operation, and returns both the decoded output and the raw JSON response.
@@ -234,5 +241,20 @@ package struct NodeConnection: NodeClient {
                 throw error
             }
         }
+    }
+}
+
+extension OperatorFailure {
+    /// Adds the format version that a request needs, if an older node would reject the request in this way.
+    package func naming(_ needed: FormatVersion) -> OperatorFailure {
+        guard needed > .v1, case .refused(var error) = self else { return self }
+        let lacksRoute: Bool = error.is(.routeNotFound) || error.is(.methodNotAllowed)
+        let lacksOption: Bool = ["attention", "preview", "rollback"].contains(error.metadata["field"])
+        guard lacksRoute || lacksOption else { return self }
+        error.message = """
+            this command needs format version \(needed), so check that all nodes are upgraded; the node \
+            responded: \(error.message)
+            """
+        return .refused(error)
     }
 }
