@@ -18,7 +18,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-CURRENT_VERSION: int = 7
+CURRENT_VERSION: int = 8
+PARTITIONS: int = 16
 # The actors of each workload; enough that every node owns some of them.
 ACTORS: int = 12
 PORTS: Iterator[int] = iter(range(20_000 + os.getpid() % 100 * 100, 32_000))
@@ -339,9 +340,9 @@ def await_replication(nodes: list[Node]) -> None:
     wait_for("all replicas", lambda: all([is_healthy(node) for node in nodes]))
 
 
-def form_cluster(nodes: list[Node], programs: Path) -> None:
+def form_cluster(nodes: list[Node], programs: Path, partitions: int = PARTITIONS) -> None:
     first = nodes[0]
-    first.apus(programs, "cluster", "init", "--partitions", 16)
+    first.apus(programs, "cluster", "init", "--partitions", partitions)
     for node in nodes[1:]:
         token = node.directory.with_suffix(".token")
         first.apus(programs, "cluster", "token", "--file", token)
