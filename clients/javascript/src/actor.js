@@ -51,7 +51,7 @@ export class Actor {
   }
 
   /**
-   * Performs an action or a query.
+   * Calls an action, a query or a built-in operation (`apus:NAME`).
    * @param {string} action
    * @param {unknown} [input]
    * @param {Limits & { interrupted?: () => void }} [limits]
@@ -59,7 +59,9 @@ export class Actor {
    */
   async call(action, input, limits) {
     const json = text("action", action) + payload("input", input)
-    return (await this.#client.request(this.#address, { type: "call", json }, limits)).output
+    const reply = await this.#client.request(this.#address, { type: "call", json }, limits)
+    // The reply to a built-in read has a `document` instead of an `output`.
+    return "output" in reply ? reply.output : reply.document
   }
 
   /**

@@ -5,7 +5,7 @@ import { setTimeout as pause } from "node:timers/promises"
 import { Address } from "../../src/address.js"
 import { createClient } from "../../src/index.js"
 import { Cutter } from "../support/cutter.js"
-import { Nodes, programs } from "../support/nodes.js"
+import { Nodes, ask, programs } from "../support/nodes.js"
 import { WebSocket } from "../support/sockets.js"
 import { until } from "../support/until.js"
 
@@ -38,6 +38,22 @@ test("actors are listed, counted and paused by filter across the nodes", async (
   const { groups } = await client.actors.count({ prefix: filter.prefix }, { group: "status" })
   assert.deepEqual(groups.map(group => [group.values.status, group.count]), [["waiting", 10], ["paused", 2]])
   await assert.rejects(client.actors.list({ attributes: { colour: "red" } }), /unknown search attribute/)
+})
+
+test("a built-in read returns the same document as its HTTP route", async () => {
+  const order = client.actor("order", "read")
+  await order.send("approval", { approved: true }, { delayMs: 3_600_000 })
+  const reads = [
+    { action: "apus:queues", route: "queues" },
+    { action: "apus:messages", route: "queues/approval", input: { queue: "approval" } },
+    { action: "apus:streams", route: "streams" },
+    { action: "apus:firings", route: "history?of=schedules" },
+  ]
+  for (const { action, route, input } of reads) {
+    const expected = await ask(`${nodes.urls[0]}/v2/actors/order/read/${route}`)
+    assert.deepEqual(await order.call(action, input), expected)
+  }
+  await order.destroy()
 })
 
 test("blobs are stored and read through the client, and with chunked HTTP through every node", async () => {
