@@ -1,4 +1,6 @@
+import { copyButton } from "./clipboard.js"
 import { h } from "./dom.js"
+import { glyph } from "./icons.js"
 import { client } from "./node.js"
 import { requestPath } from "./route.js"
 import { may } from "./session.js"
@@ -23,15 +25,18 @@ export class ActorBlobs extends View {
       this.#cursors = cursors
       this.update()
     } }, text)
-    return h("div.blobs",
-      error && h("p.error", `Cannot list blobs: ${error.message}`),
+    const columns = ["Name", "Type", "Size", "ID", ...may("call") ? ["Actions"] : []]
+    return h("div.cards", h("section.card.flush", h("h2", "Blobs"),
+      error && h("p.error", { role: "alert" }, `Cannot list blobs: ${error.message}`),
+      !value && !error && h("p.notice", "Loading…"),
       value && blobs.length === 0
         && h("p.empty", after ? "There are no more blobs." : "This actor has no blobs."),
-      blobs.length > 0 && h("table.list",
-        h("thead", h("tr", ["Name", "Type", "Size", "ID"].map(text => h("th", { scope: "col" }, text)))),
+      blobs.length > 0 && h("table.list.blobs",
+        h("thead", h("tr", columns.map(text => h("th", { scope: "col" }, text)))),
         h("tbody", blobs.map(blob => this.#row(blob)))),
-      h("p.buttons", after && pageButton("Previous page", this.#cursors.slice(0, -1)),
-        value?.more && pageButton("Next page", [...this.#cursors, blobs[blobs.length - 1].id])))
+      (after || value?.more) && h("p.buttons.paging",
+        after && pageButton("Previous page", this.#cursors.slice(0, -1)),
+        value?.more && pageButton("Next page", [...this.#cursors, blobs[blobs.length - 1].id]))))
   }
 
   /** @param {any} blob */
@@ -40,8 +45,10 @@ export class ActorBlobs extends View {
     const { blobs } = client.actor(this.actor.kind, this.actor.key)
     const download = async () => open(await blobs.url(blob, { download: true }), "_blank", "noopener")
     return h("tr", { key: blob.id },
-      h("td", may("call") ? h("button.chip", { title: "Download", onclick: download }, name) : name),
-      h("td", blob.contentType), h("td", size(Number(blob.size))), h("td", h("code", blob.id)))
+      h("td.address", name), h("td.content-type", blob.contentType), h("td.size", size(Number(blob.size))),
+      h("td.blob-id", h("code", blob.id), copyButton(`Copy the ID of ${name}`, () => blob.id)),
+      may("call") && h("td.actions",
+        h("button", { "aria-label": `Download ${name}`, onclick: download }, glyph("download"), " Download")))
   }
 }
 

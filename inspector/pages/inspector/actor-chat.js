@@ -37,6 +37,13 @@ export class ActorChat extends View {
     this.#chat = this.actor.openChat()
     this.tie(this.#chat.subscribe(() => this.update()))
     this.tie(client.on("online", () => this.update()))
+    // The header grows when a tool call needs approval, which must not hide the call's buttons.
+    const observer = new ResizeObserver(() => {
+      if (this.#isAtEnd()) this.scrollTop = this.scrollHeight
+      this.#height = this.clientHeight
+    })
+    observer.observe(this)
+    this.tie(() => observer.disconnect())
   }
 
   /** @param {string} title @param {() => Promise<unknown>} send @returns {Promise<unknown>} */
@@ -83,14 +90,23 @@ export class ActorChat extends View {
 
   #hasScrolled = false
   #wasAtEnd = true
+  /** The visible height, before any resize that is not handled yet. @type {number} */
+  #height = 0
+
+  /** @returns {boolean} */
+  #isAtEnd() {
+    return this.scrollHeight - this.scrollTop - Math.max(this.#height, this.clientHeight) < 40
+  }
 
   showNow() {
-    this.#wasAtEnd = this.scrollHeight - this.scrollTop - this.clientHeight < 40
+    this.#wasAtEnd = this.#isAtEnd()
     super.showNow()
   }
 
   /** Keeps the newest text in view unless the user has scrolled up. */
   drawn() {
+    // A new value would otherwise have no height until the next frame.
+    for (const value of this.querySelectorAll("json-view:empty")) /** @type {View} */ (value).showNow()
     if (this.#wasAtEnd || !this.#hasScrolled) this.scrollTop = this.scrollHeight
     this.#hasScrolled ||= this.#chat.state.messages.length > 0
   }
@@ -101,7 +117,7 @@ export class ActorChat extends View {
     const time = createdAt ?? finishedAt
     const elapsed = Date.parse(finishedAt) - Date.parse(previous?.metadata?.createdAt)
     const notes = [
-      time && clock(time, Date.now()), elapsed >= 0 && `after ${duration(elapsed)}`,
+      time && clock(time, Date.now()), elapsed > 0 && `after ${duration(elapsed)}`,
       (role === "user" ? status === "queued" : status !== "completed") && status,
     ]
     return h("li.message", { key: id, class: role },

@@ -62,14 +62,15 @@ export class ActorDatabase extends View {
       this.#mayWrite = false
       this.#perform(`SELECT * FROM "${name.replaceAll('"', '""')}" LIMIT 100`)
     }
-    return h("div.database",
-      this.#description && h("p.quiet", schema.length === 0 ? "This actor has no tables."
-        : `${several(tables.length, "table")}, ${size(bytes)}`),
-      h("ul.tables", tables.map(({ name, sql }) =>
-        h("li", h("button", { title: sql, onclick: () => look(name) }, name)))),
-      this.#form(),
-      this.#error && h("p.error", { role: "alert" }, this.#error),
-      this.#answer && this.#table())
+    const summary = schema.length === 0 ? "This actor has no tables."
+      : `${several(tables.length, "table")}, ${size(bytes)}`
+    return h("div.cards.database",
+      h("section.card", h("h2", "Database ", this.#description && h("small", summary)),
+        h("ul.tables", tables.map(({ name, sql }) =>
+          h("li", h("button", { title: sql, onclick: () => look(name) }, name)))),
+        this.#form(),
+        this.#error && h("p.error", { role: "alert" }, this.#error)),
+      this.#answer && h("section.card", h("h2", "Result"), this.#table()))
   }
 
   #form() {
@@ -105,7 +106,8 @@ export class ActorDatabase extends View {
       h("p.quiet", { role: "status" }, `${several(rows.length, "row")} in ${time}`,
         rows.length > rowsMost && `, of which the first ${count(rowsMost)} are shown`),
       h("div.wide", { tabindex: 0 }, h("table",
-        h("thead", h("tr", columns.map(name => h("th", { scope: "col" }, name)))),
+        h("thead", h("tr", columns.map((name, index) =>
+          h("th", { scope: "col", class: kind(rows[0]?.[index]) }, name)))),
         h("tbody", rows.slice(0, rowsMost).map(row => h("tr", row.map(value =>
           h("td", { class: kind(value), title: cell(value) }, brief(cell(value), 300)))))))),
     ]

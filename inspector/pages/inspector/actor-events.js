@@ -39,15 +39,27 @@ export class ActorEvents extends View {
   }
 
   render() {
+    const names = this.#names ?? []
+    return h("div.cards", h("section.card.flush", h("h2", "Live events"),
+      names.length > 0 && h("p.quiet", `Subscribed to ${names.join(", ")}. The newest event is first.`),
+      this.#error && h("p.error", { role: "alert" }, this.#error),
+      this.#events.length > 0 ? this.#table() : !this.#error && h("p.empty", this.#emptyText())))
+  }
+
+  /** @returns {string} */
+  #emptyText() {
+    if (!this.#names) return "Loading…"
+    if (this.#names.length === 0) return "This kind declares no events."
+    return "No events since you opened this tab."
+  }
+
+  /** @returns {ReturnType<typeof h>} */
+  #table() {
     const now = Date.now()
-    const names = this.#names
-    return [
-      this.#error && h("p.error", this.#error),
-      h("p.quiet", !names ? "Loading…" : names.length === 0 ? "This kind declares no events."
-        : `Subscribed to ${names.join(", ")}. The newest event is first.`),
-      h("ol.events", this.#events.map(({ number, time, name, payload }) =>
-        h("li", { key: number }, h("time", clock(time, now)), h("b", name), json(payload)))),
-    ]
+    return h("table.list.events",
+      h("thead", h("tr", ["Received", "Event", "Payload"].map(text => h("th", { scope: "col" }, text)))),
+      h("tbody", this.#events.map(({ number, time, name, payload }) => h("tr", { key: number },
+        h("td.time", clock(time, now)), h("td.address", name), h("td.cause", json(payload))))))
   }
 }
 

@@ -53,6 +53,8 @@ export class ActorPage extends View {
   #hasAgent = false
   /** Whether the tree was built with the agent's internal operations. */
   #isRaw = false
+  /** The name and position of the tab that was last scrolled into view. @type {string} */
+  #revealedTab = ""
 
   begin() {
     this.actor = client.actor(this.kind, this.key)
@@ -137,6 +139,20 @@ export class ActorPage extends View {
       }, text, name === "queues" && waiting(actor)))),
       this.#part(view, actor),
     ]
+  }
+
+  /** Scrolls a newly selected tab into view, because a phone cannot show all tabs. */
+  drawn() {
+    const tab = this.querySelector(".tabs [aria-current]")
+    const bar = tab?.parentElement
+    if (!tab || !bar) return
+    // The Conversation tab can appear late, and moves the tabs after it.
+    const identity = `${tab.firstChild?.textContent} ${[...bar.children].indexOf(tab)}`
+    if (identity === this.#revealedTab) return
+    this.#revealedTab = identity
+    const { left, width } = tab.getBoundingClientRect()
+    const centeredLeft = bar.getBoundingClientRect().left + (bar.clientWidth - width) / 2
+    bar.scrollLeft += left - centeredLeft
   }
 
   /**

@@ -76,7 +76,13 @@ export class RunGraph extends View {
       this.#isScrollDue = false
       const nodes = [...this.querySelectorAll(".node")]
       const anchor = nodes.find(node => node.getAttribute("data-path") === this.#anchor)
+      // On a phone, centering also scrolls the actor's header away. Restore the header, unless the
+      // details of a selected operation would then cover the anchor.
+      const page = this.closest(".page")
+      const top = page?.scrollTop
       anchor?.scrollIntoView({ block: "center", inline: "center" })
+      if (!this.selected) page?.scrollTo({ top })
+      anchor?.scrollIntoView({ block: "nearest", inline: "nearest" })
     }
     const graph = this.#cache.layout
     if (graph) this.#lastVisibleArea = this.#visibleArea(graph)

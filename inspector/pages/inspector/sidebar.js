@@ -1,4 +1,5 @@
 import { h } from "./dom.js"
+import { filterOf } from "./filter.js"
 import { glyph } from "./icons.js"
 import { link } from "./route.js"
 import { permittedKinds, userBadge } from "./session.js"
@@ -24,15 +25,18 @@ function chooseZone(event) {
 export function sidebar({ page, kind, query }, allKinds, { search, help }) {
   const kinds = permittedKinds(allKinds)
   const currentKind = { actor: kind, home: query.kind }[page]
+  const isSearching = page === "home" && String(filterOf(query)) !== ""
   /** @param {"home" | "schedules" | "cluster"} name @param {string} title */
   const pageLink = (name, title) => h("a",
-    { href: link({ page: name }), "aria-current": page === name && !currentKind && "page" },
+    { href: link({ page: name }), "aria-current": page === name && !isSearching && "page" },
     glyph(name === "home" ? "overview" : name), title)
   const zones = [...new Set([localZone, "UTC"])]
   return h("nav.sidebar", { key: "sidebar", "aria-label": "Pages" },
     h("a.logo", { href: "#/" }, "Apus"),
     h("div.pages", pageLink("home", "Overview"), pageLink("schedules", "Schedules"),
-      pageLink("cluster", "Cluster"), h("button", { onclick: search }, glyph("search"), "Search")),
+      pageLink("cluster", "Cluster"),
+      h("button", { onclick: search, "aria-current": isSearching && !currentKind && "page" },
+        glyph("search"), "Search")),
     kinds.length > 0 && h("div.kind-links", h("h2", "Kinds"), kinds.map(name => h("a", {
       key: name, href: link({ query: { kind: name } }), "aria-current": name === currentKind && "true",
     }, name))),
