@@ -9,6 +9,7 @@ import { fileURLToPath } from "node:url"
 import { Chromium } from "../support/chromium.js"
 import { ask } from "../support/nodes.js"
 import { until } from "../support/until.js"
+import { exampleTabs, withExampleTab } from "./example-tabs.js"
 import { serveInspector } from "./serve.js"
 import { startShowroom } from "./showroom.js"
 
@@ -25,11 +26,12 @@ const layouts = {
 const places = {
   overview: ["/", "Recover (3)…"], search: ["/?q=cus-4700", "o-1034"], schedules: ["/schedules", "nightly"],
   cluster: ["/cluster", "Node 3"], timeline: ["/actors/order/o-1017?at=charge-card", "Recover…"],
+  history: ["/actors/order/o-1000", "start-shipment"],
   graph: ["/actors/signup/fernway?view=graph", "issue-certificate"],
   state: ["/actors/subscription/cus-4711?view=state", "Recover…"],
   queues: ["/actors/mailer/receipts?view=queues", "Redeliver…"],
   related: ["/actors/shipment/o-1000?view=related", "o-1000-2"],
-  database: ["/actors/order/o-1000?view=database", "Run query"],
+  missing: ["/actors/order/o-2000", "does not exist"],
 }
 
 const [, , folder] = process.argv
@@ -38,17 +40,36 @@ const browser = await Chromium.start()
 const server = await serveInspector(nodes.urls[0])
 const page = await browser.open(server.url)
 
-/** @param {string[]} place @param {Layout} layout @param {string} file */
-async function photograph([hash, text], { width, height, theme = "light" }, file) {
+/** @param {(string | RegExp)[]} place */
+async function visit([hash, text]) {
+  await page.evaluate(`location.hash = "#${hash}"`)
+  await page.shows(text)
+}
+
+/** @param {Layout} layout */
+async function applyLayout({ width, height, theme = "light" }) {
   await page.call("Emulation.setDeviceMetricsOverride",
     { width, height, deviceScaleFactor: 1, mobile: width < 500 })
   await page.call("Emulation.setEmulatedMedia",
     { features: [{ name: "prefers-color-scheme", value: theme }] })
-  await page.evaluate(`location.hash = "#${hash}"`)
-  await page.shows(text)
+}
+
+/** @param {() => Promise<unknown>} open shows the page @param {Layout} layout @param {string} file */
+async function photograph(open, layout, file) {
+  await applyLayout(layout)
+  await open()
   await until("the page is up to date", async () => !/Loading|as of /.test(await page.text))
   await pause(500)
   await page.photograph(file)
+}
+
+/** @param {string} name @param {() => Promise<unknown>} open shows the page */
+async function photographLayouts(name, open) {
+  for (const [suffix, layout] of Object.entries(layouts)) {
+    // A page chooses its scroll positions when it opens, so each layout opens it again.
+    await visit(["/actors/none/none", /none\W+none/])
+    await photograph(open, layout, join(folder, `${name}-${suffix}.png`))
+  }
 }
 
 /** Places orders, so that the charts have data. @param {number} seconds */
@@ -76,12 +97,11 @@ try {
   await page.call("Page.reload")
   if (folder) {
     mkdirSync(folder, { recursive: true })
-    await placeOrders(10)
+    await placeOrders(30)
     await startSignup()
-    for (const [name, place] of Object.entries(places)) {
-      for (const [suffix, layout] of Object.entries(layouts)) {
-        await photograph(place, layout, join(folder, `${name}-${suffix}.png`))
-      }
+    for (const [name, place] of Object.entries(places)) await photographLayouts(name, () => visit(place))
+    for (const [name, tab] of Object.entries(exampleTabs)) {
+      await withExampleTab(tab, open => photographLayouts(name, () => open(page)))
     }
   } else {
     await placeOrders(trafficSeconds)
@@ -90,9 +110,9 @@ try {
     await page.evaluate("dispatchEvent(new Event('command-finished'))")
     await until("the page lists five problems",
       () => page.evaluate("document.querySelectorAll('.problems tbody tr').length === 5"))
-    await photograph(places.overview, layouts.light, join(docs, "inspector.png"))
+    await photograph(() => visit(places.overview), layouts.light, join(docs, "inspector.png"))
     await startSignup()
-    await photograph(places.graph, { width: 1_280, height: 556 }, join(docs, "run-graph.png"))
+    await photograph(() => visit(places.graph), { width: 1_280, height: 556 }, join(docs, "run-graph.png"))
   }
 } finally {
   await browser.stop()
