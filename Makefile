@@ -67,8 +67,8 @@ TEST_QUICK_TIER = APUS_SYSTEM_TESTS=0 APUS_SILENT_SECONDS_MAX=$${APUS_SILENT_SEC
 	$(foreach target,$(SYSTEM_TARGETS),--skip '^$(target)\.')
 SHOW_WARNINGS = grep '^[^ ].*warning:' $(FOLDER)/build.log | sort -u
 # Prints a command's elapsed time from the manual's table, so that the two always agree.
-build_time = awk -F ' *[|] *' '$$2 == "`$(1)`" { print "From a fresh clone, this takes about " $$3 " on two cores." }' \
-	docs/start/install.md
+build_time = awk -F ' *[|] *' '$$2 == "`$(if $(IS_PORTABLE),APUS_PORTABLE=1 )$(1)`" \
+	{ print "From a fresh clone, this takes about " $$3 " on two cores." }' docs/start/install.md
 filter_option = $(if $(value FILTER),--filter '$(subst ','\'',$(value FILTER))')
 # All release goals share another folder and the flags of the shipped programs. PROGRAMS names prebuilt programs.
 RELEASE = $(abspath $(or $(PROGRAMS),.build-dist/release))
@@ -332,7 +332,7 @@ recording: build-demo ## Record the demo for the README in docs/demo.svg
 
 pictures: deps ## Take the inspector's pictures for the manual (option: OUTPUT=DIR saves every page there instead)
 	@./Scripts/install-missing chromium fonts-inter
-	@for product in mock-services steered-shop; do $(BUILD) --product $$product || exit 1; done
+	@for product in chat-node example-node mock-services steered-shop; do $(BUILD) --product $$product || exit 1; done
 	APUS_PROGRAMS=$(TEST_FOLDER)/debug node clients/javascript/test/inspector/pictures.js $(OUTPUT)
 
 guide: deps ## Build, test and run a new project and the tutorial outside this repository
