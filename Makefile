@@ -35,16 +35,27 @@ DEBUG_FLAGS := $(shell APUS_INCREMENTAL='$(APUS_INCREMENTAL)' APUS_PORTABLE='$(A
 # On a toolchain without such flags, these goals use only SwiftPM's documented commands, and its own folder. The
 # other goals read the layout of the build folder, so they select the native build system.
 IS_PORTABLE =
+# make builds a shared prerequisite only once, so the goals of one command must agree on the folder.
+ifeq ($(filter build recording test-system,$(MAKECMDGOALS)),)
 run run-single run-cluster check test test-fast: IS_PORTABLE = $(if $(DEBUG_FLAGS),,yes)
+endif
+PORTABLE_BUILD = $(if $(APUS_BUILD_SYSTEM),--build-system $(APUS_BUILD_SYSTEM))
+NATIVE_BUILD = --build-system native --scratch-path $(FOLDER) --enable-all-traits $(DEBUG_FLAGS)
 FOLDER = $(if $(IS_PORTABLE),.build,$(TEST_FOLDER))
-TEST_BUILD = $(if $(IS_PORTABLE),,--build-system native --scratch-path $(FOLDER) --enable-all-traits $(DEBUG_FLAGS))
-DEMO = $(if $(IS_PORTABLE),"$$(swift build --show-bin-path)",$(FOLDER)/debug)/demo
-# MODULE names a module or its test target.
-MODULE_TESTS = $(if $(MODULE),$(MODULE:Tests=)Tests)
+TEST_BUILD = $(if $(IS_PORTABLE),$(PORTABLE_BUILD),$(NATIVE_BUILD))
+DEMO = $(if $(IS_PORTABLE),"$$(swift build $(PORTABLE_BUILD) --show-bin-path)",$(FOLDER)/debug)/demo
+$(foreach name,APUS_INCREMENTAL APUS_PORTABLE,$(if $(filter-out 0 1,$($(name))),\
+	$(warning $(name)=$($(name)) has no effect; set it to 1 or 0)))
+$(if $(word 2,$(MODULE)),$(error MODULE must name one module, not "$(MODULE)"))
+# MODULE names a module or its test target. A module without tests selects itself, because the manifest declares
+# some support modules as test targets.
+MODULE_TESTS = $(or $(filter $(MODULE)Tests,$(QUICK_TARGETS) $(SYSTEM_TARGETS)),$(MODULE))
 QUICK_TARGETS = $(filter-out $(SYSTEM_TARGETS),$(notdir $(wildcard Tests/*/*Tests))) ExampleTests TemplateTests
-check_module = $(if $(filter $(MODULE_TESTS),$(QUICK_TARGETS) $(if $(filter test-system,$(MAKECMDGOALS)),$(SYSTEM_TARGETS))),,\
-	$(error The quick tier has no target $(MODULE_TESTS). For a target in Tests/System, use make test-system. \
-	Otherwise, set MODULE to one of: $(sort $(QUICK_TARGETS:Tests=))))
+GOAL_TARGETS = $(QUICK_TARGETS) $(if $(filter test-system,$(MAKECMDGOALS)),$(SYSTEM_TARGETS))
+IS_SYSTEM_MODULE = $(filter $(MODULE_TESTS),$(SYSTEM_TARGETS))
+check_module = $(if $(filter $(MODULE_TESTS),$(GOAL_TARGETS)),,$(if $(IS_SYSTEM_MODULE),\
+	$(error $(MODULE_TESTS) is in the system tier. Run: make test-system MODULE=$(MODULE)),\
+	$(error $(MODULE) has no test target. Set MODULE to one of: $(sort $(GOAL_TARGETS:Tests=)))))
 # The programs that all quick tests, or the tests of one target, start.
 programs_of_ = example-node
 programs_of_SmokeTests = example-node
@@ -57,7 +68,7 @@ SWIFT = env $(addprefix -u ,MAKEFLAGS MAKELEVEL MAKEOVERRIDES MAKE_TERMERR MAKE_
 BUILD = ./Scripts/build-quietly $(FOLDER)/build.log $(SWIFT) build $(TEST_BUILD)
 SWIFT_TEST = env APUS_TEST_TARGET=$(MODULE_TESTS) swift test $(TEST_BUILD) --skip-build --disable-xctest
 # `swift test` would plan the build again before it starts this program.
-TEST_PROGRAM = $(abspath $(FOLDER))/debug/apusPackageTests.xctest --testing-library swift-testing
+TEST_PROGRAM = "$(abspath $(FOLDER))/debug/apusPackageTests.xctest" --testing-library swift-testing
 TEST = $(if $(DEBUG_FLAGS),$(TEST_PROGRAM),$(SWIFT_TEST))
 TEST_QUIETLY = ./Scripts/test-quietly $(FOLDER)/test.log $(TEST)
 # `make build` creates this file. The quick tier then uses that build instead of compiling its tests again.
@@ -105,7 +116,8 @@ chaos = $(if $(chaos_$(SCENARIO)),,$(error SCENARIO must be mix or scale)) \
 
 # Package.swift declares the targets of the system tier only if this variable is 1.
 build test-system test-product test-upgrade test-inspector test-model reference pictures: export APUS_SYSTEM_TESTS = 1
-build-demo check programs test test-fast: export APUS_SYSTEM_TESTS = $(if $(wildcard $(BOTH_TIERS)),1,0)
+build-demo check programs test test-fast: export APUS_SYSTEM_TESTS = \
+	$(if $(or $(wildcard $(BOTH_TIERS)),$(IS_SYSTEM_MODULE)),1,0)
 
 ##@ Get started
 .PHONY: run run-single run-cluster build-demo new deps help

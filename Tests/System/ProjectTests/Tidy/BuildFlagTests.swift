@@ -37,6 +37,29 @@ struct BuildFlagTests {
         #expect(try flags(version: "6.3.1", "APUS_PORTABLE=1", "APUS_INCREMENTAL=1") == "")
     }
 
+    /// Returns the commands that `make` would run in the portable form, or its error.
+    private func portableCommands(_ arguments: [String]) throws -> String {
+        let folder = try Folder()
+        defer { folder.remove() }
+        let make = ["MAKEFLAGS=", "make", "--dry-run", "-C", Repository.root.path, "APUS_PORTABLE=1"]
+        return try folder.run(make + arguments).output
+    }
+
+    @Test(
+        "A goal builds the target and the folder that it uses, or names the mistake",
+        arguments: [
+            (["check", "MODULE=TestTiers"], "APUS_TEST_TARGET=TestTiers "),
+            (["check", "MODULE=ApusBase"], "APUS_TEST_TARGET=ApusBaseTests "),
+            (["test", "test-system", "MODULE=ApusBase"], "--product apusPackageTests"),
+            (["run", "APUS_BUILD_SYSTEM=native"], "--build-system native --show-bin-path"),
+            (["test", "MODULE=Product"], "make test-system MODULE=Product"),
+            (["test", "MODULE=ApusBase ApusStorage"], "MODULE must name one module"),
+            (["run", "APUS_INCREMENTAL=yes"], "APUS_INCREMENTAL=yes has no effect"),
+        ])
+    func goalBuildsItsTarget(arguments: [String], expected: String) throws {
+        #expect(try portableCommands(arguments).contains(expected))
+    }
+
     @Test(
         "No manifest selects a compilation mode",
         arguments: ["Package.swift", "Template/project/Package.swift"])
