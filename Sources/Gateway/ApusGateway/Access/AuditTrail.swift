@@ -21,6 +21,16 @@ package final class AuditTrail: Sendable {
         var error: ActorError?
         /// The result text to log if `error` is `nil`.
         var outcome: String = "done"
+
+        /// Sets the result text of a management command, which is `done` only if it has changed something.
+        mutating func record(_ result: SteeringOutcome, isPreview: Bool) {
+            if result.isSkipped {
+                outcome = result.detail
+            } else if !result.changed {
+                // Omit the detail, because it can contain the actor's data.
+                outcome = isPreview ? "previewed" : "unchanged"
+            }
+        }
     }
 
     private let path: String

@@ -82,6 +82,8 @@ final class GatewayContext: Sendable {
         }
         request.setCaller(caller)
         let asked = entry
+        let isPreview: Bool =
+            if case .steer(let command) = request.operation { command.isPreview } else { false }
         let progressMember: String? = Self.progressMember(of: request.operation)
         return requestMonitor.submit(request, mayReadActor: access.mayRead(request.target, caller)) {
             result in
@@ -94,10 +96,8 @@ final class GatewayContext: Sendable {
             }
             var entry = asked
             if case .failure(let error) = result { entry.error = error }
-            if case .success(.output(let json)) = result, let outcome = SteeringOutcome(json),
-                outcome.isSkipped
-            {
-                entry.outcome = outcome.detail
+            if case .success(.output(let json)) = result, let outcome = SteeringOutcome(json) {
+                entry.record(outcome, isPreview: isPreview)
             }
             trail.add(entry)
             reply(result)

@@ -124,6 +124,23 @@ struct CommandTests {
         }
     }
 
+    @Test("The audit log records a command as done only if it has changed something")
+    func onlyChangesAreAuditedAsDone() async throws {
+        try await withWorld { world in
+            for (route, body) in [
+                ("queues/orders", #"{"body":1}"#), ("cancel", #"{"preview":true}"#), ("release", "{}"),
+                ("park", "{}"),
+            ] {
+                #expect(try await world.send(.POST, "/actors/piece/a/" + route, body).isSuccess)
+            }
+            let entries = try await world.get("/audit").body["entries"]?.array?.filter {
+                $0["actor"] == "piece/a"
+            }
+            let lines = entries?.map { entry in ["command", "result"].compactMap { entry[$0]?.string } }
+            #expect(lines == [["cancel", "previewed"], ["release", "unchanged"], ["park", "done"]])
+        }
+    }
+
     @Test("The command that purges a queue changes nothing without --yes")
     func purgeNeedsConfirmation() async throws {
         try await withWorld { world in
