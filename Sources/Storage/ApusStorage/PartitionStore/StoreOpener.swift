@@ -38,9 +38,7 @@ struct StoreOpener {
             openMax: configuration.openStateStoresMax)
         tables.markedVersion = identity.markedVersion
         let templates = try StateTemplates(for: tables, scratch: partitionsPath + "/template")
-        PageCache.load(
-            journalDirectory + "/journal.db", bytesMax: configuration.journalBytesMax,
-            using: configuration.workers)
+        readAheadJournal()
         try incoming.recover { () throws(StoreError) in
             try RecoveredJournal.open(directory: journalDirectory, configuration: configuration)
         }
@@ -93,6 +91,13 @@ struct StoreOpener {
         if let version = stored.markedVersion, version >= .v6 { return }
         let path: String = directory + "/parts"
         guard try StoreFile.isPresent(path) else { throw .damaged(what: path, detail: "it is missing") }
+    }
+
+    /// Fetches the journal's pages, which its verification would read one at a time.
+    private func readAheadJournal() {
+        // Trimming only begins at `journalBytesMax`, so the file of a busy node is always larger.
+        let bytesMax: Int = configuration.journalBytesMax + configuration.pinnedJournalBytesMax
+        PageCache.load(journalDirectory + "/journal.db", bytesMax: bytesMax, using: configuration.workers)
     }
 
     /// Opens the existing state stores.
