@@ -99,6 +99,21 @@ struct ProductTests {
         if let finding = try await ScriptRunner.run(script) { Issue.record("\(finding)") }
     }
 
+    /// A random script does not always cancel a busy actor while it has work to compensate.
+    @Test("W159: a busy actor's run is rolled back and restarted like an idle one", arguments: [1, 3])
+    func commandsOnBusyActorKeepInvariants(nodes: Int) async throws {
+        let order: String = ActorKeys.order
+        let scripts = try (UInt64(1)...20).map { try Script(seed: $0, nodes: nodes, only: []) }
+        var script = try #require(scripts.first { $0.actors.contains(order) })
+        script.lines = try (1...6).flatMap { (id: Int) -> [Script.Line] in
+            [
+                try Script.Line(Orders.self, .replace(id, payment: .plain), target: order),
+                try Script.Line(Management.self, .cancel(rollback: true), target: order),
+            ]
+        }
+        if let finding = try await ScriptRunner.run(script) { Issue.record("\(finding)") }
+    }
+
     /// Adding a feature changes the script of every seed, so the failure message suggests seeds to add.
     @Test("The fixed seeds use every feature, and crash a cluster")
     func fixedSeedsUseEveryFeature() throws {
