@@ -1,25 +1,22 @@
 /// Lists the cases of an enum that is not `CaseIterable`, using the runtime metadata of Swift's stable ABI.
 enum EnumCases {
-    private static let enumMetadataKind: Int = 0x201
-    private static let structMetadataKind: Int = 0x200
-
     /// Returns the number of stored properties; nil if the type is not a struct.
     static func propertyCount(ofStruct type: any Any.Type) -> Int? {
-        descriptor(of: type, kind: structMetadataKind).map {
+        descriptor(of: type, kind: .structure).map {
             Int($0.load(fromByteOffset: 20, as: UInt32.self))
         }
     }
 
-    private static func descriptor(of type: any Any.Type, kind: Int) -> UnsafeRawPointer? {
+    private static func descriptor(of type: any Any.Type, kind: MetadataKind) -> UnsafeRawPointer? {
+        guard MetadataKind(of: type) == kind else { return nil }
         // The unsafe cast is valid because a metatype is a pointer to its metadata, which starts with a kind.
         let metadata = unsafeBitCast(type, to: UnsafeRawPointer.self)
-        guard metadata.load(as: Int.self) == kind else { return nil }
         return metadata.load(fromByteOffset: MemoryLayout<Int>.size, as: UnsafeRawPointer.self)
     }
 
     /// Returns the numbers of cases with and without a payload; nil if the type is not an enum.
     static func counts(of type: any Any.Type) -> (withPayload: Int, empty: Int)? {
-        guard let descriptor = descriptor(of: type, kind: enumMetadataKind) else { return nil }
+        guard let descriptor = descriptor(of: type, kind: .enumeration) else { return nil }
         // The case counts start at byte 20, after the descriptor's flags, parent, name, accessor and field
         // list.
         return (

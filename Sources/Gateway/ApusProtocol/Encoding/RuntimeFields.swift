@@ -1,3 +1,5 @@
+import ApusBase
+
 /// Lists the stored properties of types, through the functions of the Swift runtime that implement `Mirror`.
 ///
 /// These functions are not supported API, and a wrong offset could hide a change of state. They are
@@ -6,18 +8,6 @@ enum RuntimeFields {
     struct Field {
         let type: any Any.Type
         let offset: Int
-    }
-
-    /// The first word of a type's metadata, as the stable ABI defines it.
-    private enum MetadataKind: Int {
-        case structure = 0x200
-        case enumeration = 0x201
-        case tuple = 0x301
-
-        init?(of type: any Any.Type) {
-            // The unsafe cast is valid because a metatype is a pointer to its metadata.
-            self.init(rawValue: unsafeBitCast(type, to: UnsafeRawPointer.self).load(as: Int.self))
-        }
     }
 
     private struct Sample {
