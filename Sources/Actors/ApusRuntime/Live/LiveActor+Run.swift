@@ -58,10 +58,10 @@ extension LiveActor: RunHost {
 extension OwnedPartition {
     /// Whether the current code is known to have recorded an actor's whole history.
     func isCodeUnchanged(of actor: ActorID, _ run: RunRecord) -> Bool {
+        if shard.settings.isFirstProgram { return true }
         // The history came from this code if the actor was created in this epoch (its ID is the position of
         // its first record) and no management command may have replaced the history.
-        shard.settings.isFirstProgram
-            || shard.settings.replayCheck == nil && actor.rawValue > startPosition.rawValue
-                && run.recentCommands.isEmpty
+        return shard.settings.replayCheck == nil && actor.rawValue > startPosition.rawValue
+            && run.recentCommands.isEmpty
     }
 }

@@ -64,8 +64,8 @@ extension ListMessages: ActorReader {
         let bytesMax = 1 << 20
         let messages = try contents.messages(in: queue, after: after, limit: limit, bytesMax: bytesMax)
         // A message that the run has never received owes nothing, and needs no read of the history.
-        let owesAny: Bool = try actor.runRecord()?.owedRollbackCount ?? 0 > 0
-        let handled = owesAny ? messages : messages.filter { $0.originalNumber != nil }
+        let owedCount = try actor.runRecord()?.owedRollbackCount ?? 0
+        let handled = owedCount > 0 ? messages : messages.filter { $0.originalNumber != nil }
         let owed = try actor.owedRollbacks(of: Set(handled.map(\.firstNumber)))
         let page = messages.map { message in
             Message {

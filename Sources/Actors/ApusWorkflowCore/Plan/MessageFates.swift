@@ -80,7 +80,7 @@ struct MessageFates {
 
     // MARK: Deleted messages
 
-    /// Returns the messages that no queue has any more, of the scopes in which the run would continue.
+    /// Returns the messages that are no longer in a queue, of the scopes in which the run would continue.
     func missingMessages(
         resumedBy recovery: RunRecovery
     ) -> (deleted: [TakenMessage], expired: [TakenMessage]) {

@@ -82,8 +82,7 @@ final class GatewayContext: Sendable {
         }
         request.setCaller(caller)
         let asked = entry
-        let isPreview: Bool =
-            if case .steer(let command) = request.operation { command.isPreview } else { false }
+        let isPreview: Bool = Self.isPreview(request)
         let progressMember: String? = Self.progressMember(of: request.operation)
         return requestMonitor.submit(request, mayReadActor: access.mayRead(request.target, caller)) {
             result in
@@ -102,6 +101,11 @@ final class GatewayContext: Sendable {
             trail.add(entry)
             reply(result)
         }
+    }
+
+    private static func isPreview(_ request: ActorRequest) -> Bool {
+        guard case .steer(let command) = request.operation else { return false }
+        return command.isPreview
     }
 
     /// Rejects a command whose precondition would let its caller guess the text of an error (A230).
