@@ -66,6 +66,7 @@ programs_of_ProcessTests = example-node announced mock-services
 SWIFT = env $(addprefix -u ,MAKEFLAGS MAKELEVEL MAKEOVERRIDES MAKE_TERMERR MAKE_TERMOUT MFLAGS FILTER MODULE PORT PRODUCTS) \
 	APUS_TEST_TARGET=$(MODULE_TESTS) SWIFT_DETERMINISTIC_HASHING=1 swift
 BUILD = ./Scripts/build-quietly $(FOLDER)/build.log $(SWIFT) build $(TEST_BUILD)
+build_products = for product in $(1); do $(BUILD) --product $$product || exit 1; $(SHOW_WARNINGS); done
 SWIFT_TEST = env APUS_TEST_TARGET=$(MODULE_TESTS) swift test $(TEST_BUILD) --skip-build --disable-xctest
 # `swift test` would plan the build again before it starts this program.
 TEST_PROGRAM = "$(abspath $(FOLDER))/debug/apusPackageTests.xctest" --testing-library swift-testing
@@ -174,15 +175,16 @@ build-quick: deps
 	@$(if $(MODULE),,test -e $(FOLDER)/test.log -o -e $(BOTH_TIERS) || $(call build_time,make test))
 	@$(BUILD) $(if $(IS_PORTABLE),--build-tests,--product apusPackageTests)
 	@$(SHOW_WARNINGS)
-	@# SwiftPM builds only one of a target's products for the tests that depend on it.
-	@$(foreach product,$(programs_of_$(MODULE_TESTS)),$(BUILD) --product $(product) > /dev/null &&) true
+	@# SwiftPM builds only one of a target's products for the tests that depend on it. --build-tests builds all.
+	@$(foreach product,$(if $(IS_PORTABLE),,$(programs_of_$(MODULE_TESTS))),\
+		$(BUILD) --product $(product) > /dev/null &&) true
 
 check: deps ## Compile one module or test target, and its dependencies (MODULE=NAME)
 	@$(BUILD) --target $(or $(MODULE),$(error Name a module, for example: make check MODULE=ApusStorage))
 	@$(SHOW_WARNINGS)
 
 programs: deps ## Build the command-line programs and example nodes without tests (PRODUCTS="apus demo")
-	@for product in $(PRODUCTS); do $(BUILD) --product $$product || exit 1; $(SHOW_WARNINGS); done
+	@$(call build_products,$(PRODUCTS))
 
 test: build-quick ## Run the quick tier: all modules, a short simulation and one cluster (MODULE=NAME, FILTER=PATTERN)
 	@$(TEST_QUICK_TIER) $(filter_option)
@@ -239,14 +241,13 @@ test-product: build ## Test random combinations of all features for MINUTES=10, 
 
 test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEASES: prebuilt programs)
 	@./Scripts/install-missing git python3
-	@for product in example-node mock-services apus ThirdReleasedProgram FourthReleasedProgram \
-		FifthReleasedProgram SixthReleasedProgram SeventhReleasedProgram EighthReleasedProgram; do \
-		$(BUILD) --product $$product || exit 1; done
+	@$(call build_products,example-node mock-services apus ThirdReleasedProgram FourthReleasedProgram \
+		FifthReleasedProgram SixthReleasedProgram SeventhReleasedProgram EighthReleasedProgram)
 	./Scripts/test-upgrade $(TEST_FOLDER)/debug
 
 test-sanitized: deps ## Run a node and a cluster under Thread Sanitizer
 	@./Scripts/install-missing python3
-	@for product in apus mock-services; do $(BUILD) --product $$product || exit 1; done
+	@$(call build_products,apus mock-services)
 	@# Compiling whole modules without optimization takes the least time.
 	@./Scripts/build-quietly .build-sanitized/build.log $(SWIFT) build --scratch-path .build-sanitized \
 		--build-system native --sanitize=thread --disable-index-store -Xswiftc -gline-tables-only -Xcc -g0 \
@@ -260,8 +261,7 @@ test-deploy: ## Operate the Helm chart on Kubernetes under load, and test nginx 
 	CONTEXT='$(CONTEXT)' LOAD='$(LOAD)' ./Scripts/test-deploy
 
 test-inspector: deps ## Perform an operator's tasks in the inspector, in Chromium
-	@for product in example-node chat-node help-desk mock-services steered-shop; do \
-		$(BUILD) --product $$product || exit 1; done
+	@$(call build_products,example-node chat-node help-desk mock-services steered-shop)
 	clients/javascript/run-tests $(TEST_FOLDER)/debug test/inspector/operator.browser.js
 
 test-model: build ## Run a tool loop against a small real model in llama.cpp (downloads about 500 MB)
@@ -275,7 +275,7 @@ soak: ## Check that disk and memory level off on three nodes with kills (MINUTES
 
 drills: deps ## Run the disaster recovery runbook on three nodes under load (options: ONLY, PARTITIONS, SEAWEEDFS)
 	@./Scripts/install-missing python3
-	@for product in example-node apus; do $(BUILD) --product $$product || exit 1; done
+	@$(call build_products,example-node apus)
 	@./Scripts/fetch-promtool $(TEST_FOLDER)/debug
 	python3 -B Tests/Soak/drills.py $(TEST_FOLDER)/debug $(if $(ONLY),--only $(ONLY)) \
 		$(if $(PARTITIONS),--partitions $(PARTITIONS)) $(if $(SEAWEEDFS),--seaweedfs $(SEAWEEDFS))
@@ -344,7 +344,7 @@ recording: build-demo ## Record the demo for the README in docs/demo.svg
 
 pictures: deps ## Take the inspector's pictures for the manual (option: OUTPUT=DIR saves every page there instead)
 	@./Scripts/install-missing chromium fonts-inter
-	@for product in chat-node example-node mock-services steered-shop; do $(BUILD) --product $$product || exit 1; done
+	@$(call build_products,chat-node example-node mock-services steered-shop)
 	APUS_PROGRAMS=$(TEST_FOLDER)/debug node clients/javascript/test/inspector/pictures.js $(OUTPUT)
 
 guide: deps ## Build, test and run a new project and the tutorial outside this repository
