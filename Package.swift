@@ -276,7 +276,8 @@ let package = Package(
                 "ApusWorkflowCore", "CApusTemplate", argumentParser, nioHTTP1,
             ]),
         .executableTarget(
-            name: "ApusCommand", dependencies: ["ApusCLI", argumentParser], path: "Sources/Tools/ApusCommand",
+            name: "ApusCommand", dependencies: ["ApusCLI", "CApusCommand", argumentParser],
+            path: "Sources/Tools/ApusCommand",
             swiftSettings: settings),
         .executableTarget(
             name: "ApusLoad",
@@ -286,6 +287,7 @@ let package = Package(
             ], path: "Sources/Tools/ApusLoad", swiftSettings: settings),
 
         // The project template: embedded for `apus new`, and compiled like a user's package
+        .target(name: "CApusCommand", dependencies: ["CApusSQLite"], path: "Sources/Tools/CApusCommand"),
         .target(name: "CApusTemplate", path: "Template", exclude: ["project"]),
         .target(
             name: "AppActors", dependencies: ["Apus"], path: "Template/project/Sources/AppActors",
