@@ -62,8 +62,10 @@ final class BenchCluster {
             return try answer()
         }
 
-        func metrics() throws -> NodeCounters {
-            try JSONDecoder().decode(NodeCounters.self, from: Data(try ask(.figures).utf8))
+        /// Do not poll with `includesTimes`: the node then reads a file for each thread, which distorts them.
+        func metrics(includesTimes: Bool = false) throws -> NodeCounters {
+            let response: String = try ask(.figures(includesTimes: includesTimes))
+            return try JSONDecoder().decode(NodeCounters.self, from: Data(response.utf8))
         }
 
         func administer(_ command: String, _ body: String = "null") throws -> [String: Any] {
@@ -164,8 +166,8 @@ final class BenchCluster {
     }
 
     /// The sum over all nodes.
-    func metrics() throws -> NodeCounters {
-        try running.map { try $0.metrics() }.reduce(NodeCounters()) { $0 + $1 }
+    func metrics(includesTimes: Bool = false) throws -> NodeCounters {
+        try running.map { try $0.metrics(includesTimes: includesTimes) }.reduce(NodeCounters()) { $0 + $1 }
     }
 
     /// The sum over all nodes.

@@ -84,7 +84,7 @@ extension Sections {
         try cluster.waitUntilApplied()
         if losesDisk { Thread.sleep(forTimeInterval: max(0, (declaredDown + downGrace - .now).inSeconds)) }
         let disk = try RawDisk.stream(in: cluster.directory, bytes: min(bytes, 1 << 30))
-        let before = try owner.metrics()
+        let before = try owner.metrics(includesTimes: true)
         let began = ContinuousClock.now
         if losesDisk {
             try FileManager.default.removeItem(atPath: away.directory)
@@ -94,7 +94,7 @@ extension Sections {
         }
         let stream = try watch(cluster, owner, from: before.meshBytes)
         let seconds = (ContinuousClock.now - began).inSeconds
-        let used = try owner.metrics().since(before)
+        let used = try owner.metrics(includesTimes: true).since(before)
         let rate = stream.megabytes / stream.seconds
         let name = losesDisk ? "with snapshots" : "from the log"
         var metrics = [

@@ -60,7 +60,8 @@ enum NodeOrder: Codable {
     /// Increments `count` actors, using idempotency keys so that the requests survive a failover.
     case reach(count: Int)
     case cold(ColdOrder)
-    case figures
+    /// Reports `NodeCounters`. Node programs before release 0.9 always include the times of their threads.
+    case figures(includesTimes: Bool)
     case usage
 }
 
@@ -155,8 +156,10 @@ enum ClusterChild {
             }
             return "done"
         case .cold(let order): return String(try await order.perform(at: node.actorService))
-        case .figures:
-            return String(decoding: try JSONEncoder().encode(try await metrics(node)), as: UTF8.self)
+        case .figures(let includesTimes):
+            var counters: NodeCounters = try await metrics(node)
+            if includesTimes { counters.times = .now() }
+            return String(decoding: try JSONEncoder().encode(counters), as: UTF8.self)
         case .usage:
             let status = try await status(node)
             let usage = NodeUsage(
@@ -175,7 +178,7 @@ enum ClusterChild {
     private static func metrics(_ node: MemberNode) async throws -> NodeCounters {
         let status = try await status(node)
         func number(_ name: String) -> UInt64 { UInt64(status[name] ?? 0) }
-        var metrics = NodeCounters(runsEnded: number("runsEnded"), steps: number("steps"), times: .now())
+        var metrics = NodeCounters(runsEnded: number("runsEnded"), steps: number("steps"))
         if let traffic = node.traffic {
             metrics.records = traffic.records
             metrics.recordBytes = traffic.recordBytes

@@ -51,12 +51,12 @@ extension Sections {
         let (runs, rounds) = (1_000, Bench.setting("BENCH_ROUNDS") ?? 60)
         for round in 0..<3 { _ = try timedRound(cluster, "w\(round)-", runs) }
         try cluster.waitUntilApplied()
-        let before = try cluster.metrics()
+        let before = try cluster.metrics(includesTimes: true)
         let rates = try (0..<rounds).map {
             Double(runs * 10) / (try timedRound(cluster, "r\($0)-", runs))
         }
         try cluster.waitUntilApplied()
-        let used = try cluster.metrics().since(before)
+        let used = try cluster.metrics(includesTimes: true).since(before)
         let steps = Double(runs * 10 * rounds)
         let median = rates.sorted()[rounds / 2]
         let raw = try RawDisk.commits(in: cluster.directory, bytes: 64 << 10, count: 300).percentile(0.5)
@@ -76,11 +76,14 @@ extension Sections {
     private static func pacedRuns(_ cluster: BenchCluster) throws -> [BenchResult] {
         let (perSecond, seconds) = (100.0, Double(Bench.setting("BENCH_PACED_SECONDS") ?? 10))
         let nodes = Double(cluster.members.count)
-        let answers = try cluster.sendToAll { index in
-            .paced(
-                prefix: "p\(index)-", count: Int(perSecond * seconds / nodes),
-                perSecond: perSecond / nodes)
+        let count = Int(perSecond * seconds / nodes)
+        for (index, member) in cluster.running.enumerated() {
+            try member.sendCommand(.paced(prefix: "p\(index)-", count: count, perSecond: perSecond / nodes))
         }
+        // Commits outside the nodes show whether the disk itself stalls during the runs.
+        let concurrentCommits: Samples = try RawDisk.commits(
+            in: cluster.directory, bytes: 200, count: Int(seconds * 20), pause: .milliseconds(50))
+        let answers: [String] = try cluster.running.map { try $0.answer() }
         let micros = try answers.flatMap {
             try JSONDecoder().decode([Double].self, from: Data($0.utf8))
         }.sorted()
@@ -92,7 +95,9 @@ extension Sections {
             BenchResult(
                 "run of three steps at 100 runs/s, p50", percentile(0.5), "ms",
                 beside: (raw, "one raw SQLite commit, ms")),
-            BenchResult("  p99", percentile(0.99), "ms", beside: (raw, "one raw SQLite commit, ms")),
+            BenchResult(
+                "  p99", percentile(0.99), "ms",
+                beside: (concurrentCommits.percentile(1) / 1_000, "the slowest raw commit meanwhile, ms")),
         ]
     }
 

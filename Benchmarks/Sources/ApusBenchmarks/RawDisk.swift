@@ -27,7 +27,9 @@ enum RawDisk {
     }
 
     /// Times sequential fsynced SQLite commits of one row of `bytes` bytes each.
-    static func commits(in directory: String, bytes: Int, count: Int) throws -> Samples {
+    static func commits(
+        in directory: String, bytes: Int, count: Int, pause: Duration? = nil
+    ) throws -> Samples {
         let connection = try Connection(path: directory + "/raw.db", create: true)
         for pragma in [
             "journal_mode=WAL", "synchronous=FULL", "locking_mode=EXCLUSIVE", "secure_delete=OFF",
@@ -45,6 +47,7 @@ enum RawDisk {
             try connection.execute("COMMIT")
             samples.add(ContinuousClock.now - began)
             if index % 500 == 499 { _ = try connection.checkpoint() }
+            if let pause { Thread.sleep(forTimeInterval: pause.inSeconds) }
         }
         return samples
     }
