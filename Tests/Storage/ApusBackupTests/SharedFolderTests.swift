@@ -2,6 +2,7 @@ import ApusBase
 import ApusClient
 import ApusProtocol
 import ApusServer
+import ApusStorage
 import ArgumentParser
 import Foundation
 import Logging
@@ -116,6 +117,56 @@ final class SharedFolderTests {
         #expect(try await production.read() == "test data")
         try await production.stop()
         try await staging.stop()
+    }
+
+    @Test("D311: with two releases, an undo uses the last restore or names it", arguments: 1...20)
+    func undoNeverSkipsARestore(seed: Int) async throws {
+        var random = SplitMix64(seed: UInt64(seed))
+        let folder = BackupFolder(store: MemoryBackupStore())
+        let address = try #require(ActorAddress(path: "note/a"))
+        let nodes = [nil, "c.1"].map {
+            UndoSource(folder: folder, address: address, cluster: "c", timeline: $0)
+        }
+        var last: (timeline: String?, image: ActorImage)?
+        for number in UInt8(1)...12 {
+            let writer = nodes[Int.random(in: 0..<2, using: &random)]
+            let images = writer.images(of: writer.timeline)
+            var image = ActorImage()
+            image.items = [ActorImage.Item(.page, id: PageItems.id(of: 1), body: [number])]
+            try await images.save(image, isUndo: false, staysParked: false)
+            if Int.random(in: 0..<4, using: &random) == 0 {
+                try await images.discardLast()
+            } else {
+                try await images.finish()
+                last = (writer.timeline, image)
+            }
+            guard let last else { continue }
+            let name = last.timeline ?? "c.earlier"
+            for node in nodes {
+                let chosen: ActorImage
+                do {
+                    chosen = try await node.image(selecting: nil) { _ in }
+                } catch {
+                    #expect(node.timeline != last.timeline && "\(error)".contains(name))
+                    chosen = try await node.image(selecting: name) { _ in }
+                }
+                #expect(chosen.encoded() == last.image.encoded())
+            }
+        }
+    }
+
+    @Test("An export that fails before its first actor can be repeated with the same folder")
+    func failedExportCanBeRepeated() async throws {
+        let production = try await start("production")
+        try await production.write("real")
+        let arguments = [directory + "/export", "--node", "\(production.connection.location)", "--kind"]
+        await #expect(throws: (any Error).self) {
+            try await ActorsCommand.Export.parse(arguments + ["misspelled"]).run()
+        }
+        try await ActorsCommand.Export.parse(arguments + ["note"]).run()
+        #expect(
+            try String(contentsOfFile: directory + "/export/actors.jsonl", encoding: .utf8).contains("real"))
+        try await production.stop()
     }
 
     @Test("D311: pruning never changes the backups or the unlisted files of other writers", arguments: 1...20)

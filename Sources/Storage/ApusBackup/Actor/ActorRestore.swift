@@ -106,27 +106,9 @@ package struct ActorRestore: Sendable {
         in timeline: String? = nil, warn: (String) -> Void = { _ in }
     ) async throws(OperatorFailure) -> ActorImage {
         let status: StatusDocument = try await fetchStatus()
-        func savedImage(of writer: String) async throws(OperatorFailure) -> ActorImage? {
-            try await ReplacedImages(of: address, writer: writer, folder: folder).imageToUndo()
-        }
-        let timelinePrefix: String = status.cluster + "."
-        let selected: String? = timeline.flatMap { $0.hasPrefix(timelinePrefix) ? $0 : nil }
-        if let found = try await savedImage(of: selected ?? status.timeline ?? status.cluster) {
-            return found
-        }
-        guard selected == nil, let image = try await savedImage(of: status.cluster) else {
-            let place: String = selected ?? "this deployment"
-            var message: String = "\(folder.path) has no record of a restore of \(address) in \(place)"
-            for other in try await folder.writers() where other.hasPrefix(timelinePrefix) {
-                guard try await savedImage(of: other) != nil else { continue }
-                message += "; to undo the restore in the deployment \(other), pass that name as --cluster"
-            }
-            throw .ended(message)
-        }
-        warn(
-            "an earlier release saved this copy, and did not record which deployment it is from"
-        )
-        return image
+        let source = UndoSource(
+            folder: folder, address: address, cluster: status.cluster, timeline: status.timeline)
+        return try await source.image(selecting: timeline, warn: warn)
     }
 
     private func fetchStatus() async throws(OperatorFailure) -> StatusDocument {
@@ -135,7 +117,7 @@ package struct ActorRestore: Sendable {
 
     private func replacedImages() async throws(OperatorFailure) -> ReplacedImages {
         let status: StatusDocument = try await fetchStatus()
-        return ReplacedImages(of: address, writer: status.timeline ?? status.cluster, folder: folder)
+        return ReplacedImages(of: address, cluster: status.cluster, timeline: status.timeline, folder: folder)
     }
 
     /// Downloads the current image of the actor, which must be parked.

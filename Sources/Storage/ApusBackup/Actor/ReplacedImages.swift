@@ -16,25 +16,59 @@ struct ReplacedImages {
 
     private static let directory = "replaced"
     private let store: any BackupStore
-    private let filePrefix: String
+    private let address: ActorAddress
+    private let cluster: String
+    private let timeline: String?
 
-    /// - Parameter writer: The deployment's timeline (D311). Earlier releases use the cluster ID instead.
-    init(of address: ActorAddress, writer: String, folder: BackupFolder) {
+    /// - Parameter timeline: The deployment's timeline (D311), or nil for the images of earlier releases.
+    init(of address: ActorAddress, cluster: String, timeline: String?, folder: BackupFolder) {
         store = folder.store
-        filePrefix = String(XXH64.hash(Array("\(writer)/\(address)".utf8)), radix: 16)
+        self.address = address
+        self.cluster = cluster
+        self.timeline = timeline
     }
 
-    private func imagePath(_ number: Int) -> String { "\(Self.directory)/\(filePrefix)-\(number).actor" }
-    private var markerPath: String { "\(Self.directory)/\(filePrefix).unfinished" }
+    private var writer: String { timeline ?? cluster }
+    private var markerPath: String { "\(Self.directory)/\(filePrefix(of: writer)).unfinished" }
+
+    private func filePrefix(of writer: String) -> String {
+        String(XXH64.hash(Array("\(writer)/\(address)".utf8)), radix: 16)
+    }
+
+    private func imagePath(_ number: Int) -> String {
+        "\(Self.directory)/\(filePrefix(of: writer))-\(number).actor"
+    }
 
     /// Counts the saved images, which are numbered consecutively from 1.
-    private func count() async throws(OperatorFailure) -> Int {
-        let files = try await store.list(Self.directory)
+    func count() async throws(OperatorFailure) -> Int {
+        count(of: writer, in: try await store.list(Self.directory))
+    }
+
+    private func count(of writer: String, in files: [String: StoredFile]) -> Int {
+        let prefix: String = filePrefix(of: writer)
         var count = 0
-        while files["\(filePrefix)-\(count + 1).actor"] != nil {
+        while files["\(prefix)-\(count + 1).actor"] != nil {
             count += 1
         }
         return count
+    }
+
+    /// Returns how the names of the current order files begin. Each continues with `TIMELINE_NUMBER`, and
+    /// records that this image is newer than the last one without a timeline. A copied folder would lose an
+    /// order that relied on the times of its files.
+    private func orderPrefix(in files: [String: StoredFile]) -> String {
+        "\(filePrefix(of: cluster))-\(count(of: cluster, in: files))_before_"
+    }
+
+    /// Returns the timelines whose last image is newer than all images without a timeline.
+    func laterTimelines() async throws(OperatorFailure) -> [String] {
+        let files: [String: StoredFile] = try await store.list(Self.directory)
+        let prefix: String = orderPrefix(in: files)
+        return files.keys.filter { $0.hasPrefix(prefix) }.sorted().compactMap { name in
+            let parts: [String] = name.dropFirst(prefix.count).components(separatedBy: "_")
+            guard parts.count == 2, Int(parts[1]) == count(of: parts[0], in: files) else { return nil }
+            return parts[0]
+        }
     }
 
     /// Reads the marker. Returns nil if it is missing or damaged.
@@ -67,7 +101,12 @@ struct ReplacedImages {
             // An undo saves an image too, so a retry needs the number of the image that it was restoring.
             let undoneNumber = isUndo ? try await numberToUndo() : nil
             let restore = UnfinishedRestore(undoes: undoneNumber, staysParked: staysParked)
-            let number = try await count() + 1
+            let files: [String: StoredFile] = try await store.list(Self.directory)
+            let number: Int = count(of: writer, in: files) + 1
+            if let timeline {
+                let orderFile: String = "\(orderPrefix(in: files))\(timeline)_\(number)"
+                try await store.write(Array("\n".utf8), to: "\(Self.directory)/\(orderFile)")
+            }
             try await store.write(image.encoded(), to: imagePath(number))
             try await store.sync(Self.directory)
             try await store.write(Array(JSONEncoder().encode(restore)), to: markerPath)
