@@ -131,7 +131,9 @@ struct SearchAccess {
 
     func counts(_ asked: ActorSearch) async throws(ActorError) -> Payload {
         let search = try await restricted(asked)
-        return try await result(of: search).counts(for: search, omitting: omittedKinds(of: asked.filter))
+        let omitted: [String] = omittedKinds(of: asked.filter)
+        let counts: Payload = try await result(of: search).counts(for: search, omitting: omitted)
+        return try exceedsToken(asked.filter) ? counts.setting("restricted", to: Payload("true")) : counts
     }
 
     func result(of search: ActorSearch) async throws(ActorError) -> SearchResult {

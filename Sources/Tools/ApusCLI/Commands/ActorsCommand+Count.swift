@@ -40,6 +40,7 @@ extension ActorsCommand {
             let bytes = try await node.get(search.path)
             let counts: CountsDocument = try node.decode(from: bytes)
             node.omittedKinds.report(counts.omittedKinds)
+            node.omittedKinds.report(restricted: Payload(bytes)["restricted"]?.text == "true")
             try await node.checkKinds(of: search.filter, foundNone: counts.count == 0, isJSON: common.json)
             if common.json { return Console.print(json: bytes) }
             Console.print(counts.lines(search.groupings ?? [], now: .now, .automatic))

@@ -65,9 +65,14 @@ extension ActorsCommand {
 
         private func exportFolder(from scan: ActorScan) async throws {
             let folder = try ExportFolder(path: path, includesContents: !statesOnly)
-            try await scan.run(fields: ExportFolder.fields, read: folder.export) { _, line in
-                try folder.add(line)
-                return nil
+            do {
+                try await scan.run(fields: ExportFolder.fields, read: folder.export) { _, line in
+                    try folder.add(line)
+                    return nil
+                }
+            } catch {
+                if scan.readCount == 0 { folder.discard() }
+                throw error
             }
             try folder.finish(omissions: scan.omissions)
             if common.json {

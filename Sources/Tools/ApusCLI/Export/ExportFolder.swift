@@ -70,6 +70,13 @@ struct ExportFolder: Sendable {
         }
     }
 
+    /// Deletes what this export has written, so that the command can be repeated with the same folder.
+    func discard() {
+        for name in ["actors", "actors.jsonl.partial"] {
+            try? FileManager.default.removeItem(atPath: "\(path)/\(name)")
+        }
+    }
+
     private func writeDatabase(of actor: any SelectedActor, in folder: String) async throws {
         let file = try ExportFile(path: "\(folder)/database.sqlite")
         let size: Int = try await DatabaseDownload.run(read: actor.databaseChunk, write: file.write)

@@ -93,6 +93,8 @@ struct TenantGuideTests {
             let export = "apus actors export --key '\(tenant)/%' --states-only only-\(tenant)"
             #expect(
                 try await shell("APUS_ACCESS_TOKEN=\(secret) \(export)").contains("restricted") == isWarned)
+            let count = try await shell("APUS_ACCESS_TOKEN=\(secret) apus actors count --key '\(tenant)/%'")
+            #expect(count.contains("restricted") == isWarned)
         }
         let listing = try await shell(
             "apus actors export --key 'org-1/%' --states-only states > log; ls states")
