@@ -63,6 +63,31 @@ import Testing
         try store.close()
     }
 
+    @Test("A start fetches the whole journal in parallel, even beyond the size at which trimming begins")
+    func startFetchesOversizedJournal() throws {
+        func jobCount(journalBytesMax: Int, pinnedBytesMax: Int) throws -> Int {
+            let directory = scratch.subpath("\(journalBytesMax)-\(pinnedBytesMax)")
+            let node = try ModeledStore(directory) {
+                $0.journalBytesMax = 8 << 20
+                $0.emptiesLogsOnClose = true
+            }
+            for number in 0..<20 { try node.write("k\(number)", in: 0, bytes: 50_000) }
+            try node.store.close()
+            let jobs = Atomic<Int>(0)
+            var configuration = StoreConfiguration.test(directory)
+            configuration.journalBytesMax = journalBytesMax
+            configuration.pinnedJournalBytesMax = pinnedBytesMax
+            configuration.threadPool = ParallelWork(threadCount: 8) { _ in jobs.add(1, ordering: .relaxed) }
+            let store = try PartitionStore.open(configuration)
+            let count = jobs.load(ordering: .relaxed)
+            try store.close()
+            return count
+        }
+        let whole = try jobCount(journalBytesMax: 8 << 20, pinnedBytesMax: 0)
+        #expect(try jobCount(journalBytesMax: 64 << 10, pinnedBytesMax: 8 << 20) == whole)
+        #expect(try jobCount(journalBytesMax: 64 << 10, pinnedBytesMax: 0) < whole)
+    }
+
     @Test("Parallel work ends although its pool has no free thread, and late jobs do nothing (D280)")
     func parallelWorkNeedsNoThread() throws {
         let jobs = Mutex<[@Sendable () -> Void]>([])
