@@ -115,6 +115,10 @@ final class HoldTests {
         for path in ["trial/a", "trial/b", "visitor/a"] {
             try await perform(.getOrCreate(input: nil), on: path, node)
         }
+        // A run that has not reached its sleep is backed up as interrupted, and a hold rejects its cancel.
+        for path in ["trial/a", "trial/b"] {
+            try await wait(on: node) { await describe(path, node)?.run?.status == .sleeping }
+        }
         try await perform(.action("subscribe", input: .null), on: "mailer/scheduled", node)
         try await perform(.action("delegate", input: Payload(#""called""#)), on: "mailer/sender", node)
         try await wait(on: node) { await describe("mailer/called", node) != nil }
