@@ -100,6 +100,7 @@ struct SalvageCommandTests {
             let lines: [String] = report.lines(listingStaleActors: true)
             let complete: Int = max(0, report.partitions.count - unproven)
             #expect(report.isComplete)
+            #expect(!report.warnings.contains { $0.contains("/set-aside/") }, "\(report.warnings)")
             #expect(lines[0].hasPrefix(start), "\(lines)")
             #expect(lines[1].hasPrefix("complete  \(complete) of"), "\(lines)")
             #expect(lines[2].hasPrefix("unproven") == (unproven > 0), "\(lines)")

@@ -56,10 +56,6 @@ package struct RecoverySources {
         warnings += node.faults.map { "in \(directory), \($0)" }
         do {
             for folder in try node.keptFolders() { addKeptCopy(folder) }
-            for folder in try node.setAsideFolders() {
-                warnings.append(
-                    "\(folder) may have data that the cluster lacked; keep it, and use `apus salvage`")
-            }
         } catch {
             warnings.append("cannot list the copies that the node kept in \(directory); keep it: \(error)")
         }
