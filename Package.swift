@@ -275,6 +275,7 @@ let package = Package(
                 "ApusMesh", "ApusProtocol", "ApusRuntime", "ApusS3", "ApusStorage", "ApusTransport",
                 "ApusWorkflowCore", "CApusTemplate", argumentParser, nioHTTP1,
             ]),
+        .target(name: "CApusCommand", dependencies: ["CApusSQLite"], path: "Sources/Tools/CApusCommand"),
         .executableTarget(
             name: "ApusCommand", dependencies: ["ApusCLI", "CApusCommand", argumentParser],
             path: "Sources/Tools/ApusCommand",
@@ -287,7 +288,6 @@ let package = Package(
             ], path: "Sources/Tools/ApusLoad", swiftSettings: settings),
 
         // The project template: embedded for `apus new`, and compiled like a user's package
-        .target(name: "CApusCommand", dependencies: ["CApusSQLite"], path: "Sources/Tools/CApusCommand"),
         .target(name: "CApusTemplate", path: "Template", exclude: ["project"]),
         .target(
             name: "AppActors", dependencies: ["Apus"], path: "Template/project/Sources/AppActors",

@@ -44,8 +44,11 @@ extension LiveActor {
     /// Like `whenOutsideTurn`, but never overtakes work that has waited for a turn.
     func afterDeferredWork(_ body: @escaping () -> Void) {
         assert(shard.isOnShard)
-        guard defersEvents else { return body() }
-        slot.queue.afterTurn.append(body)
+        if defersEvents {
+            slot.queue.afterTurn.append(body)
+        } else {
+            body()
+        }
     }
 
     /// Like `whenOutsideTurn`, but if the actor is being unloaded, calls `body` after the unload.
