@@ -40,10 +40,9 @@ RUN --mount=type=cache,target=/apus/.build-dist,sharing=locked \
     Scripts/build-release example-node apus \
     && install -D -t /out .build-dist/release/example-node .build-dist/release/apus
 # The node keeps the debug information from which llvm-symbolizer reads the file and line of a trap.
-# A backtrace needs no data symbols.
-RUN nm -p /out/example-node | awk 'NF == 3 && $2 ~ /^[bdrBD]$/ {print $3}' > data-symbols \
-    && objcopy --compress-debug-sections -R .debug_names -R '.debug_loc*' --strip-symbols data-symbols \
-        /out/example-node \
+# That information also names the functions, so the node needs no symbol table.
+RUN objcopy --compress-debug-sections --strip-all --keep-section '.debug_*' \
+        --keep-section '!.debug_names' --keep-section '!.debug_loc*' /out/example-node \
     && strip /out/apus \
     && install "$(command -v llvm-symbolizer)" /out/
 
