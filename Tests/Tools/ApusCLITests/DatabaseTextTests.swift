@@ -33,6 +33,21 @@ struct DatabaseTextTests {
                 + "0.5,\"say \"\"x\"\", y\",\r\n")
     }
 
+    @Test("In CSV, no text can end its own field")
+    func csvKeepsGeneratedTextInOneField() {
+        let alphabet = Array("a,\" \r\n\u{301}\u{FE0F}\u{200D}\u{600}".unicodeScalars)
+        var random = SplitMix64(seed: 1)
+        for _ in 0..<500 {
+            let tail = (0..<6).compactMap { _ in alphabet.randomElement(using: &random) }
+            let text = "," + String(String.UnicodeScalarView(tail))
+            let result = DatabaseDocuments.Result([SQLRow(columns: ["c"], values: [.text(text)])])
+            let quote = UInt8(ascii: "\"")
+            let field = text.utf8.flatMap { $0 == quote ? [quote, quote] : [$0] }
+            let expected: [UInt8] = Array("c\r\n\"".utf8) + field + Array("\"\r\n".utf8)
+            #expect(Array(DatabaseText.csv(result).utf8) == expected)
+        }
+    }
+
     @Test("Query results round-trip through JSON exactly")
     func queryResultsRoundTrip() throws {
         let bytes = try JSONEncoder().encode(Self.rows)

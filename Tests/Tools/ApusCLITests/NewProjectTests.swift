@@ -36,6 +36,8 @@ struct NewProjectTests {
         #expect(files["Package.swift"]?.contains(#"name: "my \"shop\"""#) == true)
         #expect(files["Package.swift"]?.contains(#"$HOME/\\(x)", traits: ["CheckedLoops"])"#) == true)
         #expect(files["compose.yaml"]?.contains(#"apus: '/it''s/$$HOME/\(x)'"#) == true)
+        let marked = try ProjectTemplate(name: "shop", apus: .path("/a'\u{301}")).files
+        #expect(marked["compose.yaml"]?.contains("apus: '/a''\u{301}'") == true)
     }
 
     @Test("A project that cannot build is rejected")

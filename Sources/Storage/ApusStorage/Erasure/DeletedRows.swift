@@ -9,9 +9,8 @@ package enum DeletedRows {
         // The file is a temporary copy, which is discarded after any failure.
         try connection.execute(
             "PRAGMA locking_mode=EXCLUSIVE; PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF")
-        for table in try fullTextTables(connection) {
+        for name in try fullTextTables(connection) {
             // A full-text index keeps the words of deleted rows until its segments are merged.
-            let name: String = "\"" + table.replacing("\"", with: "\"\"") + "\""
             try connection.execute("INSERT INTO \(name)(\(name)) VALUES('optimize')")
         }
         // The planner's samples are copies of index entries.
@@ -21,9 +20,10 @@ package enum DeletedRows {
         _ = try PageScrubber.scrub(descriptor, readBy: connection, hasChecksums: false)
     }
 
+    /// Returns the names of the full-text tables, as quoted identifiers.
     private static func fullTextTables(_ connection: Connection) throws(SQLiteError) -> [String] {
         let rows: Statement = try connection.statement(
-            "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND rootpage = 0")
+            #"SELECT printf('"%w"', name), sql FROM sqlite_schema WHERE type = 'table' AND rootpage = 0"#)
         var names: [String] = []
         while try rows.step() {
             let module: ArraySlice<UInt8>? = SQLTokens(rows.text(at: 1).utf8)

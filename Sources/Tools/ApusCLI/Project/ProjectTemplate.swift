@@ -70,7 +70,7 @@ package struct ProjectTemplate {
             return checkoutMarkers.contains { line.contains($0) } ? nil : line
         }
         // Escape the path for a single-quoted YAML string, and escape `$` to prevent Compose interpolation.
-        let quoted: String = path.replacing("'", with: "''").replacing("$", with: "$$")
+        let quoted: String = path.doubling("'", "$")
         return line.replacing("../..", with: line.contains("'../..'") ? quoted : path)
     }
 }

@@ -113,6 +113,6 @@ package enum DatabaseText {
         let isFormula = text.unicodeScalars.first.map { signs.contains($0) } ?? false
         let safe = isFormula ? "'" + text : text
         let isPlain = !safe.isEmpty && !safe.unicodeScalars.contains { ",\"\r\n".unicodeScalars.contains($0) }
-        return isPlain ? safe : "\"" + safe.replacingOccurrences(of: "\"", with: "\"\"") + "\""
+        return isPlain ? safe : "\"" + safe.doubling("\"") + "\""
     }
 }

@@ -77,6 +77,15 @@ final class PageScrubberTests {
         #expect(try texts(#"SELECT text FROM "my ""notes""" ('visible')"#) == ["visible"])
     }
 
+    @Test("A full-text index is merged if its name has a combining mark after a quote")
+    func fullTextIndexWithMarkedQuoteIsMerged() throws {
+        let name = "[a\"\u{301}]"
+        try write("CREATE VIRTUAL TABLE \(name) USING fts5(text); INSERT INTO \(name) VALUES ('secret')")
+        try write("DELETE FROM \(name)")
+        try erase()
+        #expect(try !contains("ecret"))
+    }
+
     @Test("A freelist with a cycle is an error")
     func damagedFreelistIsRejected() throws {
         try write("CREATE TABLE t (a); INSERT INTO t VALUES (zeroblob(50000)); DELETE FROM t")
