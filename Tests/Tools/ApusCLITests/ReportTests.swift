@@ -1,6 +1,7 @@
 import ApusBase
 import ApusTransport
 import ArgumentParser
+import Foundation
 import Testing
 
 @testable import ApusCLI
@@ -40,6 +41,13 @@ struct ReportTests {
         for sql in ["", "DELETE FROM t", "SELECT 1; SELECT 2"] {
             #expect(throws: OperatorFailure.self) { try SQLReport(statement: sql) }
         }
+    }
+
+    @Test("A failed write names the operating system's reason")
+    func failedWriteNamesItsCause() throws {
+        let readOnly = try FileHandle(forReadingFrom: URL(filePath: #filePath))
+        let error = #expect(throws: (any Error).self) { try readOnly.write(contentsOf: [0]) }
+        #expect(error?.fileReason == String(cString: strerror(EBADF)))
     }
 
     @Test("Every key gets its own short, portable folder name")

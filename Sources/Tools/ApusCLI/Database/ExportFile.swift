@@ -25,7 +25,7 @@ final class ExportFile {
         do {
             if offset == 0 { try file.truncate(atOffset: 0) }
             try file.write(contentsOf: bytes)
-        } catch { throw .ended("cannot write \(path): \(error.localizedDescription)") }
+        } catch { throw .ended("cannot write \(path): \(error.fileReason)") }
     }
 
     /// Erases the remains of deleted rows. Call it after the last chunk.

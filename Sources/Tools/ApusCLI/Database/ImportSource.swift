@@ -35,7 +35,7 @@ final class ImportSource {
             throw error
         } catch let error as SQLiteError {
             throw .ended("cannot read \(name) as a database: \(error.message)")
-        } catch { throw .ended("cannot read \(name): \(error.localizedDescription)") }
+        } catch { throw .ended("cannot read \(name): \(error.fileReason)") }
     }
 
     deinit { try? FileManager.default.removeItem(atPath: workspace) }
@@ -45,7 +45,7 @@ final class ImportSource {
         do {
             try file?.seek(toOffset: UInt64(offset))
             bytes = try file?.read(upToCount: count) ?? Data()
-        } catch { throw .ended("cannot read \(name): \(error.localizedDescription)") }
+        } catch { throw .ended("cannot read \(name): \(error.fileReason)") }
         let isLast = offset + count >= size
         let hasChanged = isLast && (modificationDate != initialModificationDate || hasLog)
         guard bytes.count == count, !hasChanged else {

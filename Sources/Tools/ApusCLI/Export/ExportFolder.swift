@@ -123,7 +123,7 @@ struct ExportFolder: Sendable {
         do {
             try file.write(contentsOf: bytes)
         } catch {
-            throw .ended("cannot write to \(path): \(error.localizedDescription)")
+            throw .ended("cannot write to \(path): \(error.fileReason)")
         }
     }
 

@@ -50,7 +50,7 @@ struct SQLReport {
         do {
             try FileHandle.standardOutput.write(contentsOf: Data(text.utf8))
         } catch {
-            throw .ended("cannot write the rows: \(error.localizedDescription)")
+            throw .ended("cannot write the rows: \(error.fileReason)")
         }
     }
 }
