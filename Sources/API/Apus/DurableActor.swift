@@ -395,8 +395,9 @@ public struct ActorOptions: Sendable {
     public var failedRollbacks: FailedRollbacks
     /// Whether nodes wake hibernated actors to apply their pending SQL migrations.
     public var updatesDatabaseInBackground: Bool
-    /// Whether SQLite overwrites deleted content with zeros, so that new backups do not contain it.
+    /// Whether SQLite overwrites deleted content with zeros.
     ///
+    /// A stale copy of a row that SQLite has moved to another page can remain, also in backups.
     /// The overwritten bytes count towards the limit of 10 MiB for one turn's database change.
     public var secureDelete: Bool
 
