@@ -8,6 +8,7 @@ import functools
 import http.client
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -18,7 +19,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-CURRENT_VERSION: int = 8
+VERSIONS_FILE: Path = Path(__file__).parent.parent / "Sources/Base/ApusBase/Identifiers/FormatVersion.swift"
+# The newest format version of this tree.
+CURRENT_VERSION: int = int(re.findall(r"let current = v(\d+)", VERSIONS_FILE.read_text())[0])
 PARTITIONS: int = 16
 # The actors of each workload; enough that every node owns some of them.
 ACTORS: int = 12
