@@ -188,7 +188,7 @@ package final class Node: Sendable {
         storage.keepsBallast = configuration.ownsProcess
         storage.diskReserveBytes = configuration.diskReserveBytes
         storage.indexesJournal = configuration.backup != nil
-        let store = try PartitionStore.open(storage)
+        let store = try openStore(storage, logger: logger)
         if store.isNew { NewDeployment.announce(store.identity.cluster, configuration, logger: logger) }
         deleteInterruptedAdoption(in: storage.directory, logger: logger)
         MissingLedgers.announce(in: store, logger: logger)
@@ -198,9 +198,6 @@ package final class Node: Sendable {
         }
         do { try IdentityCopy.save(store.identity, in: configuration.dataDirectory) } catch {
             logger.warning("cannot store a copy of the identity file: \(error)")
-        }
-        if let version = store.markedVersion, version > configuration.formatVersion {
-            logger.warning("--keep-format-version has no effect: the data already has version \(version)")
         }
         if configuration.checksStoredActors {
             do {
@@ -235,6 +232,20 @@ package final class Node: Sendable {
             try? await host.stop()
             throw error
         }
+    }
+
+    /// Opens the store, and reports if that has raised its format version or could not keep it.
+    private static func openStore(_ storage: StoreConfiguration, logger: Logger) throws -> PartitionStore {
+        // Opening the store reports an unreadable identity.
+        let previous: StoreIdentity? = try? PartitionStore.storedIdentity(in: storage.directory)
+        let store = try PartitionStore.open(storage)
+        guard let version = store.markedVersion else { return store }
+        if version > storage.formatVersion {
+            logger.warning("--keep-format-version has no effect: the data already has version \(version)")
+        } else if let previous, version != previous.markedVersion {
+            logger.notice("raised the format version to \(version); older releases cannot open this data")
+        }
+        return store
     }
 
     private static func deleteInterruptedAdoption(in directory: String, logger: Logger) {

@@ -95,7 +95,8 @@ public struct ActorError: Error, Hashable, Sendable, Codable {
     package static func upgradePending(_ feature: String, needs version: FormatVersion) -> ActorError {
         ActorError(
             .upgradePending,
-            "\(feature) requires format version \(version); finish upgrading the cluster and retry",
+            "\(feature) requires format version \(version); finish upgrading the cluster and retry, or "
+                + "restart a single node without --keep-format-version",
             metadata: ["version": version.description])
     }
     /// The idempotency key was already used for a different request. Nothing was changed.

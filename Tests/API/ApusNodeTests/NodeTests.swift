@@ -147,6 +147,23 @@ struct NodeTests {
         }
     }
 
+    @Test("A single node reports each start that raises its format version")
+    func raisedVersionIsReported() async throws {
+        var configuration = NodeConfiguration(
+            dataDirectory: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
+        defer { try? FileManager.default.removeItem(atPath: configuration.dataDirectory) }
+        for (version, noticeCount) in [(FormatVersion.v8, 0), (.v8, 0), (.v9, 1), (.v9, 0)] {
+            let lines = Mutex<[String]>([])
+            let handler = RecordingHandler(logLevel: .notice) { line in lines.withLock { $0.append(line) } }
+            configuration.formatVersion = version
+            let logger = Logger(label: "test") { _ in handler }
+            try await Node.start(Shop(), configuration: configuration, logger: logger) { Issue.record($0) }
+                .stop()
+            let notices = lines.withLock { $0.filter { $0.hasPrefix("raised the format version to 9") } }
+            #expect(notices.count == noticeCount)
+        }
+    }
+
     @Test("W33 A40: the typed client receives message replies and events")
     func clientReceivesRepliesAndEvents() async throws {
         let node = try await TestNode()
