@@ -18,6 +18,7 @@ package struct NodeConnection: NodeClient {
     private final class Reachability: Sendable { let hasConnected = Atomic(false) }
     /// Whether a connection to the node has ever been made.
     private let reachability = Reachability()
+    private let retryNotices: RetryNotices = RetryNotices()
     let omittedKinds: OmittedKinds = OmittedKinds()
     let token: String?
     let caFile: String?
@@ -91,22 +92,23 @@ package struct NodeConnection: NodeClient {
         _ method: HTTPMethod, _ path: String, _ body: [UInt8] = [], key: String? = nil,
         within time: Duration = responseTimeout
     ) async throws(OperatorFailure) -> [UInt8] {
-        let deadline = self.deadline ?? .now + max(time, .seconds(60))
+        let start: ContinuousClock.Instant = .now
+        let deadline = self.deadline ?? start + max(time, .seconds(60))
         var pause = Duration.zero
-        var hasReportedUpgrade: Bool = false
         while true {
             let left = max(deadline - .now, .seconds(1))
             do throws(OperatorFailure) {
                 return try await send(method, path, body, key: key, within: min(left, time))
             } catch {
-                if case .refused(let cause) = error, cause.is(.upgradePending) {
-                    guard waitsForUpgrade else { throw error }
-                    if !hasReportedUpgrade { Console.printError("waiting for an upgrade: \(cause.message)") }
-                    hasReportedUpgrade = true
+                if case .refused(let cause) = error, cause.is(.upgradePending), !waitsForUpgrade {
+                    throw error
                 }
                 guard reachability.hasConnected.load(ordering: .relaxed), error.isTransient, deadline > .now
                 else {
                     throw error
+                }
+                if let notice = retryNotices.notice(of: error, after: .now - start) {
+                    Console.printError(notice)
                 }
                 pause = min(pause * 2 + .milliseconds(50), .seconds(1))
                 guard (try? await Task.sleep(for: pause)) != nil else { throw error }
