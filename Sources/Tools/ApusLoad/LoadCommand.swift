@@ -1,3 +1,4 @@
+import ApusBase
 import ApusCLI
 import ApusProtocol
 import ArgumentParser
@@ -37,7 +38,8 @@ package struct LoadCommand: AsyncParsableCommand {
               64  invalid arguments
               69  no suitable node is reachable, or it stopped responding permanently
               75  inconclusive: nothing was acknowledged, or some runs did not finish
-            """)
+            """,
+        version: Release.version)
 
     @Option(
         name: .customLong("node"),

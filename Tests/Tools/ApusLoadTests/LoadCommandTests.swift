@@ -1,3 +1,4 @@
+import ApusBase
 import ApusCLI
 import ApusLoad
 import ArgumentParser
@@ -23,6 +24,12 @@ struct LoadCommandTests {
         #expect(try LoadCommand.parse([]).settings.duration == .seconds(10))
         #expect(try LoadCommand.parse(["--seconds", "3"]).settings.operationsMax == nil)
         #expect(try LoadCommand.parse(["--seconds", "3"]).settings.timersDue == .zero ... .seconds(3))
+    }
+
+    @Test("--version prints the release")
+    func versionPrintsRelease() throws {
+        let error = try #require(throws: (any Error).self) { try LoadCommand.parse(["--version"]) }
+        #expect(LoadCommand.message(for: error) == Release.version)
     }
 
     @Test("The command in a failure report repeats the same operations")
