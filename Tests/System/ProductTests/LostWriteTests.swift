@@ -182,7 +182,8 @@ struct LostWriteTests {
             let omissions = report.lines(listingStaleActors: false).prefix { $0.hasPrefix("the result ") }
             #expect(omissions.contains { $0.contains(folder + copy) }, "\(omissions)")
             let warnings: [String] = report.warnings
-            #expect(warnings.contains { $0.hasPrefix(folder + copy) })
+            let mentions: [String] = (omissions + warnings).filter { $0.contains(folder + copy) }
+            #expect(mentions.count == 1 && mentions[0].contains("`apus salvage`"), "\(mentions)")
             #expect(warnings.contains { $0.hasPrefix(outdated) })
         } catch { Issue.record(error) }
         await deployment.remove()
