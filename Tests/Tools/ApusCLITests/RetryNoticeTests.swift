@@ -6,7 +6,7 @@ import Testing
 
 @Suite("The notices of a command that retries")
 struct RetryNoticeTests {
-    private let notices = RetryNotices()
+    private let notices = RetryNotices(isTerminal: true)
     private let unavailable = OperatorFailure.refused(ActorError(.nodeUnavailable, "no owner"))
     private let outdated = OperatorFailure.refused(ActorError(.upgradePending, "needs version 9"))
 
@@ -24,9 +24,17 @@ struct RetryNoticeTests {
         #expect(notices.notice(of: unavailable, after: .seconds(6)) == "retrying: no owner")
     }
 
+    @Test("A script is told only of a pending upgrade")
+    func scriptIsToldOnlyOfUpgrade() {
+        let notices = RetryNotices(isTerminal: false)
+        #expect(notices.notice(of: unavailable, after: .seconds(30)) == nil)
+        #expect(notices.notice(of: outdated, after: .zero) == "waiting for an upgrade: needs version 9")
+    }
+
     @Test("A stopped node is reported, but a long wait for a result is not")
     func stoppedNodeIsReported() throws {
         #expect(notices.notice(of: .unreachable(.localDefault, .timedOut), after: .seconds(30)) == nil)
+        #expect(notices.notice(of: .unreachable(.localDefault, .closedByPeer), after: .seconds(30)) == nil)
         let stopped = OperatorFailure.unreachable(.localDefault, .unreachable("connection refused"))
         let notice = try #require(notices.notice(of: stopped, after: .seconds(31)))
         #expect(notice.hasPrefix("retrying: cannot connect to"))

@@ -18,7 +18,7 @@ package struct NodeConnection: NodeClient {
     private final class Reachability: Sendable { let hasConnected = Atomic(false) }
     /// Whether a connection to the node has ever been made.
     private let reachability = Reachability()
-    private let retryNotices: RetryNotices = RetryNotices()
+    private let retryNotices: RetryNotices = RetryNotices(isTerminal: isatty(STDERR_FILENO) == 1)
     let omittedKinds: OmittedKinds = OmittedKinds()
     let token: String?
     let caFile: String?
