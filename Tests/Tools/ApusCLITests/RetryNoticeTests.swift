@@ -24,8 +24,8 @@ struct RetryNoticeTests {
         #expect(notices.notice(of: unavailable, after: .seconds(6)) == "retrying: no owner")
     }
 
-    @Test("A script is told only of a pending upgrade")
-    func scriptIsToldOnlyOfUpgrade() {
+    @Test("A script receives only the notice of a pending upgrade")
+    func scriptReceivesOnlyUpgradeNotice() {
         let notices = RetryNotices(isTerminal: false)
         #expect(notices.notice(of: unavailable, after: .seconds(30)) == nil)
         #expect(notices.notice(of: outdated, after: .zero) == "waiting for an upgrade: needs version 9")

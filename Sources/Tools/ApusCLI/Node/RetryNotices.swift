@@ -12,7 +12,7 @@ package final class RetryNotices: Sendable {
     private let hasReportedFailure: Atomic<Bool> = Atomic(false)
 
     /// - Parameter isTerminal: Whether the notices go to a terminal. A script may treat any message as a
-    ///   failure, so it is told only of a pending upgrade.
+    ///   failure, so it receives only the notice of a pending upgrade.
     package init(isTerminal: Bool) { self.isTerminal = isTerminal }
 
     /// Returns the line to print before a request is sent again, if one is due.
