@@ -4,6 +4,8 @@ import ExampleActors
 import Foundation
 
 struct Chats: Registry {
+    let edition = Edition.v1
+
     let chat: Chat
     let room = ChatRoom()
 

@@ -5,6 +5,8 @@ import Foundation
 
 @main
 struct HelpDesk: Registry {
+    let edition = Edition.v1
+
     static let environment: [String: String] = ProcessInfo.processInfo.environment
 
     let ticket: Ticket = Ticket(

@@ -53,6 +53,9 @@ package protocol ActorKindDefinition: Sendable {
     var options: ActorOptions { get }
     /// The registry's middleware, outermost first.
     var stepMiddleware: [any StepMiddleware] { get }
+    /// The registry's edition, or nil if the program keeps the rules of 0.9.
+    var edition: Edition? { get }
+    var oldRules: OldRuleWarnings { get }
     var retention: RetentionPolicy { get }
     /// The shortest period in `retention`, or nil if the kind's actors never expire.
     var shortestRetention: Duration? { get }
@@ -138,6 +141,8 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let definition: Definition
     let options: ActorOptions
     let stepMiddleware: [any StepMiddleware]
+    let edition: Edition?
+    let oldRules: OldRuleWarnings
     let retention: RetentionPolicy
     let shortestRetention: Duration?
     let migrations: [SQL]
@@ -160,7 +165,12 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let connectionRules: ConnectionRules?
     let skippedHooks: SkippedHooks
 
-    init(name: String, definition: Definition, stepMiddleware: [any StepMiddleware] = []) {
+    init(
+        name: String, definition: Definition, stepMiddleware: [any StepMiddleware] = [],
+        edition: Edition? = nil
+    ) {
+        self.edition = edition
+        oldRules = OldRuleWarnings(kind: name, edition: edition)
         self.stepMiddleware = stepMiddleware
         self.name = definition.storedKindName(for: name)
         let names = StoredNames(definition, label: name)
@@ -225,9 +235,13 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
         $0.declared as? any CleanupHook
     }
 
+    private var editionWarnings: [String] {
+        edition == nil ? NearMisses.editionWarnings(onKind: definition, named: name) : []
+    }
+
     var diagnostics: [String] {
-        NearMisses.warnings(in: definition, named: name) + onRequestWarnings + authorizeWarnings
-            + connectionWarnings + searchWarnings
+        let nearMisses: [String] = NearMisses.warnings(in: definition, named: name) + editionWarnings
+        return nearMisses + onRequestWarnings + authorizeWarnings + connectionWarnings + searchWarnings
     }
 
     func validate(input: [UInt8]) throws(ActorError) {

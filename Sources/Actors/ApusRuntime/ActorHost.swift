@@ -56,7 +56,7 @@ package final class ActorHost: ActorService {
         self.store = store
         self.logger = logger
         self.definitions = definitions
-        Self.reportSkippedHooks(of: kinds, settings: settings, logger: logger)
+        Self.setWarningHandlers(of: kinds, settings: settings, logger: logger)
         startedAt = clock.reading().wall
         stepStopTimeout = settings.stepStopTimeout
         let shards = (0..<settings.shards).map {
@@ -111,7 +111,7 @@ package final class ActorHost: ActorService {
         readMonitorTask?.cancel()
     }
 
-    private static func reportSkippedHooks(
+    private static func setWarningHandlers(
         of kinds: [any ActorKindDefinition], settings: HostSettings, logger: Logger
     ) {
         for kind in kinds {
@@ -119,6 +119,7 @@ package final class ActorHost: ActorService {
                 logger.error("\(warning)")
                 audit?(warning)
             }
+            kind.oldRules.setHandler { warning in logger.warning("\(warning)") }
         }
     }
 

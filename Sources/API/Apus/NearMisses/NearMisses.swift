@@ -13,8 +13,9 @@ package enum NearMisses {
         let missing = nonStoredProperties(in: registry).filter {
             !served.contains($0.type) && TypeMember.protocols(of: $0.type).contains("Apus.DurableActor")
         }
-        let own: [String] =
+        var own: [String] =
             missing.map(notStoredWarning) + duplicateWarnings(in: registry) + middlewareWarnings(in: registry)
+        own += editionWarnings(in: registry)
         return own.map { "\(type(of: registry)): \($0)" } + kinds.flatMap(\.diagnostics)
     }
 
