@@ -83,14 +83,14 @@ final class ClusterAccess: TokenRegistry {
                 """)
         }
         guard map.constants.formats.supportsAccessTokens else {
-            throw .upgradePending("managing tokens", needs: .v2)
+            throw .upgradePending("managing tokens", needs: .accessTokens)
         }
         // Reject the `follow` and `cancel` scopes before format version 3, because older nodes do not
         // recognize them.
         for case .grantAccess(let grant) in commands where !AccessScopes.all.isSuperset(of: grant.scopes) {
             try grant.checkFormat(map.constants.formats.version)
-            guard map.constants.formats.version < .v3 else { continue }
-            throw .upgradePending("a token with the follow or cancel scope", needs: .v3)
+            guard !map.constants.formats.version.supports(.followAndCancelScopes) else { continue }
+            throw .upgradePending("a token with the follow or cancel scope", needs: .followAndCancelScopes)
         }
         let outcomes: [Outcome]
         do {
@@ -113,8 +113,8 @@ final class ClusterAccess: TokenRegistry {
 extension AccessGrant {
     /// Throws if a program that supports only `version` could not decode the grant's tasks.
     fileprivate func checkFormat(_ version: FormatVersion) throws(ActorError) {
-        guard scopes.contains(.work), version < .v5 else { return }
-        throw .upgradePending("a token with the work scope", needs: .v5)
+        guard scopes.contains(.work), !version.supports(.remoteSteps) else { return }
+        throw .upgradePending("a token with the work scope", needs: .remoteSteps)
     }
 }
 

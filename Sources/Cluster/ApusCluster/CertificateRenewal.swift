@@ -53,7 +53,7 @@ actor CertificateRenewal {
 
     private func obtainAuthority() async throws {
         while !directory.canAdmitNodes, let me = directory.membership?.record.node {
-            if let map = maps.map, map.formatVersion >= .v4, map.voters.includes(me) {
+            if let map = maps.map, map.formatVersion.supports(.sharedAuthority), map.voters.includes(me) {
                 for node in map.nodes where node.isUp && node.id != me {
                     await send(ClusterFrames.authority, [], to: node.id)
                 }
@@ -94,7 +94,7 @@ actor CertificateRenewal {
             // Release 0.1 closes the connection when it receives a renewal frame, so skip peers that may run
             // it. Such peers can only exist while the cluster is at format version 1.
             let protocolVersion = await transport.peer(node.id, on: .bulk)?.version ?? 1
-            guard maps.formatVersion >= .v2 || protocolVersion >= 2 else { continue }
+            guard maps.formatVersion.supports(.certificateRenewal) || protocolVersion >= 2 else { continue }
             await send(ClusterFrames.renewal, [request.der], to: node.id)
         }
     }

@@ -91,8 +91,10 @@ package actor FormatDriver {
         lastVersion = map.formatVersion
         upgrade.recordMarkedVersion(store.markedVersion ?? .v1)
         upgrade.setLowOnDisk(store.isLowOnDisk)
-        if map.formatVersion >= .v6 { updateReport(map) }
-        if map.formatVersion >= .v7 { upgrade.setSQLiteVersion(Connection.libraryVersion) }
+        if map.formatVersion.supports(.nodeReports) { updateReport(map) }
+        if map.formatVersion.supports(.extendedNodeReports) {
+            upgrade.setSQLiteVersion(Connection.libraryVersion)
+        }
         let isLeader = control.assumeIsolated { $0.isLeader }
         let effects = upgrade.tick(map, isLeader: isLeader) { [transport] node in
             transport.assumeIsolated { $0.peer(node, on: .control) }.map { Self.link($0) }

@@ -60,8 +60,8 @@ struct KindAdmission {
         }
         // Before format version 3, a client request forwarded by another node has no context and looks like a
         // call from an actor. Until the upgrade, accept only calls from `StoredCalls`.
-        guard request.isStoredCall || shard.store.formatVersion >= .v3 else {
-            throw .upgradePending("calling an internal action", needs: .v3)
+        guard request.isStoredCall || shard.store.formatVersion.supports(.internalActions) else {
+            throw .upgradePending("calling an internal action", needs: .internalActions)
         }
     }
 }

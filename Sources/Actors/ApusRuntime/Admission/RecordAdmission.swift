@@ -56,8 +56,9 @@ struct RecordAdmission {
             guard !needed.contains(where: \.isCreation) else {
                 throw .recordTooLarge("the initial data of the actor", limit: Self.recordBytesMax)
             }
-            guard version >= .v3 else {
-                throw .upgradePending("a change larger than \(Self.recordBytesMax) bytes", needs: .v3)
+            guard version.supports(.splitRecords) else {
+                throw .upgradePending(
+                    "a change larger than \(Self.recordBytesMax) bytes", needs: .splitRecords)
             }
         }
         guard needed.count < operations.count else { return }

@@ -46,7 +46,7 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
     var deadline: Timestamp? { wakeTime }
 
     func restore(_ host: any PartHost) throws {
-        guard host.admission.version >= .v4 else { return }
+        guard host.admission.version.supports(.blobs) else { return }
         let storage = host.storage
         let prefix = BlobRecord.Prefix.pending
         sharedState.withLock { $0.storage = storage }
@@ -130,7 +130,7 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
     }
 
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
-        if !effects.blobs.isEmpty, host.admission.version < .v4 { throw .blobsNeedUpgrade }
+        if !effects.blobs.isEmpty, !host.admission.version.supports(.blobs) { throw .blobsNeedUpgrade }
     }
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
@@ -279,5 +279,5 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
 }
 
 extension ActorError {
-    static let blobsNeedUpgrade: ActorError = .upgradePending("storing a blob", needs: .v4)
+    static let blobsNeedUpgrade: ActorError = .upgradePending("storing a blob", needs: .blobs)
 }

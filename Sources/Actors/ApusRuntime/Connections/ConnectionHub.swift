@@ -49,8 +49,8 @@ final class ConnectionHub {
         }
         guard rules != nil else { throw ActorError.connectionsUnsupported(kind: address.kind.name) }
         guard use.command != .expire else { return false }
-        guard shard.store.formatVersion >= .v3 else {
-            throw ActorError.upgradePending("connecting to an actor", needs: .v3)
+        guard shard.store.formatVersion.supports(.connections) else {
+            throw ActorError.upgradePending("connecting to an actor", needs: .connections)
         }
         let call = try ConnectionCall(use, request)
         let group = try group(at: address)
@@ -186,7 +186,7 @@ final class ConnectionHub {
     private func loadMarkedActors() throws {
         if unloadedActors == nil {
             let markers =
-                shard.store.formatVersion < .v3
+                !shard.store.formatVersion.supports(.connections)
                 ? [] : try shard.store.items(of: .partition, in: partition.id, space: .connectedActor)
             unloadedActors = Set(try markers.map { ActorID(rawValue: try TurnOperation.itemNumber($0.id)) })
         }

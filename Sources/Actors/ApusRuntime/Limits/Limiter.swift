@@ -122,7 +122,7 @@ final class Limiter {
         let address = request.request.target
         // Older nodes cannot read the queue of a task, so a task can only be described before the upgrade.
         let changesTask = address.taskName != nil && request.definition != .describe
-        if changesTask, shard.store.formatVersion < .v5 {
+        if changesTask, !shard.store.formatVersion.supports(.remoteSteps) {
             throw .tasksNeedUpgrade
         }
         if case .job(let jobRequest) = request.request.operation {
@@ -155,7 +155,9 @@ final class Limiter {
 
     /// Overrides a limit's rule, or resets the limit if `input` is null. A repeated request changes nothing.
     private func overrideOrReset(_ input: Payload, for request: ActorRequest) throws(ActorError) {
-        guard shard.store.formatVersion >= .v3 else { throw .upgradePending("a limit", needs: .v3) }
+        guard shard.store.formatVersion.supports(.limits) else {
+            throw .upgradePending("a limit", needs: .limits)
+        }
         let rule = input == .null ? nil : try LimitRule(document: input)
         let bodyHash = XXH64.hash(input.bytes)
         let keyHash = idempotencyKeyHash(of: request)
@@ -178,7 +180,8 @@ final class Limiter {
 
     /// Returns nil if the request has no idempotency key, or if the format version cannot store receipts.
     private func idempotencyKeyHash(of request: ActorRequest) -> UInt64? {
-        guard case .key(let text)? = request.identity, shard.store.formatVersion >= .v4 else { return nil }
+        guard case .key(let text)? = request.identity, shard.store.formatVersion.supports(.extendedLimits)
+        else { return nil }
         return XXH64.hash(Array(text.utf8))
     }
 

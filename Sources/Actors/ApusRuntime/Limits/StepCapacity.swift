@@ -81,7 +81,9 @@ final class StepCapacity {
         runningLimit = runningMax
     }
 
-    private var waitingMax: Int { store.formatVersion >= .v5 ? pagedWaitingMax : unpagedWaitingMax }
+    private var waitingMax: Int {
+        store.formatVersion.supports(.pagedWaiters) ? pagedWaitingMax : unpagedWaitingMax
+    }
 
     private var waiterCount: Int { limitWaiterCount + nodeWaiterCount }
     private var hasFreeCapacity: Bool { runningCount + offeredCount < runningLimit }

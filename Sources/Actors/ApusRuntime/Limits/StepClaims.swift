@@ -132,7 +132,9 @@ final class StepClaims {
 
     /// Returns the message that queues a claim at its first limit, in a format that every node can read.
     private func slotRequest(for claim: StepClaim, demand: LimitDemand) -> LimitMessage {
-        if shard.store.formatVersion >= .v4 { return claim.record.slotRequest(for: demand) }
+        if shard.store.formatVersion.supports(.extendedLimits) {
+            return claim.record.slotRequest(for: demand)
+        }
         return .acquire(step: claim.record.step, rule: demand.rule, cost: demand.firstCost)
     }
 
@@ -152,12 +154,12 @@ final class StepClaims {
         claim.isInherited = false
         guard claim.phase == .waitingForLimit else { return }
         claim.group = limit.group
-        if shard.store.formatVersion >= .v4 {
+        if shard.store.formatVersion.supports(.extendedLimits) {
             addChange(.redeclare(limit.requests), of: claim)
             return
         }
         // Older nodes cannot read the message, so send it after the upgrade if the claim still waits.
-        shard.upgradeWaitlist.add(until: .v4) {
+        shard.upgradeWaitlist.add(until: FormatFeature.extendedLimits.firstVersion) {
             if claim.phase == .waitingForLimit {
                 claim.partition.claims.addChange(.redeclare(limit.requests), of: claim)
             }

@@ -83,7 +83,7 @@ struct ActorCommit {
         of actor: ActorID?, _ last: [TurnOperation], _ entry: HistoryEntry?, _ run: inout RunCore,
         wake: WakeTime?, version: FormatVersion, _ scratch: inout ByteWriter
     ) throws(ActorError) -> TurnBody {
-        let mayEditState = version >= .v2
+        let mayEditState = version.supports(.stateEdits)
         entry?.encode(to: &scratch)
         // Reserve room for a typical step record: the entry plus the actor and item identifiers.
         var body =
@@ -92,7 +92,7 @@ struct ActorCommit {
         for operation in last { append(operation, to: &body, mayEditState) }
         if let entry { body.appendPut(.history, number: entry.sequence, scratch.bytes) }
         if run.isChanged {
-            if version < .v3 { run.clearOpenOperations() }
+            if !version.supports(.openOperations) { run.clearOpenOperations() }
             body.append(.set(.run, run.record.encoded()))
         }
         if let wake, wake != self.wake || awaitsDeploy != storedAwaitsDeploy {

@@ -20,7 +20,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     /// The maximum encoded size of one turn's database change.
     static let changeBytesMax = 10 << 20
     static let stagingUnavailable = ActorError.upgradePending(
-        "a database change of more than \(changeBytesMax >> 20) MiB", needs: .v3)
+        "a database change of more than \(changeBytesMax >> 20) MiB", needs: .splitRecords)
     /// The minimum free stack space required to run a statement, which prevents a stack overflow inside
     /// SQLite.
     private static let stackBytesMin = 128 << 10

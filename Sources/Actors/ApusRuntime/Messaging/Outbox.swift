@@ -71,7 +71,8 @@ final class Outbox {
             let (count, bytes) = wanted[destination] ?? (0, 0)
             wanted[destination] = (count + 1, bytes + message.byteCount)
             let flow: MessageFlow =
-                message.target.isLimit && shard.store.formatVersion >= .v4 ? .limit : .request
+                message.target.isLimit && shard.store.formatVersion.supports(.extendedLimits)
+                ? .limit : .request
             guard core.hasRoom(for: count + 1, bytes + message.byteCount, to: destination, flow: flow) else {
                 throw .outboxFull(message.target)
             }
@@ -98,10 +99,11 @@ final class Outbox {
         var message = message
         message.hasUnregisteredTarget =
             !message.isResponse && !message.target.isLimit && shard.kinds[message.target.kind.name] == nil
-            && shard.store.formatVersion >= .v4
+            && shard.store.formatVersion.supports(.unregisteredTargets)
         let destination = shard.ring.partition(of: message.target)
         let era: MessageEra =
-            shard.store.formatVersion >= .v7 ? MessageEra(of: partition.epoch, first: core.firstEra) : .zero
+            shard.store.formatVersion.supports(.messageEras)
+            ? MessageEra(of: partition.epoch, first: core.firstEra) : .zero
         let (number, operation) = core.post(
             message, to: destination, at: partition.position.next, era: era,
             fitsInMemory: shard.courier.budget.hasRoom(for: message.byteCount))
@@ -124,7 +126,7 @@ final class Outbox {
         if case .failure = result, reply.count > ActorMessage.payloadBytesMax {
             reply = ReplyRecord.encode(.failure(.tooLarge("the error", limit: ActorMessage.payloadBytesMax)))
         }
-        let keepsOptions = shard.store.formatVersion >= .v6
+        let keepsOptions = shard.store.formatVersion.supports(.undeliveredMessages)
         let content: ActorMessage.Content =
             if case .send(let queue, let body, let delivery) = message.content {
                 .returned(queue: queue, body: body, error: reply, keepsOptions ? delivery : MessageDelivery())

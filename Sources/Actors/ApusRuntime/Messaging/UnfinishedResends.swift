@@ -52,7 +52,7 @@ final class UnfinishedResends {
 
     /// Returns the operations that store a resend, for the record of its first batch.
     func insertion(of resend: Resend) -> [TurnOperation] {
-        guard shard.store.formatVersion >= .v7 else { return [] }
+        guard shard.store.formatVersion.supports(.storedResends) else { return [] }
         return [.ofPartition(.put(.call, id: place(of: resend.sender).id, resend.message.encoded()))]
     }
 

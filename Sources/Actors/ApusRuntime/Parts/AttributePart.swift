@@ -24,7 +24,7 @@ final class AttributePart: ActorPart {
     /// Loads the stored attributes even if the kind declares none, so that `refresh` can delete them. During
     /// a rolling deploy, a node whose code declares attributes would otherwise trust stale values.
     func restore(_ host: any PartHost) throws {
-        if host.admission.version >= .v3 {
+        if host.admission.version.supports(.search) {
             storedRecord = try host.storage.item(AttributeRecord.itemID, in: .attributes)
         }
     }
@@ -37,7 +37,7 @@ final class AttributePart: ActorPart {
         // Do not recompute the attributes if that code has already trapped on this state, so that the actor
         // can still be loaded and repaired.
         if record?.signature == schema.trapSignature, !hasNewState { return false }
-        guard host.admission.version >= .v3,
+        guard host.admission.version.supports(.search),
             hasNewState || record?.signature != (schema.isEmpty ? nil : schema.signature)
         else {
             return false
@@ -72,7 +72,7 @@ final class AttributePart: ActorPart {
                 objects changed or moved; see "\(SetAsideValues.name)" in the actor's state
                 """)
         }
-        guard host.admission.version >= .v5 else { return [] }
+        guard host.admission.version.supports(.setAsideFilter) else { return [] }
         let id = AttentionReason.setAsideValues.itemID
         return [exist ? .put(.attention, id: id, AttentionReason.itemValue) : .delete(.attention, id: id)]
     }
@@ -84,7 +84,7 @@ final class AttributePart: ActorPart {
     /// Stores changed attributes. Before format version 3 they are skipped, and the backfill adds them later.
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
         if let exist = effects.hasSetAsideValues { turn.operations += reportSetAsideValues(exist, host) }
-        if let reasons = effects.attention, host.admission.version >= .v4 {
+        if let reasons = effects.attention, host.admission.version.supports(.attentionFilter) {
             for reason in AttentionReason.chatReasons
             where reasons.contains(reason) != attention?.contains(reason) {
                 turn.operations.append(
@@ -94,7 +94,8 @@ final class AttributePart: ActorPart {
             }
             attention = reasons
         }
-        guard let new = effects.attributes, new != storedRecord, host.admission.version >= .v3 else { return }
+        guard let new = effects.attributes, new != storedRecord, host.admission.version.supports(.search)
+        else { return }
         storedRecord = new
         turn.operations.append(Self.operation(new))
     }

@@ -58,7 +58,7 @@ final class DatabasePart: ActorPart {
     /// Returns the size above which a migration, import or script is split into several records, or nil if
     /// the format version does not support that.
     private func stagingThreshold(_ host: any PartHost) -> Int? {
-        guard host.admission.version >= .v3 else { return nil }
+        guard host.admission.version.supports(.splitRecords) else { return nil }
         return 8 * host.settings.stagedPagesPerRecord * PageDelta.pageBytes
     }
 

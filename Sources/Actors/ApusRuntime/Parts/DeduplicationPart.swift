@@ -293,8 +293,11 @@ final class DeduplicationPart: ActorPart {
     }
 
     private func storableFingerprint(of request: ActorRequest, _ host: any PartHost) -> RequestFingerprint? {
-        guard request.clientKey != nil, host.admission.version >= .v3 else { return nil }
-        return request.fingerprint(numbers: host.admission.version >= .v8 ? .byValue : .asWritten)
+        guard request.clientKey != nil, host.admission.version.supports(.requestFingerprints) else {
+            return nil
+        }
+        return request.fingerprint(
+            numbers: host.admission.version.supports(.numericFingerprints) ? .byValue : .asWritten)
     }
 
     // MARK: Retention

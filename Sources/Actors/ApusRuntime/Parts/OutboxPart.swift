@@ -27,8 +27,9 @@ final class OutboxPart: ActorPart {
 
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
         guard !effects.posts.isEmpty else { return }
-        if host.admission.version < .v4, effects.posts.contains(where: \.isCall) {
-            throw .upgradePending("calling, creating or destroying another actor in a turn", needs: .v4)
+        if !host.admission.version.supports(.callsFromTurns), effects.posts.contains(where: \.isCall) {
+            throw .upgradePending(
+                "calling, creating or destroying another actor in a turn", needs: .callsFromTurns)
         }
         try checkSizes(of: effects.posts)
     }
@@ -127,7 +128,8 @@ final class OutboxPart: ActorPart {
         let isLoaded = (try? loadUndelivered(host)) != nil
         guard !isLoaded || cachedUndelivered?.numbers.isEmpty == false else { return }
         // An older node would delete the tombstone at its early wake time.
-        leavesUndelivered = host.admission.version >= .v7 && !host.address.kind.isUndeliveredHolder
+        leavesUndelivered =
+            host.admission.version.supports(.undeliveredTransfers) && !host.address.kind.isUndeliveredHolder
         if isLoaded, !leavesUndelivered {
             host.logger.warning("\(host.address) was destroyed with its undelivered messages")
         }
@@ -135,7 +137,7 @@ final class OutboxPart: ActorPart {
 
     /// Whether the actor has undelivered messages that the attention filter reports.
     func needsAttention(_ host: any PartHost) throws(ActorError) -> Bool {
-        guard host.admission.version >= .v6 else { return false }
+        guard host.admission.version.supports(.undeliveredMessages) else { return false }
         try loadUndelivered(host)
         return cachedUndelivered?.numbers.isEmpty == false
     }
@@ -200,7 +202,7 @@ extension TurnHost {
         // An actor that is being created has no ID yet. Its ID will be the position of the next record.
         let actorID = id == .partition ? ActorID(rawValue: logPosition.next.rawValue) : id
         var message = ActorMessage(sender: address, target: target, actorID: actorID, content: content)
-        if let trace, admission.version >= .v3 { message.encodedTrace = trace.encodedItem() }
+        if let trace, admission.version.supports(.traces) { message.encodedTrace = trace.encodedItem() }
         return message
     }
 }

@@ -76,7 +76,7 @@ extension QueuePart {
     /// bounded, because it uses space that the program has not asked for.
     func deadLetterRejection(by queue: String, _ host: any PartHost) -> DeadLetterRejection? {
         if host.kind.queues[queue] != nil { return nil }
-        guard host.admission.version >= .v7 else { return .oldFormat }
+        guard host.admission.version.supports(.defaultDeadLetters) else { return .oldFormat }
         let bytes: Int = mailbox.byteCount(in: queue)
         if bytes < host.backlogBytesMax { return nil }
         return bytes < host.settings.queueBacklogBytesMax ? .lowDiskSpace : .full

@@ -121,16 +121,16 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     ) -> QueuedMessage? {
         var key = message.options.deduplicationKey
         if case .key(let idempotencyKey) = identity { key = idempotencyKey }
-        if host.admission.version < .v3 { key = nil }
+        if !host.admission.version.supports(.messageOrigins) { key = nil }
         let now = host.now
         reserveNumbers(host)
         return mailbox.enqueue(
             message.body, to: message.queue, capacity: message.rules.capacity, at: now.rawValue,
             requester: requester, visibleAt: message.delay > .zero ? (now + message.delay).rawValue : 0,
             priority: message.options.priority, keyHash: key.map { XXH64.hash(Array($0.utf8)) } ?? 0,
-            sender: host.admission.version >= .v3 ? message.sender : nil,
-            origin: host.admission.version >= .v3 ? origin : nil,
-            failure: host.admission.version >= .v8 ? failure : nil)
+            sender: host.admission.version.supports(.messageOrigins) ? message.sender : nil,
+            origin: host.admission.version.supports(.messageOrigins) ? origin : nil,
+            failure: host.admission.version.supports(.deadLetterErrors) ? failure : nil)
     }
 
     func storeKey(_ key: String?, of message: QueuedMessage, _ host: any PartHost) -> [TurnOperation] {
@@ -434,7 +434,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 extension PartHost {
     /// The size of a full queue. Without paging, and within the disk reserve, it is much lower.
     var backlogBytesMax: Int {
-        if admission.version >= .v7, !isLowOnDisk { return settings.queueBacklogBytesMax }
+        if admission.version.supports(.pagedQueues), !isLowOnDisk { return settings.queueBacklogBytesMax }
         return min(settings.queueBacklogBytesMax, settings.unpagedQueueBytesMax)
     }
 }

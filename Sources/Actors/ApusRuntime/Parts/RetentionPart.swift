@@ -38,7 +38,9 @@ final class RetentionPart: ActorPart {
 
     /// Returns the operation that advances the stored time, if that time has passed.
     private func noteUse(_ host: any PartHost) -> TurnOperation? {
-        guard let period = host.kind.shortestRetention, host.admission.version >= .v3 else { return nil }
+        guard let period = host.kind.shortestRetention, host.admission.version.supports(.retention) else {
+            return nil
+        }
         let now = host.now
         lastUse = now
         guard storedUse.map({ $0 < now }) ?? true else { return nil }
@@ -77,7 +79,9 @@ final class RetentionPart: ActorPart {
     }
 
     func requireFormat(_ host: any PartHost) throws(ActorError) {
-        guard host.admission.version >= .v3 else { throw .upgradePending("keeping an actor", needs: .v3) }
+        guard host.admission.version.supports(.retention) else {
+            throw .upgradePending("keeping an actor", needs: .retention)
+        }
     }
 
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {

@@ -84,8 +84,9 @@ final class SchedulePart: ActorPart {
         } catch {
             throw ActorError(.scheduleInvalid, error.description)
         }
-        guard host.admission.version >= .v3 || rule.isSupportedBeforeVersion3 else {
-            throw .upgradePending("the schedule \"\(rule.description)\" in time zone \(zone)", needs: .v3)
+        guard host.admission.version.supports(.extendedSchedules) || rule.isSupportedBeforeVersion3 else {
+            throw .upgradePending(
+                "the schedule \"\(rule.description)\" in time zone \(zone)", needs: .extendedSchedules)
         }
         guard rule.usesBuiltInZone, !Self.hasWarnedOfBuiltInZone.exchange(true, ordering: .relaxed) else {
             return
@@ -137,14 +138,14 @@ final class SchedulePart: ActorPart {
         guard var turn = perform() else { return nil }
         guard turn.hasSchedules else { return turn }
         let changes = table.preserveDueTimes(
-            of: earlier, at: host.now, includingWorkID: host.admission.version >= .v3)
+            of: earlier, at: host.now, includingWorkID: host.admission.version.supports(.workDigests))
         turn.operations += changes.operations
         return turn
     }
 
     /// Returns the operations that store which schedules `onWake` declares. Call it before the next turn.
     func noteWakeHook(_ turn: RecordableTurn, _ host: any PartHost) -> [TurnOperation] {
-        guard !table.isEmpty, host.admission.version >= .v8 else { return [] }
+        guard !table.isEmpty, host.admission.version.supports(.scheduleStatuses) else { return [] }
         return table.noteDeclaredOnWake(turn.hasSchedules ? lastDeclaredNames : []).operations
     }
 
@@ -193,7 +194,10 @@ final class SchedulePart: ActorPart {
             postponedUntil = host.now + .seconds(1)
             return
         }
-        guard let due = table.processNextDue(at: time, includingWorkID: host.admission.version >= .v3) else {
+        guard
+            let due = table.processNextDue(
+                at: time, includingWorkID: host.admission.version.supports(.workDigests))
+        else {
             return
         }
         host.touch()
@@ -270,7 +274,7 @@ final class SchedulePart: ActorPart {
     func end(_ firing: Firing, _ outcome: Firing.Outcome, _ host: any PartHost) -> [TurnOperation] {
         let now: Timestamp = host.now
         let operations: [TurnOperation] = table.end(firing, outcome, at: now).operations
-        guard host.admission.version >= .v8 else { return operations }
+        guard host.admission.version.supports(.scheduleStatuses) else { return operations }
         return operations + update { $0.noteOutcome(of: firing, outcome, at: now) }
     }
 

@@ -186,7 +186,7 @@ struct TurnRunner {
             : host.runUserCode(.value) { FailureRecord(withDescriptionOf: error) }
         // Format version 1 stores only the type and the message of an error.
         if !host.admission.allows(.runs) { failure.value = nil }
-        if host.admission.version < .v6 { failure.errorDescription = nil }
+        if !host.admission.version.supports(.errorDescriptions) { failure.errorDescription = nil }
         return failure
     }
 

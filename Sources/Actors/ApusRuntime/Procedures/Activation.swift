@@ -19,8 +19,10 @@ struct Activation: ActorProcedure {
     /// Throws if the kind has state migrations and the format version is below 4. An older node would drop
     /// the stored migration count, which would make the migrations run twice.
     private func requireFormatOfMigrations() throws(ActorError) {
-        guard !actor.kind.stateCoding.migrations.isEmpty, shard.store.formatVersion < .v4 else { return }
-        throw .upgradePending("a state migration", needs: .v4)
+        guard !actor.kind.stateCoding.migrations.isEmpty,
+            !shard.store.formatVersion.supports(.stateMigrations)
+        else { return }
+        throw .upgradePending("a state migration", needs: .stateMigrations)
     }
 
     // MARK: Creation
@@ -125,7 +127,9 @@ struct Activation: ActorProcedure {
     /// Loads a stored actor, and wakes it once its migrations have succeeded or failed.
     func load(_ stored: StoredActor) throws {
         let hasStagedChange = try parts.database.pages.stagingMarker() != nil
-        if shard.store.formatVersion < .v2 { actor.commit.storedFeature = try storedFeature(stored) }
+        if !shard.store.formatVersion.supports(.versionedStorage) {
+            actor.commit.storedFeature = try storedFeature(stored)
+        }
         loadInstance(stored)
         if !run.status.hasEnded { try run.loadHistory() }
         try parts.restore(actor)

@@ -96,7 +96,9 @@ struct CodeFaults: ActorProcedure {
     /// memory if the format version cannot store it.
     private func countStrike(_ reason: String) -> Bool {
         guard !actor.admission.allows(.runs) else { return run.addStrike(reason) }
-        shard.upgradeWaitlist.add(actor.timerKey, address, until: .v2) { $0.crashCount += 1 }
+        shard.upgradeWaitlist.add(actor.timerKey, address, until: FormatFeature.runManagement.firstVersion) {
+            $0.crashCount += 1
+        }
         let crashCount = shard.upgradeWaitlist.actors[actor.timerKey]?.crashCount ?? 0
         return crashCount >= RunCore.strikesMax
     }

@@ -149,7 +149,9 @@ struct Deactivation: ActorProcedure {
         if actor.admission.allows(.runs) {
             run.park(parking)
         } else {
-            shard.upgradeWaitlist.add(actor.timerKey, address, until: .v2) { $0.quarantine = parking }
+            shard.upgradeWaitlist.add(
+                actor.timerKey, address, until: FormatFeature.runManagement.firstVersion
+            ) { $0.quarantine = parking }
             actor.lifecycle.blockCode(rejection)
         }
         actor.record(change)

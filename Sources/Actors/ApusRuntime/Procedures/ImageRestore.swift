@@ -145,7 +145,7 @@ struct ImageRestore: ActorProcedure {
         }
         // Delete the search attributes. They are recomputed from the restored state once the actor is
         // unparked.
-        let attributes = actor.admission.version >= .v3 ? [AttributePart.operation(nil)] : []
+        let attributes = actor.admission.version.supports(.search) ? [AttributePart.operation(nil)] : []
         return returned + outdated + deletions + attributes
             + [.set(.state, head.state), .set(.input, head.input)]
     }

@@ -46,7 +46,7 @@ struct ScheduleCommands {
                 steering.isPreview
                 ? "use `apus schedules pause` instead"
                 : "use `apus schedules pause` after the actor has hibernated and a call has woken it"
-        } else if actor.admission.version < .v8 {
+        } else if !actor.admission.version.supports(.scheduleStatuses) {
             detail += "; if `onWake` declares it, it returns when the actor next wakes"
         }
         if steering.isPreview {

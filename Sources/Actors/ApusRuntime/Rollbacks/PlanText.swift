@@ -107,7 +107,7 @@ struct PlanText {
             if options.abandons { return true }
             return plan.rewind == nil && rollbacks.isOfConsumer(reference)
         }
-        guard format >= .v8 else {
+        guard format.supports(.owedRollbacks) else {
             let warning: String = """
                 before format version 8, these rollbacks will not be listed or retried, so finish them by \
                 hand before you redeliver their messages

@@ -29,7 +29,7 @@ final class PlannedQueues {
         run.place = place
         run.keepsAsDeadLetter = { message, isInLoop in
             // Outside a loop, a plain message is part of the run's own input, and stays in its history.
-            (isInLoop && self.format >= .v7) || self.kind.requiresCompletion(message)
+            (isInLoop && self.format.supports(.defaultDeadLetters)) || self.kind.requiresCompletion(message)
         }
         run.mayHaveExpired = { message, releasedAt in
             let queue: String = self.kind.storedNames.queue(message.queue)
@@ -38,7 +38,7 @@ final class PlannedQueues {
             }
         }
         // Before format version 7, a failed message could vanish without having been deleted.
-        run.mayBeAnswered = { self.format < .v7 || self.kind.expectsReply(to: $0) }
+        run.mayBeAnswered = { !self.format.supports(.defaultDeadLetters) || self.kind.expectsReply(to: $0) }
     }
 
     private func place(of firstNumber: UInt64) -> PlannedMessage.Place {

@@ -10,8 +10,8 @@ extension ActorHost: ActorSearching {
 
     package func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
         let compiled = try CompiledSearch(search, attributeSchemas)
-        if !search.attributeNames.isEmpty, store.formatVersion < .v3 {
-            throw .upgradePending("searching by attribute", needs: .v3)
+        if !search.attributeNames.isEmpty, !store.formatVersion.supports(.search) {
+            throw .upgradePending("searching by attribute", needs: .search)
         }
         let attention = try search.filter.attentionReason().map {
             AttentionFilter(reason: $0, kinds: shards[0].kinds, now: shards[0].time.clock.reading().wall)
@@ -23,7 +23,7 @@ extension ActorHost: ActorSearching {
             guard attention?.reason == .undelivered else {
                 throw .validation("grouping by target needs the filter attention=undelivered", field: "group")
             }
-            guard store.formatVersion >= .v7 else { throw .targetGroupsNeedUpgrade }
+            guard store.formatVersion.supports(.targetGroups) else { throw .targetGroupsNeedUpgrade }
         }
         let owned: [PartitionID] = try await readablePartitions()
         let usesRuns = search.usesRuns

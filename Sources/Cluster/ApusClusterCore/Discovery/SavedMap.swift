@@ -13,7 +13,7 @@ package struct SavedMap: Hashable, Sendable {
 
     package static func encode(_ map: ClusterMap) -> [UInt8] {
         let bytes: [UInt8] = MapUpdate.snapshot(map).encoded()
-        return map.formatVersion >= .v9 ? bytes + checksum(of: bytes) : bytes
+        return map.formatVersion.supports(.savedMapChecksums) ? bytes + checksum(of: bytes) : bytes
     }
 
     /// Returns nil if the bytes are damaged, or come from a newer release.

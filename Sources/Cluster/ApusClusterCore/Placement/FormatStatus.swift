@@ -64,14 +64,14 @@ package struct FormatStatus: Hashable, Sendable {
             automatic: try FormatVersion(from: &reader), marked: try FormatVersion(from: &reader),
             requested: try FormatVersion(from: &reader))
         if reader.peek() != nil { status.isLowOnDisk = try reader.byte() == 1 }
-        if status.supportedVersion >= .v6, reader.peek() != nil {
+        if status.supportedVersion.supports(.nodeReports), reader.peek() != nil {
             status.report = try NodeReport(from: &reader)
         }
-        if status.supportedVersion >= .v7, reader.peek() != nil {
+        if status.supportedVersion.supports(.extendedNodeReports), reader.peek() != nil {
             status.sqliteVersion = try reader.string()
             status.report?.setAsideCount = try reader.count("set-aside copies", limit: NodeReport.bytesMax)
         }
-        if status.supportedVersion >= .v7, reader.peek() != nil {
+        if status.supportedVersion.supports(.replicaComparison), reader.peek() != nil {
             status.report?.differingPartitions = try reader.values(
                 "differing partitions", limit: NodeReport.listedPartitionsMax)
         }

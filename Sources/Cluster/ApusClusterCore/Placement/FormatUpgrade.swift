@@ -183,7 +183,8 @@ package struct FormatUpgrade: Sendable {
                 ? $0.supportedVersion : min($0.supportedVersion, max($0.automaticVersion, $0.markedVersion))
         }
         // Never upgrade to version 2, because release 0.2 cannot decode `raiseFormatVersion`.
-        guard let target = limits.min(), target >= .v3, target > map.formatVersion else { return nil }
+        guard let target = limits.min(), target.supports(.markedDirectories), target > map.formatVersion
+        else { return nil }
         return target
     }
 

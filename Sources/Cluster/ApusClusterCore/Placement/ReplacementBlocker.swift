@@ -25,7 +25,7 @@ extension ClusterMap {
     /// Returns nil if no committed record depends on the store. That stays true, because a node that is down
     /// joins no in-sync set (R8).
     package func blocker(ofReplacing replica: ReplicaID) -> ReplacementBlocker? {
-        guard formatVersion >= .v6 else { return .olderFormat }
+        guard formatVersion.supports(.storeReplacement) else { return .olderFormat }
         guard let node = self[replica.node], node.replica == replica else { return .unregistered }
         guard node.liveness == .down else { return .notDown }
         // Even an outdated replica may be the best remaining copy of an offline partition.

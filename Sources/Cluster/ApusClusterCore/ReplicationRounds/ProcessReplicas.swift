@@ -66,7 +66,7 @@ package struct ProcessReplicas: Sendable {
                 inSync: state.inSync, learners: state.learners, leaving: map.leavingReplicas(state),
                 replaced: map.replacedReplicas(state), inSyncMin: map.inSyncMin)
             configuration.dataLossGeneration = state.dataLossGeneration
-            configuration.savesTails = map.formatVersion >= .v8
+            configuration.savesTails = map.formatVersion.supports(.uncertainTails)
             let partition = PartitionID(number)
             guard configurations[partition] != configuration else { continue }
             configurations[partition] = configuration

@@ -3,7 +3,7 @@ import ApusBase
 package struct ListOwedRollbacks: ReadOperation {
     package static let definition: OperationDefinition = .init(
         "owed-rollbacks", "GET /owed-rollbacks", "List the owed rollbacks", example: #"{"after":0}"#,
-        since: .v8
+        since: .owedRollbacks
     ) { .read(Self(after: try $0.integer("after") ?? 0)) }
 
     package struct Output: WireDocument {
@@ -36,7 +36,7 @@ package struct ListOwedRollbacks: ReadOperation {
 package struct ReadDeletionPlan: ReadOperation {
     package static let definition: OperationDefinition = .init(
         "deletion-plan", "GET /deletion-plan", "Describe the unfinished work that a deletion would lose",
-        since: .v8
+        since: .owedRollbacks
     ) { _ in .read(Self()) }
 
     package struct Output: WireDocument {

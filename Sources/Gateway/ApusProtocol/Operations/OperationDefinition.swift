@@ -63,7 +63,7 @@ package final class OperationDefinition: Sendable, Hashable {
     package init(
         _ name: String, _ route: String?, _ summary: String, example: String? = nil,
         scope: AccessScopes = .read, activation: Activation = .never, repetition: Idempotency = .readOnly,
-        reply: Reply = .single, needsCode: Bool = false, label: String = "read", since: FormatVersion = .v1,
+        reply: Reply = .single, needsCode: Bool = false, label: String = "read", since: FormatFeature? = nil,
         parse: @escaping @Sendable (OperationArguments) throws -> ActorRequest.Operation
     ) {
         self.name = name
@@ -76,7 +76,7 @@ package final class OperationDefinition: Sendable, Hashable {
         self.reply = reply
         self.runsUserCode = needsCode
         self.label = label
-        self.firstVersion = since
+        self.firstVersion = since?.firstVersion ?? .v1
         // This includes reads that wake the actor, because the input of a SQL query can make it a write.
         let mayManage: Bool = activation == .wakes && [.operate, .cancel, .read].contains(scope)
         self.parse = { arguments throws(ActorError) in

@@ -36,7 +36,7 @@ extension Steering {
         },
         define(
             "purge-queue", "Delete the oldest messages of a queue", #"{"queue":"orders"}"#,
-            repetition: .needsIdentity, since: .v7
+            repetition: .needsIdentity, since: .queuePurges
         ) { .purge(queue: try queue($0)) },
         define(
             "redeliver", "Move dead letters back", #"{"queue":"failed","message":1,"to":"orders"}"#,
@@ -45,16 +45,22 @@ extension Steering {
         define(
             "redeliver-corrected", "Move a dead letter back with another body",
             #"{"queue":"failed","message":1,"to":"orders","body":1}"#, repetition: .needsIdentity,
-            since: .v8, redelivery),
-        define("resend-undelivered", "Resend undelivered messages", repetition: .needsIdentity, since: .v6) {
+            since: .correctedRedelivery, redelivery),
+        define(
+            "resend-undelivered", "Resend undelivered messages", repetition: .needsIdentity,
+            since: .undeliveredMessages
+        ) {
             _ in .resendUndelivered
         },
-        define("discard-undelivered", "Delete undelivered messages", repetition: .needsIdentity, since: .v6) {
+        define(
+            "discard-undelivered", "Delete undelivered messages", repetition: .needsIdentity,
+            since: .undeliveredMessages
+        ) {
             _ in .discardUndelivered
         },
         define(
             "resolve-rollback", "Record an owed rollback as done by hand", #"{"id":1,"reason":"refunded"}"#,
-            repetition: .needsIdentity, since: .v8
+            repetition: .needsIdentity, since: .owedRollbacks
         ) {
             let id: UInt64? = try $0.integer("id")
             let selectsAll: Bool = try $0.flag("all") ?? false
@@ -75,28 +81,31 @@ extension Steering {
 
     private static let settlementDefinitions: [OperationDefinition] = [
         define(
-            "fail-step", "Fail a retrying step", #"{"step":"charge"}"#, repetition: .needsIdentity, since: .v8
+            "fail-step", "Fail a retrying step", #"{"step":"charge"}"#, repetition: .needsIdentity,
+            since: .stepSettlement
         ) { .failStep(try $0.string("step")) },
         define(
             "complete-step", "Complete a retrying step", #"{"step":"charge","result":1}"#,
-            repetition: .needsIdentity, since: .v8
+            repetition: .needsIdentity, since: .stepSettlement
         ) { try .completeStep($0.string("step"), result: $0.member("result")) },
         define(
             "skip-message", "Skip the message that a consumer holds", #"{"queue":"orders","message":1}"#,
-            repetition: .needsIdentity, since: .v8
+            repetition: .needsIdentity, since: .messageSkips
         ) { try .skipMessage($0.integer("message"), queue: $0.string("queue")) },
     ]
 
     private static let scheduleDefinitions: [OperationDefinition] = [
-        define("pause-schedule", "Pause a schedule", #"{"schedule":"daily"}"#, since: .v8) {
+        define("pause-schedule", "Pause a schedule", #"{"schedule":"daily"}"#, since: .scheduleStatuses) {
             .pauseSchedule(try schedule($0))
         },
-        define("resume-schedule", "Resume a paused schedule", #"{"schedule":"daily"}"#, since: .v8) {
+        define(
+            "resume-schedule", "Resume a paused schedule", #"{"schedule":"daily"}"#, since: .scheduleStatuses
+        ) {
             .resumeSchedule(try schedule($0))
         },
         define(
             "run-schedule", "Fire a schedule now", #"{"schedule":"daily"}"#, repetition: .needsIdentity,
-            since: .v8
+            since: .scheduleStatuses
         ) { .runSchedule(try schedule($0)) },
     ]
 
@@ -112,12 +121,12 @@ extension Steering {
 
     /// The oldest format version at which every node understands the command's options.
     fileprivate var firstVersionOfOptions: FormatVersion {
-        if options.contains(.rollback) { return .v8 }
+        if options.contains(.rollback) { return FormatFeature.commandOptions.firstVersion }
         guard options.contains(.preview) else { return .v1 }
         switch actorCommand {
         case .rewind: return .v1
-        case .recover: return .v9
-        default: return .v8
+        case .recover: return FormatFeature.recoveryPreviews.firstVersion
+        default: return FormatFeature.commandOptions.firstVersion
         }
     }
 
@@ -148,7 +157,7 @@ extension Steering {
         _ name: String, _ summary: String, _ example: String = #"{"by":"ada"}"#,
         scope: AccessScopes = .operate,
         repetition: OperationDefinition.Idempotency = .idempotent, hasRoute: Bool = true,
-        since: FormatVersion = .v1,
+        since: FormatFeature? = nil,
         _ command: @escaping @Sendable (OperationArguments) throws -> ActorCommand
     ) -> OperationDefinition {
         OperationDefinition(

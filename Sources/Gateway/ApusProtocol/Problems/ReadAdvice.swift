@@ -3,7 +3,7 @@ import ApusBase
 /// Reads which commands can help a run. Its owner derives the answer from the plans of those commands.
 package struct ReadAdvice: ReadOperation {
     package static let definition: OperationDefinition = .init(
-        "advice", nil, "Report which commands can help the run", since: .v9
+        "advice", nil, "Report which commands can help the run", since: .advice
     ) { _ in .read(Self()) }
 
     package struct Output: WireDocument {

@@ -205,7 +205,9 @@ extension ActorError {
         upgradePending("the filter \"attention\"", needs: reason.firstVersion)
     }
 
-    package static let targetGroupsNeedUpgrade: ActorError = upgradePending("grouping by target", needs: .v7)
-    package static let keyFilterNeedsUpgrade: ActorError = upgradePending("the filter \"key\"", needs: .v9)
-    package static let searchNeedsUpgrade = upgradePending("this search", needs: .v3)
+    package static let targetGroupsNeedUpgrade: ActorError = upgradePending(
+        "grouping by target", needs: .targetGroups)
+    package static let keyFilterNeedsUpgrade: ActorError = upgradePending(
+        "the filter \"key\"", needs: .keyFilter)
+    package static let searchNeedsUpgrade = upgradePending("this search", needs: .search)
 }

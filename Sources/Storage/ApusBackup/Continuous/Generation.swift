@@ -128,14 +128,14 @@ package struct Generation: Codable, Sendable {
     /// The version of the partition map from which the access tokens were read.
     var mapVersion: UInt64?
 
-    var hasHeartbeats: Bool { supports(.v5) }
+    var hasHeartbeats: Bool { supports(.backupHeartbeats) }
     /// Whether heartbeats and expiry times move to new files instead of replacing one file indefinitely.
-    var rotatesFiles: Bool { supports(.v7) }
+    var rotatesFiles: Bool { supports(.rotatedBackupFiles) }
 
-    /// Whether the generation may use the features of a format version.
-    func supports(_ format: FormatVersion) -> Bool {
+    /// Whether the generation may use a feature.
+    func supports(_ feature: FormatFeature) -> Bool {
         guard let version else { return false }
-        return version >= format.rawValue
+        return version >= feature.firstVersion.rawValue
     }
 
     package var files: [String] { entries.values.flatMap { $0.baseFiles } }

@@ -313,7 +313,7 @@ struct Shipper {
         let identity = backup.store.identity
         let (manifest, mapVersion) = backup.refreshManifest()
         var next = Generation(manifest: manifest, version: identity.markedVersion?.rawValue, entries: entries)
-        if next.supports(.v5) {
+        if next.supports(.backupHeartbeats) {
             next.ended = ended
             next.mapVersion = mapVersion
             next.clock = Generation.Clock(processStart: backup.startedAt, systemTime: clock.system)

@@ -10,7 +10,7 @@ extension PartitionStore {
     /// Call this before appending the first record in that version. It blocks on disk I/O only if the version
     /// changes.
     package func mark(with version: FormatVersion) throws(StoreError) {
-        guard version >= .v3, version > markedVersion ?? .v1 else { return }
+        guard version.supports(.markedDirectories), version > markedVersion ?? .v1 else { return }
         try currentIdentity.withLock { (current) throws(StoreError) in
             guard lifecycle.withLock({ !$0.isClosed }) else { throw .closed }
             let next = current.marked(with: version)
@@ -41,7 +41,9 @@ extension StoreIdentity {
     /// Returns a copy whose `markedVersion` is at least `version`. Versions below 3 are not recorded.
     func marked(with version: FormatVersion) -> StoreIdentity {
         var identity = self
-        if version >= .v3 { identity.markedVersion = max(version, markedVersion ?? version) }
+        if version.supports(.markedDirectories) {
+            identity.markedVersion = max(version, markedVersion ?? version)
+        }
         return identity
     }
 }

@@ -29,7 +29,7 @@ struct RecoveryCommands {
         if status.hasEnded { try RunExecution(run: run).loadHistory() }
         var plan: RunPlan = try run.plans.storedRun().plan(.recover(by: request.steering.by))
         // A changed input ends a retry of owed rollbacks without a stall, so the option also applies to them.
-        if acceptsInputs, plan.awaited.isEmpty || host.formatVersion < .v8 {
+        if acceptsInputs, plan.awaited.isEmpty || !host.formatVersion.supports(.owedRollbacks) {
             return endStallByInput(resume: resume)
         }
         if let refusal = PlanText(plan).refusal(given: rollbacks) { throw refusal }
@@ -76,14 +76,14 @@ struct RecoveryCommands {
 
     private func formatToRetry(isRecovered: Bool) -> FormatVersion {
         if !status.hasEnded, shared.core.record.failure != nil { return .v1 }
-        guard hasEndedWithRollback, !isRecovered else { return .v8 }
-        return status == .cancelled ? .v7 : .v1
+        guard hasEndedWithRollback, !isRecovered else { return FormatFeature.owedRollbacks.firstVersion }
+        return status == .cancelled ? FormatFeature.cancelledRunRecovery.firstVersion : .v1
     }
 
     /// Makes failed rollbacks pending again, and makes the next replay run them.
     func retry(_ failed: [RollbackReference]) {
         // Before format version 8, an ended run cannot save its status, and so ends a second time.
-        let endsAgain: Bool = hasEndedWithRollback && host.formatVersion < .v8
+        let endsAgain: Bool = hasEndedWithRollback && !host.formatVersion.supports(.owedRollbacks)
         let continuesRollback: Bool = endsAgain || shared.core.record.isRollingBackWholeRun
         if !shared.core.isClosed, request.hasCode { shared.core.updateStatus() }
         run.interruptions.suspend()

@@ -62,8 +62,9 @@ struct RollbackSettlement {
         let detail: String = outcome + condition + ", and `runs owed` lists it if that fails" + interruptions
         func claim() throws {
             // An older node would reverse the effect again.
-            guard host.formatVersion >= .v9 else {
-                throw ActorError.upgradePending("completing a rollback that is not retrying", needs: .v9)
+            guard host.formatVersion.supports(.rollbackCompletion) else {
+                throw ActorError.upgradePending(
+                    "completing a rollback that is not retrying", needs: .rollbackCompletion)
             }
             try commands.requireInterruptibleSteps()
             try request.claimActor(true)

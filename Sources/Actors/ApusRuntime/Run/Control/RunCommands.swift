@@ -283,8 +283,9 @@ struct RunCommands {
         let isPostponed: Bool = plan.isPostponed || plan.refusal != nil
         func claim() throws {
             try requireInterruptibleSteps()
-            if isPostponed, host.formatVersion < .v3 {
-                throw ActorError.upgradePending("a rollback before a rewind or a restart", needs: .v3)
+            if isPostponed, !host.formatVersion.supports(.postponedCommands) {
+                throw ActorError.upgradePending(
+                    "a rollback before a rewind or a restart", needs: .postponedCommands)
             }
             try claimActor(needsCode: true)
         }
@@ -353,7 +354,7 @@ struct RunCommands {
             return state == .waiting || entry.operation.recordedResult == ChildStart.startedResponse
         }
         guard mayStartChild else { return "" }
-        return host.formatVersion >= .v3
+        return host.formatVersion.supports(.runLinks)
             ? """
             ; any child run is not rolled back, and is restarted when this run starts it again, unless it \
             predates release 0.3

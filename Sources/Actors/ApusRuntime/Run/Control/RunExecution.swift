@@ -199,7 +199,7 @@ struct RunExecution: ExecutionControl {
         }
         let released = run.taken.apply(run.plans.planFailure().messages, because: error)
         var failure = host.turns.failureRecord(of: error)
-        if host.formatVersion < .v9 { failure.value = nil }
+        if !host.formatVersion.supports(.errorValues) { failure.value = nil }
         let step = (error as? StepFailure)?.step
         if shared.core.history.rollbacks(under: .root).isEmpty {
             shared.core.end(.failed, failure: failure, thrownBy: step, at: host.now)
@@ -361,7 +361,7 @@ struct RunExecution: ExecutionControl {
         }
         run.interruptions.suspend()
         shared.core.stall(reason, isQuarantined: isQuarantined, at: host.now)
-        if case .input? = (cause as? Divergence)?.reason, host.formatVersion >= .v8 {
+        if case .input? = (cause as? Divergence)?.reason, host.formatVersion.supports(.acceptedInputs) {
             shared.core.markStalledByInput()
         }
         host.logger.error("the run of \(host.address) is stalled: \(reason)")

@@ -12,7 +12,9 @@ struct RunReset {
 
     /// Mixes the run's input into its idempotency keys. Call this before the run starts.
     func digestInput() {
-        if let input = run.state.input, host.formatVersion >= .v3 { shared.core.setDigest(input: input) }
+        if let input = run.state.input, host.formatVersion.supports(.workDigests) {
+            shared.core.setDigest(input: input)
+        }
     }
 
     /// Plans a command without changing the run. Throws if the command must not take effect.
@@ -23,14 +25,17 @@ struct RunReset {
         for letter in plan.messages(.deadLetter) {
             let queue: String = host.kind.deadLetters.queue(for: letter.message.queue)
             guard host.queues.deadLetterRejection(by: queue, host) == .oldFormat else { continue }
-            throw ActorError.upgradePending("keeping the message of an interrupted consumer", needs: .v7)
+            throw ActorError.upgradePending(
+                "keeping the message of an interrupted consumer", needs: .defaultDeadLetters)
         }
         return plan
     }
 
     func uncheckedPlan(_ command: RunPlan.Command) throws -> RunPlan {
         var stored: StoredRun = try run.plans.storedRun()
-        if host.formatVersion < .v8 { stored.finishedBranches = run.forks.finishedBranches }
+        if !host.formatVersion.supports(.processedBranches) {
+            stored.finishedBranches = run.forks.finishedBranches
+        }
         return stored.plan(command)
     }
 

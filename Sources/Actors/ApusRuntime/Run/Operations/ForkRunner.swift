@@ -140,7 +140,7 @@ struct ForkRunner {
         guard Set(branchNames).isSuperset(of: found) else {
             throw stall(at: node, recorded: found, asked: branchNames)
         }
-        if let items = request.items, host.formatVersion >= .v4 {
+        if let items = request.items, host.formatVersion.supports(.itemIdentities) {
             // Record the item order before any step runs, so that items keep their idempotency keys.
             let entry = shared.core.recordItems(items, of: node)
             if let entry { host.record([TurnOperation(entry)]) }
@@ -278,7 +278,7 @@ struct ForkRunner {
 
     /// Stores that a branch has processed its messages, which only the end of its fork would show otherwise.
     private func markProcessed(in branch: Node) {
-        guard !host.kind.queues.isEmpty, host.formatVersion >= .v8 else { return }
+        guard !host.kind.queues.isEmpty, host.formatVersion.supports(.processedBranches) else { return }
         let marks: [HistoryEntry] = shared.core.markProcessed(in: branch, at: host.now)
         if !marks.isEmpty { host.record(marks.map(TurnOperation.init)) }
     }
@@ -315,7 +315,8 @@ struct ForkRunner {
         var operations = interruptUnfinishedBranches(of: fork)
         let ended = scopes(of: fork, ended: true)
         shared.core.addToDigest(branches: ended, at: node)
-        let records = Self.records(of: fork, outcomes: outcomes, keepsValues: host.formatVersion >= .v9)
+        let records = Self.records(
+            of: fork, outcomes: outcomes, keepsValues: host.formatVersion.supports(.errorValues))
         CompensationTable(host, shared).markIfIncomplete(fork: node)
         let cancelledCalls = scopes(of: fork, ended: false).flatMap { awaitedRuns.calls(under: $0) }
         closeBranches(of: node)

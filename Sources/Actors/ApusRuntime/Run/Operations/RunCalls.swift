@@ -87,7 +87,9 @@ struct RunCalls {
             post(message, at: node, resuming: call) { sent, operation in
                 var sent =
                     outgoing.rollback == nil ? sent : recording(outgoing.action, outgoing.input, in: sent)
-                if let start = outgoing.childStart, host.formatVersion >= .v8 { sent.request = start.request }
+                if let start = outgoing.childStart, host.formatVersion.supports(.callArguments) {
+                    sent.request = start.request
+                }
                 let deadline = timeout.map { (host.now + $0).rawValue }
                 let entry = recorder.addEntry(.call(sent, deadline: deadline, .waiting), at: node)
                 let compensation: [TurnOperation] =
@@ -103,7 +105,9 @@ struct RunCalls {
     /// Adds the argument of a compensated operation, which its rollback can read.
     private func recording(_ name: String, _ argument: [UInt8], in sent: SentMessage) -> SentMessage {
         var sent: SentMessage = sent
-        if host.formatVersion >= .v8 { sent.request = SentMessage.Request(name: name, argument: argument) }
+        if host.formatVersion.supports(.callArguments) {
+            sent.request = SentMessage.Request(name: name, argument: argument)
+        }
         return sent
     }
 
@@ -125,13 +129,13 @@ struct RunCalls {
     {
         if let options = OutgoingCall.request(in: outgoing.action)?.options {
             let hasDefaultOptions = options == MessageOptions()
-            let needed: FormatVersion = hasDefaultOptions ? .v3 : .v4
+            let needed: FormatFeature = hasDefaultOptions ? .queueRequests : .requestOptions
             try recorder.requireFormat(needed, for: "a request to another actor's queue")
         }
         let content = ActorMessage.Content.call(action: outgoing.action, input: outgoing.input)
         var message = host.message(content, to: outgoing.target, in: recorder.traces.trace(at: node))
         let callsAction = !outgoing.needsRun && outgoing.action != ChildCall.action
-        if callsAction, host.formatVersion >= .v3 {
+        if callsAction, host.formatVersion.supports(.workDigests) {
             // The hash lets the receiver recognize the work if a restored run repeats the call.
             message.workHash = StableNames.seed(
                 run: recorder.executionName(in: scope), path: recorder.path(of: node),

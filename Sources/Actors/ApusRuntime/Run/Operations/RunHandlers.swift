@@ -49,7 +49,7 @@ struct RunHandlers {
             if let replies { host.record(replies) }
             return nil
         }
-        try recorder.requireFormat(.v7, for: "keeping the failed message of a consumer")
+        try recorder.requireFormat(.defaultDeadLetters, for: "keeping the failed message of a consumer")
         try taken.requireRoomForFailure(of: scope)
         var record = host.turns.failureRecord(of: failure)
         record.value = nil

@@ -264,7 +264,7 @@ struct ScopeRunner {
     /// - Returns: The previous digest.
     func addToDigest(_ bytes: [UInt8], in scope: Node) throws -> InputDigest {
         try recorder.requireOpen(scope)
-        try recorder.requireFormat(.v3, for: "a tool call of an agent")
+        try recorder.requireFormat(.agents, for: "a tool call of an agent")
         let outer = shared.core.history.inputDigest(in: shared.core.history.branch(of: scope))
         replaceDigest(outer, by: outer.adding(bytes), in: scope)
         return outer

@@ -36,7 +36,7 @@ struct AwaitedRuns {
 
     /// Posts the withdrawals of calls. The caller must write the operations in the next record.
     func withdraw(_ calls: [SentMessage]) -> [TurnOperation] {
-        guard !calls.isEmpty, host.formatVersion >= .v6 else { return [] }
+        guard !calls.isEmpty, host.formatVersion.supports(.waitWithdrawals) else { return [] }
         var operations: [TurnOperation] = []
         var byteCount = 0
         for call in calls.prefix(Self.countMax) where byteCount < Self.bytesMax {
@@ -51,7 +51,8 @@ struct AwaitedRuns {
 
     /// Whether the call at `node` was sent before a command that can reopen a cancelled wait.
     func mayBeWithdrawn(at node: WorkflowCore.Node) -> Bool {
-        guard host.formatVersion >= .v6, let entry = shared.core.history.entry(at: node) else { return false }
+        guard host.formatVersion.supports(.waitWithdrawals), let entry = shared.core.history.entry(at: node)
+        else { return false }
         let commands = shared.core.record.recentCommands.filter { $0.time >= entry.recordedAt }
         // A full list may have dropped such a command.
         if commands.count == CommandRecord.countMax { return true }

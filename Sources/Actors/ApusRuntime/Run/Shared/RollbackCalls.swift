@@ -64,7 +64,9 @@ struct RollbackCalls {
     }
 
     private func awaitsCalls(of turn: RecordableTurn, at rollback: Node) -> Bool {
-        guard host.formatVersion >= .v8, !turn.destroysActor, turn.posts.contains(where: \.callsAction) else {
+        guard host.formatVersion.supports(.rollbackCalls), !turn.destroysActor,
+            turn.posts.contains(where: \.callsAction)
+        else {
             return false
         }
         return recorder.path(of: rollback).components.count < HistoryPath.depthMax

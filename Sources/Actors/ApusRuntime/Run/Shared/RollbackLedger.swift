@@ -35,7 +35,7 @@ struct RollbackLedger {
 
     /// Stores the rollbacks at `nodes` as owed, or replaces their errors.
     func owe(_ nodes: [Node], because failure: FailureRecord) {
-        guard host.formatVersion >= .v8 else { return }
+        guard host.formatVersion.supports(.owedRollbacks) else { return }
         let builder: OwedRollbackBuilder = builder
         for (node, work) in zip(nodes, rollbacks.work(of: nodes)) {
             store(builder.build(node, as: work, failure: failure, at: host.now.rawValue))
@@ -128,7 +128,7 @@ struct RollbackLedger {
 
     /// Stores the rollbacks that failed before format version 8, while the history still has them.
     func adoptEarlierFailures() {
-        guard host.formatVersion >= .v8, host.replayCheck == nil else { return }
+        guard host.formatVersion.supports(.owedRollbacks), host.replayCheck == nil else { return }
         for owed in builder.buildFailed(except: contains) { store(owed) }
     }
 

@@ -73,9 +73,9 @@ struct RunRecorder {
     }
 
     /// Stalls the run until the cluster has upgraded to the format version that `feature` needs.
-    func requireFormat(_ version: FormatVersion, for feature: String) throws(RunClosed) {
-        guard host.formatVersion < version else { return }
-        let error = ActorError.upgradePending(feature, needs: version)
+    func requireFormat(_ feature: FormatFeature, for subject: String) throws(RunClosed) {
+        guard !host.formatVersion.supports(feature) else { return }
+        let error = ActorError.upgradePending(subject, needs: feature)
         throw stall(error.stallReason, cause: error)
     }
 

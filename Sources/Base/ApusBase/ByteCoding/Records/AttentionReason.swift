@@ -32,10 +32,10 @@ package enum AttentionReason: String, CaseIterable, Sendable {
     /// The oldest format version in which a search accepts this reason.
     package var firstVersion: FormatVersion {
         switch self {
-        case .owedRollback, .fullQueue, .failedSchedule: .v8
-        case .backlog: .v7
-        case .undelivered: .v6
-        default: .v4
+        case .owedRollback, .fullQueue, .failedSchedule: FormatFeature.extendedAttention.firstVersion
+        case .backlog: FormatFeature.pagedQueues.firstVersion
+        case .undelivered: FormatFeature.undeliveredMessages.firstVersion
+        default: FormatFeature.attentionFilter.firstVersion
         }
     }
 

@@ -45,7 +45,7 @@ final class ScanPositionFile: Sendable {
 
     /// Writes the position if it has changed and the directory's format version includes the file.
     func save(version: FormatVersion?) {
-        guard let version, version >= .v7 else { return }
+        guard let version, version.supports(.savedScans) else { return }
         let position: ScanPosition = current
         let previous: ScanPosition = state.withLock { exchange(&$0.saved, with: position) }
         if position != previous { try? write(position.encoded()) }

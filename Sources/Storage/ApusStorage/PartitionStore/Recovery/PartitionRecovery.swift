@@ -132,7 +132,8 @@ package struct PartitionRecovery {
                 guard let store = copy.store, store.end != nil, store.hasChecksums else { return false }
                 try copy.openVerifiedCopy(at: target).checkpoint(emptying: true)
             } else {
-                let empty: [UInt8] = try StateFile.template(scratch: target, hasChecksums: version >= .v6)
+                let empty: [UInt8] = try StateFile.template(
+                    scratch: target, hasChecksums: version.supports(.pageChecksums))
                 try StoreFile.replace(target, with: empty, syncName: false)
             }
             try StagedBackup.replay(records, into: target, version: version)

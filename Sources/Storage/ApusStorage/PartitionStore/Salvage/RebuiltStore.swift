@@ -34,7 +34,8 @@ final class RebuiltStore {
     private let version: FormatVersion
 
     init(path: String, version: FormatVersion) throws {
-        try StoreFile.replace(path, with: StateFile.template(scratch: path, hasChecksums: version >= .v6))
+        try StoreFile.replace(
+            path, with: StateFile.template(scratch: path, hasChecksums: version.supports(.pageChecksums)))
         file = try StateFile(path: path, what: path)
         self.version = version
         try file.raiseVersion(to: Int(version.rawValue))
@@ -72,7 +73,7 @@ final class RebuiltStore {
 
     /// Builds the search index, and writes everything to the database file.
     func finish(at end: LogEnd) throws {
-        if version >= .v3 { try SearchTable(file.connection).build() }
+        if version.supports(.search) { try SearchTable(file.connection).build() }
         try file.mappingErrors { () throws(SQLiteError) in try file.write(end) }
         try file.connection.execute("COMMIT")
         try file.checkpoint(emptying: true)

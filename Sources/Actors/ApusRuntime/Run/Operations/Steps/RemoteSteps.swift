@@ -225,10 +225,11 @@ struct RemoteSteps {
 
     /// Describes a step's next job, or returns nil if the format version cannot store that.
     private func origin(of step: StepExecution, on worker: String) -> JobOrigin? {
-        guard host.formatVersion >= .v6, let task = step.request.job?.task, let hash = inputHash(of: step)
+        guard host.formatVersion.supports(.jobDetails), let task = step.request.job?.task,
+            let hash = inputHash(of: step)
         else { return nil }
         let isSingleAttempt = step.request.retry.retries == 0
-        let input: [UInt8]? = host.formatVersion >= .v7 ? step.jobInput?.json.bytes : nil
+        let input: [UInt8]? = host.formatVersion.supports(.stepInputs) ? step.jobInput?.json.bytes : nil
         return JobOrigin(
             task: task, inputHash: hash, input: input, isSingleAttempt: isSingleAttempt, worker: worker)
     }
@@ -310,7 +311,7 @@ struct RemoteSteps {
         step.span = claim.jobState?.span.take()
         var pause: ClaimChanges.Pause?
         if let delay, let key = step.request.limit?.key { pause = (key: key, duration: delay) }
-        let needsOldFormat = reason.isReportedByWorker && host.formatVersion < .v6
+        let needsOldFormat = reason.isReportedByWorker && !host.formatVersion.supports(.jobDetails)
         host.claims?.remove(claim, as: .endJob(needsOldFormat ? .finished : reason, pause: pause))
     }
 

@@ -21,10 +21,10 @@ struct StepEmitter {
         guard steps.isRunning(step, attempt: number), step.lastStreamClosedAttempt < number else {
             return call.failAtEpochEnd()
         }
-        guard host.formatVersion >= .v3 else {
+        guard host.formatVersion.supports(.streams) else {
             // Stall the run until the format is upgraded. A retry would repeat the step's side effects and
             // fail again.
-            let error = ActorError.upgradePending("writing to a stream", needs: .v3)
+            let error = ActorError.upgradePending("writing to a stream", needs: .streams)
             recorder.stall(error.stallReason, cause: error)
             return call.failAtEpochEnd()
         }
@@ -55,7 +55,7 @@ struct StepEmitter {
         guard case .write(var write) = request else {
             return BlobService.perform(request, at: address, for: host, call)
         }
-        guard host.formatVersion >= .v4 else {
+        guard host.formatVersion.supports(.blobs) else {
             let error = ActorError.blobsNeedUpgrade
             recorder.stall(error.stallReason, cause: error)
             return call.failAtEpochEnd()

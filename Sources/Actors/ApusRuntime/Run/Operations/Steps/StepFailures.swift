@@ -114,7 +114,7 @@ struct StepFailures {
         if let result, step.request.rollback != nil || canRepeatCommit(of: step) {
             // Keep the result for the compensation or a recovery. Before format version 7, such an entry
             // cannot store the error's value, so drop that now, and a replay throws an identical error.
-            if host.formatVersion < .v7 { failure.value = nil }
+            if !host.formatVersion.supports(.commitRecovery) { failure.value = nil }
             state = .uncommitted(value: result.bytes, failure)
         }
         guard let progress = shared.core.steps[step.ticket] else { return }
@@ -139,7 +139,7 @@ struct StepFailures {
     /// Whether a recovery could commit the step's result. A failure discards its stream output and blobs.
     private func canRepeatCommit(of step: StepExecution) -> Bool {
         let hasBlobs: Bool = step.blobHolder.map(host.blobs.hasBlobs(heldBy:)) ?? false
-        return host.formatVersion >= .v7 && step.streamWriter == nil && !hasBlobs
+        return host.formatVersion.supports(.commitRecovery) && step.streamWriter == nil && !hasBlobs
     }
 
     /// Identifies a failed step or compensation to `onFailure`.

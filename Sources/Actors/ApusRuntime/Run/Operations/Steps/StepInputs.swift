@@ -12,7 +12,7 @@ struct StepInputs {
 
     /// Returns the JSON to record. Before format version 7, a step runs without recording its input.
     func json(of request: StepRequest) -> [UInt8]? {
-        guard let input = request.input, host.formatVersion >= .v7 else { return nil }
+        guard let input = request.input, host.formatVersion.supports(.stepInputs) else { return nil }
         return input.json
     }
 

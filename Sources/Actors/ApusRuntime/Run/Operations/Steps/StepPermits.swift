@@ -178,7 +178,7 @@ struct StepPermits {
     ) throws(RunClosed) -> Access {
         if let limit {
             try requireFormat(of: limit)
-        } else if claims.capacity.hasRoom || host.formatVersion < .v3 {
+        } else if claims.capacity.hasRoom || !host.formatVersion.supports(.limits) {
             // Older formats cannot store claims, so node capacity is not enforced.
             return .granted(nil)
         }
@@ -204,12 +204,14 @@ struct StepPermits {
 
     /// Stalls the run until the format version supports every feature of the limit.
     private func requireFormat(of limit: StepLimit) throws(RunClosed) {
-        if limit.task != nil, host.formatVersion < .v5 {
+        if limit.task != nil, !host.formatVersion.supports(.remoteSteps) {
             throw recorder.stall(ActorError.tasksNeedUpgrade.stallReason, cause: ActorError.tasksNeedUpgrade)
         }
-        if limit.isLimitedTask { try recorder.requireFormat(.v6, for: "a remote step with a limit") }
-        try recorder.requireFormat(.v3, for: "a step with a limit")
-        if let feature = limit.version4Feature { try recorder.requireFormat(.v4, for: feature) }
+        if limit.isLimitedTask {
+            try recorder.requireFormat(.limitedRemoteSteps, for: "a remote step with a limit")
+        }
+        try recorder.requireFormat(.limits, for: "a step with a limit")
+        if let feature = limit.version4Feature { try recorder.requireFormat(.extendedLimits, for: feature) }
     }
 
     /// Returns whether a step must wait behind another claim of this run because the backlog is full. That
