@@ -214,6 +214,23 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     /// A restored copy is held.
     case holds
 
+    // MARK: Version 10
+
+    /// A run records its edition.
+    case runEditions
+    /// A child records that its parent compensated or ended it.
+    case compensatedChildren
+    /// Cancelling a failed run closes it.
+    case closedProblems
+    /// A loop records its pruned rollbacks.
+    case prunedRollbacks
+    /// History records generated values.
+    case generatedValueCounts
+    /// An action's successful wait is recorded.
+    case recordedActionWaits
+    /// A slow replica leaves the in-sync set.
+    case slowReplicasLeave
+
     /// The oldest format version that supports the feature. It never changes after a release.
     package var firstVersion: FormatVersion {
         switch self {
@@ -246,6 +263,9 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
         case .recoveryPreviews, .advice, .childRollbacks, .rollbackCompletion, .errorValues,
             .releasedMessages, .savedMapChecksums, .keyFilter, .exports, .holds:
             .v9
+        case .runEditions, .compensatedChildren, .closedProblems, .prunedRollbacks, .generatedValueCounts,
+            .recordedActionWaits, .slowReplicasLeave:
+            .v10
         }
     }
 }

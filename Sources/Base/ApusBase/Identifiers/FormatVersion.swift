@@ -24,8 +24,10 @@ package struct FormatVersion: RawRepresentable, Hashable, Comparable, Sendable, 
     package static let v8: Self = Self(rawValue: 8)
     /// Adds the formats introduced after release 0.8. See docs/internals/formats.md.
     package static let v9: Self = Self(rawValue: 9)
+    /// Adds the formats introduced after release 0.9. See docs/internals/formats.md.
+    package static let v10: Self = Self(rawValue: 10)
     /// The newest version that this program supports.
-    package static let current = v9
+    package static let current = v10
 
     package var description: String { String(rawValue) }
 

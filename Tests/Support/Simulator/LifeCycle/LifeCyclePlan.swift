@@ -7,7 +7,7 @@ package struct LifeCyclePlan: Hashable, Sendable {
     package var memberCount: Int
     /// Processes that start before this time save and dial their peers as release 0.8 does.
     package var upgradeMicros: UInt64 = 0
-    package var formatVersion: FormatVersion = .v9
+    package var formatVersion: FormatVersion = .current
 }
 
 extension SimulationSettings {
@@ -44,7 +44,7 @@ extension SimulationSettings {
             settings.lifeCycle?.upgradeMicros = writer.now + 1
             writer.restart(Array(0..<settings.machineCount))
         }
-        settings.lifeCycle?.formatVersion = isUpgraded ? .v8 : writer.pick(.v8, .v9, .v9)
+        settings.lifeCycle?.formatVersion = isUpgraded ? .v8 : writer.pick(.v8, .v9, .current)
         settings.script += writer.events
         settings.faultyMicros = writer.now + 100_000
         return settings
