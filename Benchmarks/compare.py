@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the working tree alternately with another commit. CONTRIBUTING.md explains the table."""
+"""Measures the working tree alternately with another commit. See docs/internals/profiling.md."""
 import argparse
 import hashlib
 import json
@@ -17,7 +17,7 @@ HERE = Path(__file__).resolve().parent
 TOLERANCE = 1.02
 # These only watch nodes in other processes, so the tree's code can measure the nodes of both sides alike.
 WATCHING = ("catchup",)
-# The sections whose costs CONTRIBUTING.md describes.
+# The sections whose costs docs/internals/profiling.md describes.
 DEFAULT_SECTIONS: tuple[str, ...] = ("parallel", "cluster", "writes", "http", "timers", "connections")
 SETTINGS: dict[str, str] = {"BENCH_TIMERS": "400000"} | {
     name: value for name, value in os.environ.items() if name.startswith("BENCH_")

@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-/// Runs random scripts that combine all features. See "Whole-product test" in CONTRIBUTING.md.
+/// Runs random scripts that combine all features. See docs/internals/whole-product-test.md.
 @Suite("The whole product", .serialized)
 struct ProductTests {
     private static func setting(_ name: String) -> String? {

@@ -9,6 +9,11 @@ struct ContentsPageTests {
         for page in pages { try page.expectContents() }
     }
 
+    @Test("The architecture page has a current contents list")
+    func architecturePageHasCurrentContents() throws {
+        try ReferencePage("../internals/architecture").expectContents()
+    }
+
     @Test("A list has sections and subsections, but no title, deeper heading or comment in code")
     func listHasSectionsAndSubsections() {
         let page = """

@@ -1,6 +1,6 @@
 import Foundation
 
-/// The layer of each source folder, and the imports that each layer allows. See CONTRIBUTING.md.
+/// The layer of each source folder, and the imports that each layer allows. See modules.md.
 enum Layers {
     enum Layer: Comparable {
         case system, values, core, driver, authoring, host, client, program
