@@ -175,17 +175,17 @@ package struct LoadCommand: AsyncParsableCommand {
             defer { interrupts.cancel() }
             let isWatched = isatty(STDERR_FILENO) == 1
             report = try await load.run { if isWatched { Self.show($0) } }
-            if isWatched { Self.printError("\r\u{1B}[K") }
+            if isWatched { Console.writeError("\r\u{1B}[K") }
         } catch let failure as OperatorFailure {
-            Self.printError("apus-load: \(failure)\n")
+            Console.printError("apus-load: \(failure)")
             throw ExitCode(failure.exitCode)
         } catch let failure as LoadFailure {
-            Self.printError("apus-load: \(failure)\n")
+            Console.printError("apus-load: \(failure)")
             throw ExitCode(69)
         }
         report.command = commandLine
         let lines = json ? [String(decoding: report.json, as: UTF8.self)] : report.lines(.automatic)
-        print(lines.joined(separator: "\n"))
+        Console.print(lines)
         if report.exitCode != 0 { throw ExitCode(report.exitCode) }
     }
 
@@ -249,14 +249,12 @@ package struct LoadCommand: AsyncParsableCommand {
     /// Updates the progress line in place.
     private static func show(_ progress: LoadRun.Progress) {
         if let stage = progress.stage {
-            return printError("\r\u{1B}[K\(progress.elapsed.components.seconds) s: \(stage)")
+            return Console.writeError("\r\u{1B}[K\(progress.elapsed.components.seconds) s: \(stage)")
         }
-        printError(
+        Console.writeError(
             """
             \r\u{1B}[K\(progress.elapsed.components.seconds) s: \(progress.callCount) calls, \
             \(progress.acknowledgedCount) acknowledged, \(progress.pendingCount) in flight
             """)
     }
-
-    private static func printError(_ text: String) { FileHandle.standardError.write(Data(text.utf8)) }
 }

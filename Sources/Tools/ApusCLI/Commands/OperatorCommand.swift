@@ -33,6 +33,7 @@ extension AsyncParsableCommand {
     /// Parses the command line and runs the command. Unlike `main()`, it rejects a single-value option that
     /// is given twice.
     package static func runProgram() async {
+        CommandProcess.prepare()
         do {
             var command = try parseStrictly(Array(CommandLine.arguments.dropFirst()))
             if var command = command as? any AsyncParsableCommand {
@@ -40,7 +41,18 @@ extension AsyncParsableCommand {
             } else {
                 try command.run()
             }
-        } catch { exit(withError: error) }
+        } catch {
+            // The parser also reports a request for help or for the version as an error.
+            let code: ExitCode = exitCode(for: error)
+            let message: String = fullMessage(for: error)
+            if code.isSuccess {
+                if !message.isEmpty { Console.print(message) }
+            } else if !message.isEmpty {
+                Console.printError(message)
+            }
+            CommandProcess.exit(code.rawValue)
+        }
+        CommandProcess.exit(EXIT_SUCCESS)
     }
 
     package static func parseStrictly(_ arguments: [String]) throws -> any ParsableCommand {
@@ -179,21 +191,6 @@ struct AddressArguments: ParsableArguments {
     var address: ActorAddress {
         get throws(AddressError) { try ActorAddress(kind: kind, words: key) }
     }
-}
-
-/// Writes to standard output and standard error.
-enum Console {
-    static func print(_ lines: [String]) { print(lines.joined(separator: "\n")) }
-
-    static func print(_ text: String) {
-        Swift.print(text)
-        // Flush so that the reader of a pipe receives each line immediately.
-        fflush(nil)
-    }
-
-    static func print(json: [UInt8]) { print(String(decoding: json, as: UTF8.self)) }
-
-    static func printError(_ text: String) { FileHandle.standardError.write(Data("\(text)\n".utf8)) }
 }
 
 extension ActorAddress {

@@ -117,7 +117,10 @@ struct SQLCommand: NodeCommand {
         }
         if common.json { return Console.print(json: bytes) }
         let result = DatabaseText.restoringReals(in: try node.decode(from: bytes), from: bytes)
-        if csv { return print(DatabaseText.csv(result), terminator: "") }
-        Console.print(DatabaseText.table(result, .automatic))
+        if csv {
+            Console.write(DatabaseText.csv(result))
+        } else {
+            Console.print(DatabaseText.table(result, .automatic))
+        }
     }
 }

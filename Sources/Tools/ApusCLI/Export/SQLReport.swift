@@ -1,6 +1,5 @@
 import ApusBase
 import ApusTransport
-import Foundation
 
 /// Runs one read-only statement on each selected actor, and prints the rows as they arrive.
 struct SQLReport {
@@ -21,12 +20,10 @@ struct SQLReport {
     }
 
     func print(from scan: ActorScan, as format: RowFormatter.Format) async throws {
-        // If the reader of a pipe exits, end with an error, so that temporary files are deleted.
-        signal(SIGPIPE, SIG_IGN)
         var formatter = RowFormatter(format)
         var skippedCount: Int = 0
         // Print the rows that were read even if the scan ends early.
-        defer { try? Self.write(formatter.finish()) }
+        defer { Console.write(formatter.finish()) }
         try await scan.run(fields: ["key"]) { [statement] actor in
             try await actor.query(statement)
         } accept: { address, result in
@@ -35,22 +32,13 @@ struct SQLReport {
                 return nil
             }
             if let mismatch = formatter.mismatch(of: result) { return mismatch }
-            try Self.write(formatter.add(result, of: address))
+            Console.write(formatter.add(result, of: address))
             return nil
         }
-        try Self.write(formatter.finish())
+        Console.write(formatter.finish())
         let skipped: String = skippedCount > 0 ? ", actors without a database: \(skippedCount)" : ""
         Console.printError(
             "rows: \(formatter.rowCount), databases: \(scan.readCount - skippedCount)\(skipped)")
         try scan.requireComplete()
-    }
-
-    private static func write(_ text: String) throws(OperatorFailure) {
-        guard !text.isEmpty else { return }
-        do {
-            try FileHandle.standardOutput.write(contentsOf: Data(text.utf8))
-        } catch {
-            throw .ended("cannot write the rows: \(error.fileReason)")
-        }
     }
 }

@@ -1,0 +1,54 @@
+import Foundation
+import Synchronization
+
+/// The only writer of standard output and standard error. It has no buffer, and checks every write.
+///
+/// If standard output fails, the command ends at once. If standard error fails, the command finishes its
+/// work, and then fails.
+package enum Console {
+    /// The exit code that shells report for a program that writes to a closed pipe.
+    private static let closedPipeExitCode: Int32 = 128 + SIGPIPE
+    private static let errorStreamFailed: Atomic<Bool> = Atomic(false)
+
+    static var hasLostMessages: Bool { errorStreamFailed.load(ordering: .relaxed) }
+
+    package static func print(_ lines: [String]) { print(lines.joined(separator: "\n")) }
+
+    package static func print(_ text: String) { write(text + "\n") }
+
+    static func print(json: [UInt8]) { print(String(decoding: json, as: UTF8.self)) }
+
+    /// Writes to standard output without adding a line break.
+    static func write(_ text: String) {
+        guard let errorNumber = writeAll(text, to: STDOUT_FILENO) else { return }
+        if errorNumber == EPIPE { CommandProcess.exit(closedPipeExitCode) }
+        printError("apus: cannot write to standard output: \(String(cString: strerror(errorNumber)))")
+        CommandProcess.exit(EXIT_FAILURE)
+    }
+
+    package static func printError(_ text: String) { writeError(text + "\n") }
+
+    /// Writes to standard error without adding a line break.
+    package static func writeError(_ text: String) {
+        let errorNumber: Int32? = writeAll(text, to: STDERR_FILENO)
+        if errorNumber != nil { errorStreamFailed.store(true, ordering: .relaxed) }
+    }
+
+    /// Returns the error number if the text cannot be written completely.
+    private static func writeAll(_ text: String, to descriptor: Int32) -> Int32? {
+        var rest: ArraySlice<UInt8> = Array(text.utf8)[...]
+        while !rest.isEmpty {
+            let count: Int = rest.withUnsafeBytes { Foundation.write(descriptor, $0.baseAddress, $0.count) }
+            if count >= 0 {
+                rest = rest.dropFirst(count)
+            } else if errno == EAGAIN {
+                // The parent process can pass a pipe that does not block.
+                var request = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
+                poll(&request, 1, -1)
+            } else if errno != EINTR {
+                return errno
+            }
+        }
+        return nil
+    }
+}
