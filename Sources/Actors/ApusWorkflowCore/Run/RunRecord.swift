@@ -27,7 +27,7 @@ package enum StoredRunStatus: UInt8, Sendable, CaseIterable {
 package struct RunRecord: Hashable, Sendable {
     /// The newest version of the record's encoding. A record is written in the oldest version that can
     /// represent it.
-    package static let version: UInt8 = 15
+    package static let version: UInt8 = 16
     package static let outputBytesMax = 256 << 10
 
     package var status: StoredRunStatus
@@ -77,6 +77,10 @@ package struct RunRecord: Hashable, Sendable {
     package var lastAcceptedInput: UInt64 = 0
     /// Whether the run is stalled because the code computes another input for a recorded step.
     package var isStalledByInput: Bool = false
+    /// The number of the edition whose rules the run follows, or nil for the rules of release 0.9.
+    package var edition: UInt8?
+    /// When the run next retries its deferred rollbacks, or nil if it has none.
+    package var rollbackRetryTime: UInt64?
 
     package init(
         status: StoredRunStatus, since: UInt64, detail: String = "", failure: FailureRecord? = nil,
@@ -104,6 +108,8 @@ package struct RunRecord: Hashable, Sendable {
     /// Whether a failure or a cancellation has made all of the run's compensations due.
     package var isRollingBackWholeRun: Bool { !status.hasEnded && failure?.isPostponedCommand == false }
 
+    private var needsVersion16: Bool { edition != nil || rollbackRetryTime != nil }
+
     private var needsVersion14: Bool {
         lastOwedRollback > 0 || lastAcceptedInput > 0 || isStalledByInput
             || pendingCommand?.needsFormat8 == true || hasErrorValue
@@ -130,6 +136,7 @@ package struct RunRecord: Hashable, Sendable {
         if hasErrorDescription { version = 12 }
         if isReopenedAfterCancellation { version = 13 }
         if needsVersion14 { version = hasErrorValue ? 15 : 14 }
+        if needsVersion16 { version = 16 }
         var writer = ByteWriter(version: version, capacity: 48)
         writer.byte(status.rawValue)
         writer.varint(statusChangedAt)
@@ -171,6 +178,7 @@ package struct RunRecord: Hashable, Sendable {
             writer.varint(lastAcceptedInput)
             writer.bool(isStalledByInput)
         }
+        if version > 15 { writeVersion16(to: &writer) }
         writer.optional(diagnosis.isEmpty ? nil : diagnosis) { $1.write(to: &$0) }
         writer.varint(linkedChildCount)
         return writer.bytes
@@ -219,9 +227,20 @@ package struct RunRecord: Hashable, Sendable {
         if version == 10 { record.diagnosis = try RunDiagnosis(from: &reader) }
         record.isReopenedAfterCancellation = version == 13
         if version > 13 { try record.readVersion14(&reader) }
+        if version > 15 { try record.readVersion16(&reader) }
         if version > 10 { try record.readVersion11(&reader) }
         try reader.finish()
         return record
+    }
+
+    private func writeVersion16(to writer: inout ByteWriter) {
+        writer.optional(edition) { $0.byte($1) }
+        writer.optional(rollbackRetryTime) { $0.varint($1) }
+    }
+
+    private mutating func readVersion16(_ reader: inout ByteReader) throws(WireError) {
+        edition = try reader.optional { reader throws(WireError) in try reader.byte() }
+        rollbackRetryTime = try reader.optional { reader throws(WireError) in try reader.varint() }
     }
 
     private mutating func readVersion14(_ reader: inout ByteReader) throws(WireError) {
@@ -237,7 +256,9 @@ package struct RunRecord: Hashable, Sendable {
 
     private mutating func readVersion11(_ reader: inout ByteReader) throws(WireError) {
         if try reader.bool() { diagnosis = try RunDiagnosis(from: &reader) }
-        let countMin: Int = hasErrorDescription || isReopenedAfterCancellation || needsVersion14 ? 0 : 1
+        let needsLaterVersion: Bool =
+            hasErrorDescription || isReopenedAfterCancellation || needsVersion14 || needsVersion16
+        let countMin: Int = needsLaterVersion ? 0 : 1
         guard let count = Int(exactly: try reader.varint()), count >= countMin, count <= children.count else {
             throw .invalid("the number of a run's linked children is out of range")
         }

@@ -1,0 +1,18 @@
+import Testing
+
+@testable import ApusWorkflowCore
+
+@Suite("The encodings of format version 10")
+struct Version10GoldenTests {
+    @Test("A run record of version 16 has its golden bytes")
+    func runRecord() throws {
+        var run = RunRecord(status: .completed, since: 9, startedAt: 8)
+        run.edition = 1
+        run.rollbackRetryTime = 7
+        let version15: [UInt8] = [9, 9, 0, 0, 0, 8, 0, 0, 0, 0, 1] + repeatElement(0, count: 24)
+        let version16: [UInt8] = [1, 1, 1, 7]
+        let golden: [UInt8] = [16] + version15 + version16 + [0, 0]
+        #expect(run.encoded() == golden)
+        #expect(try RunRecord.decode(golden) == run)
+    }
+}
