@@ -101,11 +101,6 @@ def values_node(folder: Path, services: Process) -> Iterator[Node]:
         yield node
 
 
-@pytest.fixture(autouse=True)
-def patient_downloads(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("apus._declared_types.DOWNLOAD_SECONDS", 60)
-
-
 @pytest.fixture(scope="module")
 def values_client(values_node: Node) -> Iterator[apus.Client]:
     with apus.Client(values_node.url, token=TOKEN, timeout=120) as client:

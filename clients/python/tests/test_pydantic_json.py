@@ -320,24 +320,20 @@ def test_text_keys_can_alternate_with_values_unless_a_union_accepts_the_list() -
     assert decode(members, Names | Lists) == Lists(names=["a", "b"])
 
 
-@pytest.mark.parametrize("document", ["available", "failing", "hanging"])
+@pytest.mark.parametrize("status", [200, 403, 404])
 def test_only_bytes_need_the_document_and_calls_share_one_download(
-    fake: FakeNode, document: str, monkeypatch: pytest.MonkeyPatch
+    fake: FakeNode, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("apus._declared_types.DOWNLOAD_SECONDS", 2 if document == "hanging" else 50)
     monkeypatch.setattr("apus._declared_types.LIFETIME_SECONDS", 600)
     monkeypatch.setattr("apus._session.FIRST_ATTEMPT_SECONDS", 60)
     monkeypatch.setattr("apus._session.LINK_SILENCE_SECONDS", 60)
     downloads: list[str] = []
-    finished = threading.Event()
 
     def respond(request: FakeHandler) -> object:
         if request.command == "POST":
             return json_reply({"output": json.loads(request.body)["it"]})
         downloads.append(request.path)
-        if document == "hanging":
-            finished.wait(600)
-        return json_reply({"x-streams": {}}, 200 if document == "available" else 503)
+        return json_reply({"x-streams": {}}, status)
 
     async def call_together() -> None:
         async with apus.AsyncClient(fake.url, routing=False, timeout=120) as client:
@@ -349,8 +345,26 @@ def test_only_bytes_need_the_document_and_calls_share_one_download(
             assert await asyncio.gather(*calls) == ["YQ=="] * 4
 
     fake.replies = [respond] * 20
+    asyncio.run(call_together())
+    assert len(downloads) == 1
+
+
+def test_an_outage_of_the_document_delays_the_call(fake: FakeNode) -> None:
+    fake.replies = [json_reply({}, 503), None, json_reply({"x-streams": {}}), json_reply({"output": 1})]
+    with apus.Client(fake.url, routing=False, timeout=120) as client:
+        assert client.actor("box", "a").call("put", in_model(bytes, b"a")[1]) == 1
+    assert [request.command for request in fake.requests] == ["GET", "GET", "GET", "POST"]
+
+
+def test_a_call_is_not_sent_if_the_document_does_not_arrive_in_time(fake: FakeNode) -> None:
+    finished = threading.Event()
+    fake.replies = [lambda _: finished.wait(600) and None] * 20
     try:
-        asyncio.run(call_together())
+        with (
+            apus.Client(fake.url, routing=False, timeout=0.5) as client,
+            pytest.raises(apus.RequestTimeoutError, match="need the Swift types"),
+        ):
+            client.actor("box", "a").call("put", in_model(bytes, b"a")[1])
     finally:
         finished.set()
-    assert len(downloads) == 1
+    assert "POST" not in [request.command for request in fake.requests]

@@ -7,7 +7,8 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-DOWNLOAD_SECONDS: float = 5
+# The limit for replacing a document. Only the deadline of a call limits the first download.
+REFRESH_SECONDS: float = 5
 # A deploy can change the types of the program, so they are read again after this time.
 LIFETIME_SECONDS: float = 30
 # Threads and event loops share a download, and have no common way to wait for it.
@@ -32,20 +33,36 @@ class DeclaredTypes:
         if not self.document:
             self._expires_at = -math.inf
 
-    async def load(self, download: Callable[[float], Awaitable[Any]], deadline: float) -> None:
-        """Returns within `DOWNLOAD_SECONDS` and by the deadline, also if the document is unavailable."""
-        limit = time.monotonic() + DOWNLOAD_SECONDS
-        end = min(deadline, limit)
-        while not self.document and self._is_downloading and time.monotonic() < end:
-            await self._sleep(POLL_SECONDS)
-        if self._is_downloading or not self._expires_at <= time.monotonic() < end:
-            return
+    async def require(self, download: Callable[[], Awaitable[Any]], deadline: float) -> bool:
+        """Waits until a server has returned or refused the document. Returns `False` at the deadline.
+
+        `download` returns `None` after a refusal. Its exceptions leave the download to the next call.
+        """
+        while not self.document and time.monotonic() >= self._expires_at:
+            if time.monotonic() >= deadline:
+                return False
+            if self._is_downloading:
+                await self._sleep(POLL_SECONDS)
+            else:
+                await self._replace(download)
+                break
+        return True
+
+    async def refresh(self, download: Callable[[float], Awaitable[Any]], deadline: float) -> None:
+        """Replaces an old document. Keeps it if `download` returns `None`."""
+        now = time.monotonic()
+        end = min(deadline, now + REFRESH_SECONDS)
+        if self.document and not self._is_downloading and self._expires_at <= now < end:
+            await self._replace(lambda: download(end))
+            # One call's short timeout must not keep the new document from other calls.
+            if end == deadline and time.monotonic() >= end:
+                self._expires_at = -math.inf
+
+    async def _replace(self, download: Callable[[], Awaitable[Any]]) -> None:
         self._downloading_process = os.getpid()
         try:
-            self._store(await download(end))
-            # One call's short timeout must not keep the document from other calls.
-            if end == limit or time.monotonic() < end:
-                self._expires_at = time.monotonic() + LIFETIME_SECONDS
+            self._store(await download())
+            self._expires_at = time.monotonic() + LIFETIME_SECONDS
         finally:
             self._downloading_process = None
 

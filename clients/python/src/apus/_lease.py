@@ -184,12 +184,17 @@ class Lease:
             self._check_running()
 
     async def _schema(self, location: Location) -> Schema:
-        await self._session.load_types(self._actor)
-        if not self._session.types.document:
-            # An outage must not decide the encoding, so try again when the node responds.
+        """Waits through any outage, which must not decide the encoding, until the job ends."""
+        has_node_responded = False
+        while True:
+            with suppress(RequestTimeoutError, UnreachableError):
+                await self._session.load_types(self._actor)
+                # A proxy can refuse the document during an outage, so only a second refusal is final.
+                if self._session.types.document or has_node_responded:
+                    return schema_at(self._session.types.document, location)
+            self._check_running()
             await self._send("beat")
-            await self._session.load_types(self._actor)
-        return schema_at(self._session.types.document, location)
+            has_node_responded = True
 
     async def _send_blob(self, members: dict[str, Any]) -> Any:
         return await self._send("blob", encode_with_bytes(members)[1:-1], may_pipeline=False)

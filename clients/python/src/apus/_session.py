@@ -18,6 +18,7 @@ from ._address import Address
 from ._codec import parse
 from ._declared_types import DeclaredTypes
 from ._errors import (
+    AccessError,
     ApusError,
     RequestTimeoutError,
     UnexpectedResponseError,
@@ -58,6 +59,7 @@ CUT_OFF_CHECK_SECONDS: float = 3
 # The node receives no deadline for a timeout of at least this length, which could overflow its integer.
 UNLIMITED_SECONDS: float = 1e9
 LONGEST_RETRY_AFTER_SECONDS: float = 3_600
+_TYPES_PATH: str = "/api/openapi.json"
 # A fixed value of these headers would give a request the body, the reply or the position of another.
 _RESERVED_HEADERS: frozenset[str] = frozenset(
     {"content-length", "idempotency-key", "last-event-id", "range", "transfer-encoding"}
@@ -169,17 +171,44 @@ class Session:
             self.router.node_failed(url, time.monotonic())
         return is_cut_off
 
-    async def load_types(self, address: Address | None, deadline: float = math.inf) -> None:
-        async def download(end: float) -> Any:
+    async def load_types(self, address: Address | None, deadline: float | None = None) -> None:
+        """Raises an error unless the types, or a refusal to send them, are known by the deadline.
+
+        A timeout or an outage must never decide how bytes are encoded.
+        """
+        limit = time.monotonic() + self._timeout if deadline is None else deadline
+
+        async def download() -> Any:
             try:
+                return await self.fetch(
+                    Request("GET", _TYPES_PATH, address, timeout=limit - time.monotonic())
+                )
+            except ApusError as error:
+                if isinstance(error, AccessError | UnexpectedResponseError) or error.code == "not_found":
+                    return None
+                raise
+
+        async def download_once(end: float) -> Any:
+            with suppress(ApusError, httpx.RequestError, _ProxyError):
                 url = await self.route(address, end)
-                return (await self._exchange(url, Request("GET", "/api/openapi.json"), end)).document
-            except (ApusError, httpx.RequestError, _ProxyError) as error:
-                if isinstance(error, TokenFunctionError) and not self.types.document:
-                    raise error.cause from None
+                return (await self._exchange(url, Request("GET", _TYPES_PATH), end)).document
+            return None
 
         # Half of the time remains for the request itself.
-        await self.types.load(download, (time.monotonic() + deadline) / 2)
+        await self.types.refresh(download_once, (time.monotonic() + limit) / 2)
+        if not await self.types.require(download, limit):
+            raise RequestTimeoutError("client", "timed_out", f"GET {_TYPES_PATH} did not complete")
+
+    async def _load_types_of(self, request: Request, deadline: float, timeout: float, was_sent: bool) -> None:
+        """Reports a timeout as the error of `request`, which has the idempotency key for a retry."""
+        try:
+            await self.load_types(request.address, deadline)
+        except (RequestTimeoutError, UnreachableError) as error:
+            if isinstance(error, UnreachableError) and not was_sent:
+                raise
+            server = self.transport.proxies.describe(self.router.choose(request.address, time.monotonic()))
+            problem = TimeoutError(f"the bytes of a model need the Swift types from {_TYPES_PATH}")
+            raise _final_error(request, server, problem, True, timeout) from error
 
     async def send_once(self, request: Request) -> Reply | None:
         """Makes one attempt, and returns `None` after any failure."""
@@ -202,7 +231,7 @@ class Session:
                 self._timeout if timeout == math.inf and not self._has_connected else timeout
             )
             if request.needs_types:
-                await self.load_types(request.address, deadline)
+                await self._load_types_of(request, deadline, timeout, was_sent)
             # One idempotency key has one body, even if the types arrive or change later.
             if request.make_body and not was_sent:
                 request = replace(request, body=request.make_body())
