@@ -240,7 +240,9 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     }
 
     var diagnostics: [String] {
-        let nearMisses: [String] = NearMisses.warnings(in: definition, named: name) + editionWarnings
+        var nearMisses: [String] = NearMisses.warnings(in: definition, named: name) + editionWarnings
+        nearMisses += NearMisses.middlewareWarnings(
+            onKind: definition, named: name, registered: stepMiddleware)
         return nearMisses + onRequestWarnings + authorizeWarnings + connectionWarnings + searchWarnings
     }
 

@@ -13,6 +13,7 @@ extension FailureRecord {
         case let failure as StepFailure:
             self.init(type: "StepFailure", message: failure.description.prefix(bytes: Self.messageBytesMax))
         case let error as UnstorableResult: self.init(type: Self.unstorableResult, message: error.description)
+        case let failure as WorkerFailure: self = failure.record
         case var error as ActorError:
             let value = Self.value(of: error)
             error.message = error.message.prefix(bytes: Self.messageBytesMax)
@@ -21,7 +22,7 @@ extension FailureRecord {
                 message: "\(error.code): \(error.message)".prefix(bytes: 2 * Self.messageBytesMax),
                 value: value ?? Self.value(of: error))
         default:
-            let summary = (error as? any SummarizedError).map { ErrorSummary(summary: $0.summary) }
+            let summary = (error as? any SummarizedError).map(ErrorSummary.init)
             let storable: (any Codable)? = summary ?? error as? any Codable
             self.init(
                 type: Self.typeName(of: error), message: "\(error)".prefix(bytes: Self.messageBytesMax),

@@ -143,14 +143,36 @@ extension RemoteJob {
         let replacement: RemoteJob.Replacement? = queue.task.flatMap(driver.replacement)
         let effect: @Sendable () async throws -> RecordedValue = { [self] in
             guard let replacement else { throw Unretryable("a remote step runs only on workers") }
-            return try decodeOutput(await replacement(encodeInput(), .requiredCurrent))
+            return try await perform(replacement)
         }
         let allowsRetry: @Sendable (any Error) -> Bool = { error in
             guard let retryIf else { return true }
-            // A worker's error arrives as a `StepFailure`, but a replacement throws its own type.
-            return retryIf((error as? StepFailure)?.type ?? "\(type(of: error))")
+            // A worker's error arrives as a `StepFailure`, and a replacement's as a `WorkerFailure`.
+            return retryIf((error as? StepFailure)?.type ?? FailureRecord(describing: error).type)
         }
         return Attempts(job: replacement == nil ? self : nil, effect: effect, allowsRetry: allowsRetry)
+    }
+
+    /// Runs an attempt in a test's closure. Each failure is the same as with a Swift worker.
+    private func perform(_ replacement: Replacement) async throws -> RecordedValue {
+        let input: [UInt8]
+        do {
+            input = try encodeInput()
+        } catch {
+            throw WorkerFailure(.invalidJobInput(error), retryAdvice: .never)
+        }
+        let output: [UInt8]
+        do {
+            output = try await replacement(input, .requiredCurrent)
+        } catch {
+            throw WorkerFailure(error)
+        }
+        do {
+            return try decodeOutput(output)
+        } catch {
+            let reason: String = (error as? ActorError)?.message ?? "\(error)"
+            throw WorkerFailure(.invalidJobOutput(reason), retryAdvice: .byPolicy)
+        }
     }
 
     fileprivate func run<Definition, Output: Codable & Sendable>(

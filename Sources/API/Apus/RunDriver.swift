@@ -199,6 +199,8 @@ package final class StepRequest: Sendable {
     package let failsIfOversized: Bool
     /// The job, if workers run the attempts instead of `effect`.
     package let job: RemoteJob?
+    /// Whether the step belongs to a remote task, even if a test has replaced its workers.
+    package let isRemote: Bool
     /// The declared input of a local step.
     package let input: StepInput?
     /// The type of the result, or nil for `Void`.
@@ -219,6 +221,7 @@ package final class StepRequest: Sendable {
         resultType = result
         self.input = input
         self.job = job
+        isRemote = remoteInput != nil
         self.formerName = formerName
         failsIfOversized = commit != nil && OversizedTurn.shouldFail
         self.limit = limit
@@ -265,6 +268,7 @@ package final class StepRequest: Sendable {
         isRollback = true
         formerName = nil
         job = nil
+        isRemote = false
         input = nil
         failsIfOversized = false
         resultType = nil

@@ -20,11 +20,12 @@ import Synchronization
 public protocol StepMiddleware: Sendable {
     /// Runs one attempt by calling `next` once.
     ///
-    /// After `next` has ended, its outcome is the outcome of the attempt, whatever this method does.
+    /// If this method returns, the outcome of `next` is the outcome of the attempt, also if it is an error.
     /// - Parameters:
     ///   - step: The actor, the step and the attempt.
     ///   - next: Runs the remaining middleware and the step's closure.
-    /// - Throws: An error before the call of `next` fails the attempt. The step's retry policy applies.
+    /// - Throws: An error fails the attempt, and the step's retry policy applies. A program without an
+    ///   ``Edition`` ignores an error after `next` has ended.
     func handle(_ step: RunningStep, next: NextStepHandler) async throws
 }
 
@@ -87,18 +88,22 @@ public final class NextStepHandler: Sendable {
         }
     }
 
-    /// Returns an effect that passes through `middleware`, whose first element is the outermost.
+    /// Returns an effect that passes through a kind's middleware, whose first element is the outermost.
     package static func wrap(
-        _ effect: @escaping Effect, in middleware: [any StepMiddleware], for step: RunningStep
+        _ effect: @escaping Effect, inMiddlewareOf kind: any ActorKindDefinition, for step: RunningStep
     ) -> Effect {
         var wrapped: Effect = effect
-        for layer in middleware.reversed() {
-            wrapped = { [inner = wrapped] in try await NextStepHandler(inner).run(through: layer, for: step) }
+        for layer in kind.stepMiddleware.reversed() {
+            wrapped = { [inner = wrapped] in
+                try await NextStepHandler(inner).run(through: layer, of: kind, for: step)
+            }
         }
         return wrapped
     }
 
-    private func run(through layer: any StepMiddleware, for step: RunningStep) async throws -> RecordedValue {
+    private func run(
+        through layer: any StepMiddleware, of kind: any ActorKindDefinition, for step: RunningStep
+    ) async throws -> RecordedValue {
         var thrown: (any Error)?
         do {
             try await layer.handle(step, next: self)
@@ -110,10 +115,35 @@ public final class NextStepHandler: Sendable {
             throw thrown
                 ?? StepMiddlewareError(description: "\(type(of: layer)) returned without awaiting `next`")
         }
-        if let thrown, case .success = outcome {
-            step.attempt.logger.warning("\(type(of: layer)) failed after the step succeeded", error: thrown)
-        }
+        guard let thrown, Self.mayReplace(outcome, with: thrown) else { return try outcome.get() }
+        guard kind.edition == nil else { throw thrown }
+        Self.reportIgnored(thrown, after: outcome, by: layer, of: kind, for: step)
         return try outcome.get()
+    }
+
+    private static func mayReplace(
+        _ outcome: Result<RecordedValue, any Error>, with thrown: any Error
+    ) -> Bool {
+        guard case .failure(let original) = outcome else { return true }
+        // An unstorable result has taken effect, so the step must keep it for its rollback and must not
+        // repeat. The error of a second `next` would only hide the reason for the failure.
+        return !(original is UnstorableResult || thrown is StepMiddlewareError)
+    }
+
+    /// Logs an error that a program without an edition ignores, unless it is the error of `next` itself.
+    private static func reportIgnored(
+        _ thrown: any Error, after outcome: Result<RecordedValue, any Error>, by layer: any StepMiddleware,
+        of kind: any ActorKindDefinition, for step: RunningStep
+    ) {
+        switch outcome {
+        case .success:
+            step.attempt.logger.warning("\(type(of: layer)) failed after the step succeeded", error: thrown)
+        case .failure(let original):
+            let isRethrown: Bool = type(of: original) == type(of: thrown) && "\(original)" == "\(thrown)"
+            if isRethrown { return }
+        }
+        kind.oldRules.report(
+            .middlewareError, detail: "\(type(of: layer)) in step \"\(step.name)\" of \(step.attempt.actor)")
     }
 }
 

@@ -31,4 +31,6 @@ extension HTTPCallError: SummarizedError {
         case .timedOut: description
         }
     }
+
+    package var rejectionReason: String? { nil }
 }

@@ -48,4 +48,9 @@ extension HTTPStatusError: RetryAdvising {
 
 extension HTTPStatusError: SummarizedError {
     package var summary: String { "an HTTP request returned \(status)" }
+
+    package var rejectionReason: String? {
+        let isInvalidRequest: Bool = status == 400 || status == 422
+        return isInvalidRequest && !answer.body.isEmpty ? answer.text : nil
+    }
 }

@@ -40,9 +40,9 @@ public final class TestCluster<R: Registry>: Sendable {
     ) async throws {
         let logger = Logger.forTests(logger)
         let clock = ManualClock(startingAt: start)
+        let kinds: [any ActorKindDefinition] = try RegistryReader.kinds(of: registry, reportingTo: logger)
         let hosts = SharedHosts(
-            try RegistryReader.kinds(of: registry), count: min(max(2, nodes), 16), seed: seed, clock: clock,
-            logger: logger)
+            kinds, count: min(max(2, nodes), 16), seed: seed, clock: clock, logger: logger)
         self.hosts = hosts
         idleWaiter = IdleWaiter(
             clock: clock, timeout: timeout, delayedAttemptCount: { 0 },

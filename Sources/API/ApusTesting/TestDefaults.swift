@@ -14,6 +14,18 @@ extension Logger {
     }
 }
 
+extension RegistryReader {
+    /// Returns a registry's kinds, and logs the declarations that a node warns about when it starts.
+    static func kinds(
+        of registry: some Registry, reportingTo logger: Logger
+    ) throws -> [any ActorKindDefinition] {
+        let found: [any ActorKindDefinition] = try kinds(of: registry)
+        // The default logger of a test shows only errors.
+        for warning in NearMisses.warnings(in: registry, kinds: found) { logger.error("\(warning)") }
+        return found
+    }
+}
+
 extension HostSettings {
     /// Settings with one shard and no real-time delays.
     static var forTests: HostSettings {

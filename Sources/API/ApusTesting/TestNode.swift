@@ -42,7 +42,7 @@ public final class TestNode<R: Registry>: Sendable {
         timeout: Duration = .seconds(10), logger: Logger? = nil
     ) async throws {
         let logger = Logger.forTests(logger)
-        let kinds = try RegistryReader.kinds(of: registry)
+        let kinds = try RegistryReader.kinds(of: registry, reportingTo: logger)
         let webhooks = try WebhookRoute.all(of: kinds, logger: logger)
         let host = RestartableHost(
             kinds, clock: ManualClock(startingAt: start), settings: .forTests, logger: logger,
@@ -131,7 +131,7 @@ public final class TestNode<R: Registry>: Sendable {
 
     /// Simulates a crash, and restarts with another registry value on the same data.
     public func deploy(_ registry: R) throws {
-        let kinds = try RegistryReader.kinds(of: registry)
+        let kinds = try RegistryReader.kinds(of: registry, reportingTo: logger)
         let routes = try WebhookRoute.all(of: kinds, logger: logger)
         restartableHost.webhooks.withLock { $0 = routes }
         restartableHost.crash(into: kinds)
@@ -149,7 +149,7 @@ public final class TestNode<R: Registry>: Sendable {
     ///   you can test callers that have not been updated.
     @discardableResult
     public func deploy<Next: Registry>(switchingTo registry: Next) async throws -> TestNode<Next> {
-        let kinds = try RegistryReader.kinds(of: registry)
+        let kinds = try RegistryReader.kinds(of: registry, reportingTo: logger)
         let webhooks = try WebhookRoute.all(of: kinds, logger: logger)
         await restartableHost.recordRunningAttempts()
         restartableHost.crash(into: kinds)
@@ -176,13 +176,15 @@ public final class TestNode<R: Registry>: Sendable {
     /// ```
     ///
     /// Call this method before a run reaches such a step. The input and the output are converted to JSON and
-    /// back, and the step's retry policy applies to the errors that `handler` throws.
+    /// back. As with a worker, middleware does not run, and the workflow receives only the type name and the
+    /// message of an error that `handler` throws. The step's retry policy applies.
     public func replace<Input, Output>(
         _ task: RemoteTask<Input, Output>,
         with handler: @escaping @Sendable (Input, StepAttempt) async throws -> Output
     ) {
         let replacement: RemoteJob.Replacement = { json, attempt in
-            try PayloadCoding.encode(await handler(PayloadCoding.decode(Input.self, from: json), attempt))
+            let input: Input = try PayloadCoding.decodeInput(Input.self, from: json)
+            return try PayloadCoding.encode(await handler(input, attempt))
         }
         faults.taskReplacements.withLock { $0[task.name] = replacement }
     }

@@ -6,27 +6,6 @@ import Logging
 import Synchronization
 import Testing
 
-/// Collects the errors that a node logs.
-private final class ErrorLog: Sendable {
-    private struct Handler: LogHandler {
-        var logLevel: Logger.Level = .error
-        var metadata: Logger.Metadata = [:]
-        let log: ErrorLog
-
-        subscript(metadataKey key: String) -> Logger.Metadata.Value? {
-            get { metadata[key] }
-            set { metadata[key] = newValue }
-        }
-
-        func log(event: LogEvent) { log.storage.withLock { $0.append("\(event.message)") } }
-    }
-
-    private let storage: Mutex<[String]> = Mutex([])
-
-    var lines: [String] { storage.withLock { $0 } }
-    var logger: Logger { Logger(label: "test") { _ in Handler(log: self) } }
-}
-
 /// These kinds are not private, because the detection of skipped hooks looks up their symbols.
 enum Diagnosed {
     struct Mutating: DurableActor {
@@ -76,7 +55,7 @@ private struct Injected: Registry {
 
 @Suite("Diagnostics for mistakes that compile", .timeLimit(.minutes(5)))
 struct DiagnosticTests {
-    private let log: ErrorLog = ErrorLog()
+    private let log: TestLog = TestLog(level: .error)
 
     #if os(Linux)
     @Test("Each mutating hook is reported once, and no correct hook")
@@ -90,7 +69,7 @@ struct DiagnosticTests {
             try await node.client.ported(key).destroy()
         }
         let hooks: [String] = log.lines.map { $0.split(separator: "`").prefix(2).joined() }
-        #expect(hooks == ["ported: onCreate", "ported: run", "ported: onSleep", "ported: onDestroy"])
+        #expect(hooks == ["onCancel", "onCreate", "run", "onSleep", "onDestroy"].map { "ported: \($0)" })
         let warnings = try RegistryReader.kinds(of: Diagnosed.Kinds()).flatMap(\.diagnostics)
         #expect(warnings.map { $0.hasPrefix("ported: `onCancel` is never called") } == [true])
     }
@@ -113,7 +92,7 @@ struct DiagnosticTests {
 
     @Test("The response and the log report an input for an actor that has none", arguments: [0, 60])
     func discardedInputIsReported(idleSeconds: Int) async throws {
-        let node = try await TestNode(Diagnosed.Kinds(), logger: log.logger)
+        let node = try await TestNode(Injected { _ in }, logger: log.logger)
         let early = node.client.echo("early")
         let regular = node.client.echo("regular")
         try await early.create()

@@ -1,6 +1,7 @@
 import Apus
 import ApusClient
 import ApusTesting
+import Logging
 import Testing
 
 private enum Tenant { @TaskLocal static var current: String = "none" }
@@ -39,18 +40,24 @@ private struct Program: Registry {
     var booking = Booking(effects: EffectList())
     // The inferred type does not satisfy the requirement, which must not disable the middleware.
     var stepMiddleware: [Layer] = []
+    var edition: Edition? = .v1
 }
 
 @Suite("Step middleware", .timeLimit(.minutes(2)))
 struct MiddlewareTests {
     private let effects = EffectList<String>()
 
-    private func node(_ layers: Layer...) async throws -> TestNode<Program> {
-        try await TestNode(Program(booking: Booking(effects: effects), stepMiddleware: layers))
+    private let log = TestLog()
+
+    private func node(_ layers: Layer..., edition: Edition? = .v1) async throws -> TestNode<Program> {
+        let program = Program(booking: Booking(effects: effects), stepMiddleware: layers, edition: edition)
+        return try await TestNode(program, logger: log.logger)
     }
 
-    private func outcome(_ scenario: String, with layer: Layer) async throws -> String {
-        let node = try await node(layer)
+    private func outcome(
+        _ scenario: String, with layer: Layer, edition: Edition? = .v1
+    ) async throws -> String {
+        let node = try await node(layer, edition: edition)
         let booking = node.client.booking("acme", scenario)
         try await booking.create()
         do { return "\(try await booking.awaitRun())" } catch let failure as RunFailure {
@@ -84,22 +91,83 @@ struct MiddlewareTests {
             ])
     }
 
-    @Test("A second call of next runs nothing, and a later error does not replace the result")
+    @Test("An error after a successful next fails the attempt, which is retried")
+    func errorAfterSuccessFailsAttempt() async throws {
+        let transaction = Layer { step, next in
+            try await next()
+            if step.attempt.number == 1 { throw Outage() }
+        }
+        #expect(try await outcome("ok", with: transaction) == "7")
+        #expect(effects.all.count == 2)
+        #expect(log.editionWarnings.isEmpty)
+    }
+
+    @Test("Middleware can convert the error of a step, but cannot swallow it or repeat the step")
+    func errorIsConverted() async throws {
+        let converting = Layer { _, next in
+            do { try await next() } catch { throw Unretryable("replaced") }
+        }
+        let swallowing = Layer { _, next in try? await next() }
+        let repeating = Layer { _, next in
+            do { try await next() } catch { try await next() }
+        }
+        #expect(try await outcome("down", with: converting).hasSuffix("1 attempt: replaced"))
+        #expect(try await outcome("down", with: swallowing).hasSuffix("2 attempts: Outage()"))
+        #expect(try await outcome("down", with: repeating).hasSuffix("2 attempts: Outage()"))
+        #expect(effects.all.count == 5)
+    }
+
+    @Test("Middleware receives the error that a test injects")
+    func injectedErrorReachesMiddleware() async throws {
+        let seen = EffectList<String>()
+        let node = try await node(
+            Layer { _, next in
+                do { try await next() } catch { seen.add("\(error)") }
+            })
+        node.fail(step: "book", with: Outage())
+        try await node.client.booking("acme", "ok").create()
+        try await node.settle()
+        #expect(seen.all == ["Outage()"])
+    }
+
+    @Test("Without an edition, a second call of next runs nothing, and its error only causes a warning")
     func resultIsFinal() async throws {
         let twice = Layer { _, next in
             try await next()
             try await next()
         }
-        #expect(try await outcome("ok", with: twice) == "7")
+        #expect(try await outcome("ok", with: twice, edition: nil) == "7")
         #expect(effects.all.count == 1)
+        #expect(log.editionWarnings.count == 1)
     }
 
-    @Test("Middleware can neither swallow nor replace the error of a step", arguments: [true, false])
+    @Test("Without an edition, the error of a step is final", arguments: [true, false])
     func errorIsFinal(swallows: Bool) async throws {
         let layer = Layer { _, next in
             do { try await next() } catch { if !swallows { throw Unretryable("replaced") } }
         }
-        #expect(try await outcome("down", with: layer).hasSuffix("2 attempts: Outage()"))
+        #expect(try await outcome("down", with: layer, edition: nil).hasSuffix("2 attempts: Outage()"))
+        #expect(log.editionWarnings.count == (swallows ? 0 : 1))
+    }
+
+    @Test("Without an edition, middleware that rethrows the error of a step causes no warning")
+    func rethrownErrorIsNotReported() async throws {
+        _ = try await outcome("down", with: Layer { _, next in try await next() }, edition: nil)
+        #expect(log.editionWarnings.isEmpty)
+    }
+
+    @Test("A test node reports middleware that is declared on a kind")
+    func middlewareOnKindIsReported() async throws {
+        struct Misplacing: DurableActor { let stepMiddleware = [Layer { _, next in try await next() }] }
+        struct Misplaced: Registry { let item = Misplacing() }
+        struct Forwarding: Registry {
+            let item = Misplacing()
+            var stepMiddleware: [any StepMiddleware] { item.stepMiddleware }
+        }
+        _ = try await TestNode(Forwarding(), logger: log.logger)
+        #expect(log.lines.isEmpty)
+        _ = try await TestNode(Misplaced(), logger: log.logger)
+        #expect(log.lines.map { $0.hasPrefix("item: `stepMiddleware` would be ignored") } == [true])
     }
 
     @Test("An attempt fails if middleware throws before next, or never calls it")

@@ -190,16 +190,7 @@ final class JobLease: Sendable {
     /// Converts an error into an outcome with its retry advice. Logs it, unless the job was cancelled.
     private func failure(_ error: any Error) -> JobRequest.Outcome {
         if !Task.isCancelled { connection.logger.warning("task \(id.task) failed for \(actor): \(error)") }
-        let advice: RetryAdvice? = (error as? any RetryAdvising)?.retryAdvice
-        var delayMillis: UInt64?
-        if case .after(let delay) = advice {
-            delayMillis = min(delay.wholeMilliseconds, JobRequest.delayMillisMax)
-        }
-        // Callers receive the text of an `ActorError`, in the form in which a node stores it.
-        let message: String = (error as? ActorError).map { "\($0.code): \($0.message)" } ?? "\(error)"
-        return .error(
-            type: FailureRecord.typeName(of: error), message: String(message.prefix(4_000)),
-            isRetryable: advice != .never, retryAfterMillis: delayMillis)
+        return WorkerFailure(error).outcome
     }
 }
 

@@ -40,8 +40,7 @@ struct RemoteSteps {
             let json = try keptOrigin(of: step)?.input ?? host.runUserCode(.value, remoteJob.encodeInput)
             step.jobInput = JobInput(json)
         } catch {
-            let failure = FailureRecord(type: "InvalidInput", message: "\(error)")
-            steps.perform(.fail(failure, timedOut: false), of: step)
+            steps.perform(.fail(.invalidJobInput(error), timedOut: false), of: step)
             return
         }
         guard let progress = shared.core.steps[step.ticket] else { return }
@@ -320,7 +319,7 @@ struct RemoteSteps {
         switch outcome {
         case .output(let output): try finish(step, claim: claim, output: output)
         case .error(let type, let message, let isRetryable, let retryAfterMillis, let traceback):
-            let failure = FailureRecord(type: type, message: message.isEmpty ? type : message)
+            let failure = FailureRecord(workerErrorType: type, message: message)
             let delay: Duration? = retryAfterMillis.map { .milliseconds($0) }
             let mayBeWorkersFault = isRetryable && delay == nil
             release(claim, of: step, reason: mayBeWorkersFault ? .failed : .declined, pausingFor: delay)
@@ -346,9 +345,7 @@ struct RemoteSteps {
             complete(step, with: result)
         case .invalid(let reason):
             release(claim, of: step, reason: .failed)
-            let message = "the worker's output is invalid: \(reason)"
-            failAttempt(
-                of: step, with: FailureRecord(type: "InvalidOutput", message: message), kind: .retryable)
+            failAttempt(of: step, with: .invalidJobOutput(reason), kind: .retryable)
         }
     }
 

@@ -96,10 +96,26 @@ final class StepExecution: @unchecked Sendable {
     /// Returns the step's body inside the registry's middleware. Without middleware, it allocates nothing.
     @inline(__always)
     func effect(of attempt: borrowing StepAttempt) -> NextStepHandler.Effect {
-        let middleware: [any StepMiddleware] = host.kind.stepMiddleware
-        if middleware.isEmpty { return request.effect }
+        var body: NextStepHandler.Effect = request.effect
+        if let injectFaults = host.settings.beforeEffect { body = faultyBody(injectFaults) }
+        // Middleware does not run on workers, so it also skips the closure that replaces them in a test.
+        if host.kind.stepMiddleware.isEmpty || request.isRemote { return body }
         let step = RunningStep(request, of: host.address, attempt: copy attempt)
-        return NextStepHandler.wrap(request.effect, in: middleware, for: step)
+        return NextStepHandler.wrap(body, inMiddlewareOf: host.kind, for: step)
+    }
+
+    /// Returns the step's body with a test's faults, which have the same effect as an error of that body.
+    private func faultyBody(
+        _ injectFaults: @escaping @Sendable () async throws -> Void
+    ) -> NextStepHandler.Effect {
+        { [request] in
+            do {
+                try await injectFaults()
+            } catch  where request.isRemote {
+                throw WorkerFailure(error)
+            }
+            return try await request.effect()
+        }
     }
 
     /// Whether the step's `retryIf` closure forbids a retry after this error.

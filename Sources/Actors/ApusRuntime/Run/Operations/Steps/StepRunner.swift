@@ -311,7 +311,6 @@ struct StepRunner {
         attempt.control = step
         attempt.timeout = step.request.timeout
         let effect = step.effect(of: attempt)
-        let beforeEffect = host.settings.beforeEffect
         step.unsuspendedAttempt = number
         step.effectStart = SystemClock.uptimeMicros
         let span = step.startSpan()
@@ -322,7 +321,6 @@ struct StepRunner {
                 Task.immediate(executorPreference: step) {
                     let result: Result<RecordedValue, any Error>
                     do {
-                        try await beforeEffect?()
                         // An untraced attempt avoids the cost of another asynchronous call.
                         result = .success(span == nil ? try await effect() : try await span.asCurrent(effect))
                     } catch {
