@@ -75,6 +75,7 @@ struct Support: ChatAgent {
 
 struct Shop: Registry {
     var support = Support()
+    var edition: Edition?
 }
 
 extension TestNode<Shop> {

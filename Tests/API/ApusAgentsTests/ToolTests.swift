@@ -1,6 +1,7 @@
 import Apus
 import ApusAgents
 import ApusClient
+import ApusHTTP
 import ApusTesting
 import Synchronization
 import Testing
@@ -33,6 +34,7 @@ struct ToolTests {
         struct Response: SummarizedError {
             var body: String = "private"
             var summary: String { "status 404" }
+            var rejectionReason: String? { nil }
         }
         let errors: [any Error] = [
             Outage(), Response(), ActorError(.actorParked, "private"), ActorError("sold_out", "no seat"),
@@ -65,6 +67,36 @@ struct ToolTests {
         let results = model.requests.last?.messages.last?.toolResults.map(\.content) ?? []
         #expect(results.count { $0.contains("postgres://secret") } == routes.count)
         #expect(!results.contains { $0.contains("private") })
+    }
+
+    @Test(
+        "With an edition, only the model reads the body of a 400 response, and never the URL",
+        arguments: [Edition.v1, nil])
+    func modelReceivesRejectionReason(edition: Edition?) async throws {
+        // A node rejects an input of the wrong type with status 400, and an unknown kind with 404.
+        let service = try await TestNode(Shop())
+        let send: @Sendable (String) async throws -> Void = { [url = service.url] kind in
+            _ = try await HTTP.post("\(url)/v2/actors/\(kind)/a/actions/execute", json: 1)
+        }
+        let calls: ScriptedModel.Reply =
+            .call("step", ["value": "support"]) + .call("flow", ["value": "support"])
+            + .call("step", ["value": "unknown"])
+        let model = ScriptedModel(calls, .text("Sorry."))
+        var support = Support(model: model)
+        support.extraTools = [
+            .step("step", "Send") { (kind: String) -> Void in try await send(kind) },
+            .workflow("flow", "Send") { (scope, kind: String) -> Void in
+                try await scope.step("send") { try await send(kind) }
+            },
+        ]
+        let node = try await TestNode(Shop(support: support, edition: edition), timeout: .seconds(60))
+        let shown: [String?] = try await node.ask("Go").toolUses.map(\.output)
+        let results: [String] = model.requests.last?.messages.last?.toolResults.map(\.content) ?? []
+        #expect(results.map { $0.contains("validation_error") } == [edition != nil, edition != nil, false])
+        #expect(results.allSatisfy { $0.hasPrefix("an HTTP request returned 40") })
+        #expect(!results.contains { $0.contains(service.url) })
+        #expect(!shown.contains { $0?.contains("validation_error") == true })
+        await service.stop()
     }
 
     @Test("A230: a failed answer does not quote an unexpected error")

@@ -179,7 +179,7 @@ extension Workflow {
                     }
                 } catch  where !(error is RunClosed) {
                     scope.logToolFailure(error, of: site.call)
-                    throw ChatFailure(error).toolError
+                    throw scope.failure(error, of: site.call).toolError
                 }
             }
         }

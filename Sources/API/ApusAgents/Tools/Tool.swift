@@ -4,7 +4,9 @@ import Apus
 ///
 /// The schema of the arguments is derived from the closure's `Codable` input type. A `String` result reaches
 /// the model as it is, and any other result as JSON. If the closure throws, the model receives the error's
-/// description as an error result. A chat's users see only the text of a ``ToolError`` or an `ActorError`.
+/// description as an error result. For a failed HTTP request, it receives only the status, and the body of a
+/// 400 or 422 response. A chat's users see only the text of a ``ToolError`` or an `ActorError`, but a model
+/// can repeat any result to them.
 ///
 /// | Kind | Use it for | Executes |
 /// |---|---|---|

@@ -174,7 +174,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             } catch let failure as StepFailure {
                 let warning = failure.timedOut ? ". The call may have had an effect." : ""
                 workflow.logToolFailure(failure, of: call)
-                let visible = ChatFailure(failure)
+                let visible: ChatFailure = workflow.failure(failure, of: call)
                 let output = ToolOutput(error: visible.text + warning, isPublic: visible.isPublic)
                 return try await fail(output, site, in: &workflow)
             }
@@ -194,7 +194,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         let failure: ChatFailure
         switch result {
         case .success(let output): return output
-        case .failure(let error): failure = ChatFailure(error)
+        case .failure(let error): failure = workflow.failure(error, of: call)
         }
         try await endDelegation?(&workflow, site)
         let output = ToolOutput(error: failure.text, isPublic: failure.isPublic)
