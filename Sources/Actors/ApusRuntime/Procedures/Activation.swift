@@ -194,7 +194,7 @@ struct Activation: ActorProcedure {
             let reason: String = DeployFinding(cause, advice: advice).reason
             if partition.actors.unreadableActors[actor.id] == nil {
                 shard.logger.error("cannot decode the stored state of \(address): \(reason)")
-                markUnreadable(Parking.unreadableStatePrefix + reason.prefix(bytes: 512))
+                markUnreadable(.unreadableState, Parking.unreadableStatePrefix + reason.prefix(bytes: 512))
             }
             installParkedInstance(.stateUnreadable, state: stored.state)
         }
@@ -212,9 +212,10 @@ struct Activation: ActorProcedure {
             let reason = "the database migration failed: \(known?.message ?? "\(error)")"
             // Do not report a migration that the end of the epoch cancelled. It may succeed in the next
             // epoch.
-            if !actor.lifecycle.isLost, partition.actors.unreadableActors[actor.id]?.reason != reason {
+            if !actor.lifecycle.isLost, partition.actors.unreadableActors[actor.id]?.parking.reason != reason
+            {
                 shard.logger.error("\(address): \(reason)")
-                markUnreadable(reason)
+                markUnreadable(.failedMigration, reason)
             }
             actor.deferUntilUpgrade(after: error)
             let rejection = known.flatMap { $0.awaitedVersion == nil ? nil : $0 } ?? .databaseUnreadable
@@ -223,9 +224,9 @@ struct Activation: ActorProcedure {
         }
     }
 
-    private func markUnreadable(_ reason: String) {
-        partition.actors.unreadableActors[actor.id] = Parking(
-            cause: .byHand, reason: reason, since: actor.now.rawValue)
+    private func markUnreadable(_ cause: LoadFailure.Cause, _ reason: String) {
+        let parking = Parking(cause: .byHand, reason: reason, since: actor.now.rawValue)
+        partition.actors.unreadableActors[actor.id] = LoadFailure(cause: cause, parking: parking)
     }
 
     /// Replaces the actor's code with a `ParkedInstance`, so that messages, descriptions and destruction
@@ -247,25 +248,80 @@ struct Activation: ActorProcedure {
         }
         run.wake(hasStalledHere: partition.actors.stalledRuns.contains(actor.id)) {
             if !actor.isParked { parts.schedules.applyTimeZoneChanges(actor) }
-            performWakeHook()
+            if let failure = performWakeHook() {
+                park(afterWakeHookThrew: failure)
+                return
+            }
             actor.compatibility.reviewPendingWork()
+            // These calls arrived while an earlier activation was parked.
+            if partition.calls.hasSuspended(to: address) { partition.calls.resume(to: address) }
         }
         if run.status.hasEnded { actor.replayCheck?.finish(nil) }
     }
 
-    private func performWakeHook() {
-        let failed = { (error: any Error) in
-            actor.deferUntilUpgrade(after: error) { $0.repeatsWakeHook = true }
-            actor.replayCheck?.report(DeployFinding("`onWake` throws: \(error)", .undecided("onWake")))
-        }
+    /// Runs and records `onWake`. Returns its error if the actor must not serve requests.
+    private func performWakeHook() -> FailureRecord? {
+        var failure: FailureRecord?
+        let failed = { (error: any Error) in failure = handleWakeHookError(error) }
         let now = actor.now
         let turn = parts.schedules.keepingDueTimes(actor) {
             actor.turns.performHook("onWake", failed: failed) { try actor.instance.wake(now: now) }
         }
         parts.outbox.hasSentOnWake = turn?.posts.isEmpty == false
-        guard var turn else { return }
+        guard var turn else { return failure }
         turn.operations += parts.schedules.noteWakeHook(turn, actor)
         if !turn.isEmpty { actor.record(turn) {} }
+        return nil
+    }
+
+    /// Reports an error of `onWake`, and returns it if it must park the actor.
+    private func handleWakeHookError(_ error: any Error) -> FailureRecord? {
+        let awaitsUpgrade: Bool = (error as? ActorError)?.awaitedVersion != nil
+        let parksActor: Bool = actor.kind.edition != nil && !awaitsUpgrade
+        actor.deferUntilUpgrade(after: error) { $0.repeatsWakeHook = true }
+        if let check = actor.replayCheck {
+            // Continue with the replay, because the hook may need data that this copy of the actor lacks.
+            let consequence: String = parksActor ? "; the edition parks such an actor" : ""
+            check.report(DeployFinding("`onWake` throws: \(error)\(consequence)", .undecided("onWake")))
+            return nil
+        }
+        if !awaitsUpgrade { actor.kind.oldRules.report(.wakeError, detail: "\(address)") }
+        return parksActor ? actor.turns.failureRecord(of: error) : nil
+    }
+
+    /// Disables user code until an operator releases the actor or it is activated again.
+    private func park(afterWakeHookThrew failure: FailureRecord) {
+        // The epoch can end while the hook runs.
+        guard actor.lifecycle.isActive else { return }
+        markUnreadable(.failedWakeHook, Self.wakeHookReason(failure))
+        installParkedInstance(.wakeHookFailed, state: actor.instance.encodedState)
+        run.close()
+        actor.recordWake()
+        actor.armTimer()
+    }
+
+    private static func wakeHookReason(_ failure: FailureRecord) -> String {
+        "`onWake` threw an error: \(failure.summary.prefix(bytes: 512))"
+    }
+
+    /// Calls `onWake` of a parked actor again, and discards its changes.
+    /// - Throws: `actor.parked` with the hook's error, which only an operator may receive.
+    func retryWakeHook() throws(ActorError) {
+        let state: [UInt8] = actor.instance.encodedState
+        let now: Timestamp = actor.now
+        do {
+            _ = try actor.turns.perform(.hook("onWake")) {
+                let instance: any ActorInstance = makeInstance()
+                try instance.restore(state: state.isEmpty ? nil : state)
+                _ = try instance.wake(now: now)
+                return ((), nil)
+            }
+        } catch {
+            let reason: String = Self.wakeHookReason(actor.turns.failureRecord(of: error))
+            markUnreadable(.failedWakeHook, reason)
+            throw ActorError(.actorParked, reason)
+        }
+        partition.actors.unreadableActors[actor.id] = nil
     }
 
     /// Retries the work that was waiting for a format upgrade.
@@ -273,7 +329,11 @@ struct Activation: ActorProcedure {
         guard run.record.parking == nil else { return }
         // The actor was parked only until the upgrade, so reload it with user code enabled.
         if actor.isParked { return actor.deactivation.reload(.releaseAndReload) }
-        if entry.repeatsWakeHook { performWakeHook() }
+        if entry.repeatsWakeHook {
+            let failure: FailureRecord? = performWakeHook()
+            // The run and actions may be executing, so only a new activation can park the actor.
+            if failure != nil { actor.deactivation.reload() }
+        }
         if entry.resumesRun, actor.lifecycle.isActive, run.record.status == .stalled {
             run.resumeAfterUpgrade()
         }

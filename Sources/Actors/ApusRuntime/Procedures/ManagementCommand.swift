@@ -15,12 +15,10 @@ struct ManagementCommand {
     /// its user code just for this command.
     private var parking: Parking? { actor.lifecycle.isCommandOnly ? nil : actor.run.record.parking }
 
-    /// The error to report if the deployed code cannot read the actor's state or database.
-    private var unreadableError: ActorError? {
-        actor.partition.actors.unreadableActors[actor.id].map {
-            $0.hasUnreadableState ? .stateUnreadable : .databaseUnreadable
-        }
-    }
+    private var loadFailure: LoadFailure? { actor.partition.actors.unreadableActors[actor.id] }
+
+    /// The error to report if the deployed code cannot load the actor.
+    private var unreadableError: ActorError? { loadFailure?.rejection }
 
     /// Performs the command and replies. If `violation` is set, the command's condition was not met, and
     /// `violation` is sent as the reply instead.
@@ -273,9 +271,14 @@ struct ManagementCommand {
         if actor.run.record.parking != nil {
             try ImageRestore(actor: actor).rejectIfPartlyRestored()
             unpark(with: recordCommand("the actor was released"))
-        } else if let unreadableError {
-            guard unreadableError == .databaseUnreadable else { throw unreadableError }
-            try retryMigration()
+        } else if let loadFailure {
+            switch loadFailure.cause {
+            case .unreadableState: throw loadFailure.rejection
+            case .failedMigration: try retryMigration()
+            case .failedWakeHook:
+                try actor.activation.retryWakeHook()
+                unpark(with: recordCommand("`onWake` succeeded and the actor was released"))
+            }
         } else {
             return "the actor is not parked"
         }

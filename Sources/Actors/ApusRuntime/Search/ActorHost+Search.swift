@@ -89,7 +89,7 @@ extension OwnedPartition {
                     id: actor.id, address: actor.address, createdAt: actor.createdAt, run: current,
                     attributes: compiled.usesAttributes ? actor.parts.attributes.record : nil))
         }
-        let problems = actors.incompatibleActors.merging(actors.unreadableActors) { $1 }
+        let problems = actors.incompatibleActors.merging(actors.unreadableActors.mapValues(\.parking)) { $1 }
         return try entries + problems.compactMap { try entry(ofUnreadable: $0, $1) }
     }
 

@@ -26,14 +26,16 @@ final class ActorDirectory {
     private var failedCreations: [ActorAddress: Int] = [:]
     /// Runs that stalled in this process. They are not retried until a restart, which may bring new code.
     var stalledRuns: Set<ActorID> = []
-    /// Actors whose stored state or database the code of this process cannot read.
-    var unreadableActors: [ActorID: Parking] = [:]
+    /// Actors that the code of this process cannot load.
+    var unreadableActors: [ActorID: LoadFailure] = [:]
     /// The actors that have a schedule or a message that the deployed code cannot handle.
     var incompatibleActors: [ActorID: Parking] = [:]
 
     /// Returns the parked or stalled status of an actor whose data the deployed code cannot handle. This
     /// status is not stored.
-    func statusOverride(of id: ActorID) -> Parking? { unreadableActors[id] ?? incompatibleActors[id] }
+    func statusOverride(of id: ActorID) -> Parking? {
+        unreadableActors[id]?.parking ?? incompatibleActors[id]
+    }
 
     init(_ partition: OwnedPartition) {
         self.partition = partition

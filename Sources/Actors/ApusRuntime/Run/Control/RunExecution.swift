@@ -55,10 +55,14 @@ struct RunExecution: ExecutionControl {
         if shared.core.history.hasRestoredFailedRollback { run.ledger.adoptEarlierFailures() }
         // Write pending migration changes separately, to stay within the record size limit.
         if !host.commit.isEmpty { host.recordStagedChanges() }
-        if hasCrashed { startAfterRecordingCrash() }
         wakeHook()
-        if shared.core.record.status.hasEnded || shared.core.isClosed { return }
-        if !hasCrashed { start() }
+        // If the hook has parked the actor, a later activation counts the crash.
+        if shared.core.record.status.hasEnded || host.isParked { return }
+        if hasCrashed {
+            startAfterRecordingCrash()
+        } else {
+            start()
+        }
     }
 
     /// Commits the crash count before starting the workflow, which may crash the process again (W13).

@@ -1,0 +1,30 @@
+import ApusProtocol
+import ApusWorkflowCore
+
+/// The reason that the code of this process cannot run an actor. It is not stored, so the actor's next
+/// activation tries again.
+struct LoadFailure {
+    enum Cause {
+        case unreadableState
+        case failedMigration
+        case failedWakeHook
+    }
+
+    let cause: Cause
+    /// The status that operators see.
+    let parking: Parking
+
+    /// The error for the requests that need the actor's code. It omits the details, which may be private.
+    var rejection: ActorError {
+        switch cause {
+        case .unreadableState: .stateUnreadable
+        case .failedMigration: .databaseUnreadable
+        case .failedWakeHook: .wakeHookFailed
+        }
+    }
+}
+
+extension ActorError {
+    static let wakeHookFailed: ActorError = ActorError(
+        .actorParked, "the actor is parked because `onWake` threw an error; see the node's log for details")
+}
