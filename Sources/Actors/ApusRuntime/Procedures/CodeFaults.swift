@@ -28,13 +28,30 @@ struct CodeFaults: ActorProcedure {
             parts.traces.turnTrapped()
             let caller = actor.turnCaller
             let isAction = actor.turnSite?.isAction ?? false
+            let faultingAction: ActionExecution? = ActionExecution.owningLostTurn(of: actor)
             // End the turn here, because the thread that started it will never return.
-            actor.endTurnWithoutThread { if let caller { notifyCaller(caller, isAction: isAction) } }
+            actor.endTurnWithoutThread {
+                if let faultingAction {
+                    // Without this, the reload would ask the action's client to repeat the trap.
+                    faultingAction.failAsTrapped()
+                    if let caller { askToRetry(caller) }
+                } else if let caller {
+                    notifyCaller(caller, isAction: isAction)
+                }
+            }
         }
         // Wait for any running turn to end before reloading the actor.
         actor.whenOutsideTurn {
             guard actor.isCreated else { return partition.actors.creationTrapped(actor) }
             if !addStrike(reason, isLast: !loss.isTrap) { actor.deactivation.reload() }
+        }
+    }
+
+    /// Responds to a caller whose turn was about to begin when the condition of another action trapped.
+    private func askToRetry(_ caller: TurnCaller) {
+        switch caller {
+        case .request(let request): request.reply(.failure(.moved))
+        case .message(_, _, let done): done(.unavailable)
         }
     }
 

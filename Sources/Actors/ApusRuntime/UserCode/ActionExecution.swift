@@ -16,6 +16,8 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     private let action: RunningAction
     private var task: Task<Void, Never>?
     private var hasTrapped: Bool = false
+    /// Whether the actor is running one of this action's closures. It remains true after a trap.
+    private let ownsTurn: Atomic<Bool> = Atomic(false)
     /// The number of waits for the runtime, which do not end when the task is cancelled.
     private let runtimeWaitCount: Atomic<Int> = Atomic(0)
     /// The number of blobs that this execution has stored, by content hash. The count is part of a blob's
@@ -49,7 +51,8 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
                 result = .failure(error)
             }
             actor.shard.executor.perform {
-                actor.whenOutsideTurn { self.owner.finish(action, result, actor) }
+                // Describing the action's error runs user code.
+                actor.whenOutsideTurn { self.owningTraps { self.owner.finish(action, result, actor) } }
             }
         }
     }
@@ -106,7 +109,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     @concurrent func wait(
         within timeout: Duration, until isMet: @escaping @Sendable () -> Bool
     ) async throws -> Bool {
-        let wait = ActionConditions.Wait(of: action, until: isMet)
+        let wait = ActionConditions.Wait(of: action) { self.owningTraps(isMet) }
         return try await withTaskCancellationHandler {
             try await onShard { [actor] (call: OpenOperation<Bool>) in
                 actor.whenOutsideTurn {
@@ -122,8 +125,11 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     @concurrent func runTurn(
         _ name: String?, _ body: @escaping @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects)
     ) async throws -> OperationResult {
-        try await onShard { [actor, action] call in
-            actor.whenOutsideTurn { actor.parts.actions.runTurn(name, of: action, body, actor, call.resume) }
+        let turn: @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects) = { now in
+            try self.owningTraps { try body(now) }
+        }
+        return try await onShard { [actor, action] call in
+            actor.whenOutsideTurn { actor.parts.actions.runTurn(name, of: action, turn, actor, call.resume) }
         }
     }
 
@@ -225,13 +231,33 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
 
     func didTrap() { hasTrapped = true }
 
+    /// Runs code of this action that executes as a turn of its actor, so that a trap fails this action.
+    private func owningTraps<Value>(_ body: () throws -> Value) rethrows -> Value {
+        ownsTurn.store(true, ordering: .releasing)
+        defer { ownsTurn.store(false, ordering: .releasing) }
+        return try body()
+    }
+
+    /// Returns the action whose code was running in the turn that has just lost its thread, if any.
+    static func owningLostTurn(of actor: LiveActor) -> ActionExecution? {
+        let actions: [RunningAction] =
+            actor.parts.actions.runningActions + actor.parts.streaming.runningActions
+        let executions: [ActionExecution] = actions.compactMap { $0.task as? ActionExecution }
+        return executions.first { $0.ownsTurn.load(ordering: .acquiring) }
+    }
+
+    /// Fails the action with `actor.code_trapped`, unless it has ended.
+    func failAsTrapped() {
+        if !action.hasEnded { owner.fail(action, .codeTrapped, actor) }
+    }
+
     func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) {
         assert(actor.shard.isOnShard)
         let reason = "\(describe(isTurn: isTurn)) \(loss.description)"
         actor.logger.critical("\(reason)")
         // Count a trap toward quarantine even if the action timed out while the trap was being symbolized.
         guard !action.hasEnded || loss.isTrap else { return }
-        if !action.hasEnded { owner.fail(action, .codeTrapped, actor) }
+        failAsTrapped()
         actor.whenOutsideTurn { self.actor.faults.addStrike(reason) }
     }
 }
