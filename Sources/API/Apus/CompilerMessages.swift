@@ -8,13 +8,25 @@ public typealias VoidOrNotCodable = Void
 
 /// Unavailable subscripts that produce a clear compiler error for an action that the kind does not declare.
 extension ActionsOf {
-    @available(*, unavailable, message: "the kind has no action with this name, input and output")
+    @available(
+        *, unavailable,
+        message: """
+            the kind has no action with this name, input and output; an action that refers to itself needs a \
+            type annotation
+            """
+    )
     @_disfavoredOverload
     public subscript(dynamicMember name: String) -> (any Sendable...) -> ActionCall<NoOutput> {
         { (_: any Sendable...) in ActionCall(name: .success(name), input: .success([])) }
     }
 
-    @available(*, unavailable, message: "the kind has no action with this name, input and output")
+    @available(
+        *, unavailable,
+        message: """
+            the kind has no action with this name, input and output; an action that refers to itself needs a \
+            type annotation
+            """
+    )
     @_disfavoredOverload
     public subscript<Output>(dynamicMember name: String) -> (any Sendable...) -> ActionCall<Output> {
         { (_: any Sendable...) in ActionCall(name: .success(name), input: .success([])) }
@@ -41,6 +53,21 @@ extension Workflow: StepCompilerMessages {
     ) async throws -> Value {
         throw Unretryable("the result must be Codable")
     }
+}
+
+/// An unavailable overload that produces a clear compiler error for a timeout with two key paths.
+extension Workflow {
+    @available(
+        *, unavailable,
+        message: """
+            to wait for several queues with a timeout, map each to a common type: \
+            `from: .queue(\\.a, Event.a), .queue(\\.b, Event.b), within: timeout`
+            """
+    )
+    public mutating func next<BodyA, ReplyA, BodyB, ReplyB>(
+        _ name: String, from first: KeyPath<Definition.Queues, QueueOf<BodyA, ReplyA>>,
+        _ second: KeyPath<Definition.Queues, QueueOf<BodyB, ReplyB>>, within timeout: Duration
+    ) async throws -> Either<Message<BodyA, ReplyA>, Message<BodyB, ReplyB>>? { nil }
 }
 
 /// Gives `Workflow` a clear compiler error for a `commit:` closure that expects a missing result.

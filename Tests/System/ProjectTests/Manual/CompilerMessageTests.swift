@@ -94,7 +94,7 @@ struct CompilerMessageTests {
         ),
         .inRun(
             #"_ = try await workflow.next("a", from: \.go, \.go, within: .zero)"#,
-            "to expected argument type 'MessageSource"),
+            "map each to a common type", isClear: true),
         .inRun("if case .left(let value) = Either<Int, Int>.first(1) { print(value) }", "'ActorError.Code'"),
     ]
 
