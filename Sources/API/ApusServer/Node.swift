@@ -206,7 +206,7 @@ package final class Node: Sendable {
                 logger.warning("cannot check the stored actors against this program: \(error)")
             }
         }
-        let origin: [UInt8] = Array("\(store.identity.store)".utf8)
+        let origin: [UInt8] = store.identity.singleNodeOrigin
         let backup = configuration.continuousBackup(of: store, origin: origin, logger: logger)
         let host = ActorHost(
             kinds: kinds,

@@ -30,8 +30,8 @@ struct NodeBackups: BackupSource {
         self.meshExpiry = meshExpiry
         continuousBackup = continuous
         snapshots = SnapshotServer(
-            store: store, directory: directory, timeline: timeline, tokens: { access.table },
-            pauseMessages: { await host.pauseIncomingMessages(for: $0) })
+            store: store, directory: directory, timeline: timeline, continuousBackup: continuous?.timeline,
+            tokens: { access.table }, pauseMessages: { await host.pauseIncomingMessages(for: $0) })
     }
 
     func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {

@@ -20,6 +20,9 @@ package enum SingleNodeStaging {
                     new directory with `apus salvage`, and bootstrap the cluster there
                     """)
             }
+            if let identity = try PartitionStore.storedIdentity(in: directory) {
+                try BackupLineage.recordAdoption(of: identity, in: directory)
+            }
             for line in report.lines(listingStaleActors: false) { logger.info("\(line)") }
         }
     }

@@ -10,12 +10,9 @@ package struct BackupFolder: Sendable {
         package var manifest: Result<BackupManifest, OperatorFailure>
     }
 
-    /// How long a temporary file is kept after its last change, because a backup may still be writing it.
-    private static let temporaryFileGraceSeconds: TimeInterval = 4
-
     private static let manifestSuffix: String = ".json"
     /// The name by which a store refers to the folder itself.
-    private static let root: String = ""
+    static let root: String = ""
 
     package let store: any BackupStore
 
@@ -56,11 +53,36 @@ package struct BackupFolder: Sendable {
     }
 
     /// The newest readable backup with this `BackupManifest.writer`.
-    func newestManifest(of writer: String) async throws(OperatorFailure) -> BackupManifest? {
+    func newestBackup(of writer: String) async throws(OperatorFailure) -> SavedBackup? {
         for name in try await backupNames().reversed() {
-            if let manifest = try? await manifest(name), manifest.writer == writer { return manifest }
+            guard let manifest = try? await manifest(name), manifest.writer == writer else { continue }
+            return SavedBackup(name: name, manifest: manifest)
         }
         return nil
+    }
+
+    /// Returns the name of a writer's first backup, even if it has expired. `newest` is its newest backup.
+    func firstBackupName(before newest: SavedBackup) async throws(OperatorFailure) -> String {
+        if let name = newest.manifest.firstBackup { return name }
+        let oldest: Entry? = try await backups().first {
+            (try? $0.manifest.get())?.writer == newest.manifest.writer
+        }
+        return oldest?.name ?? newest.name
+    }
+
+    /// Returns the folders with actor data that `--keep` never deletes, each with the way to remove it.
+    package func dataOutsideBackups() async throws(OperatorFailure) -> [String] {
+        var places: [String] = []
+        let replaced: [String: StoredFile] = try await store.list(ReplacedImages.directory)
+        if !replaced.isEmpty {
+            let location: String = store.path(ReplacedImages.directory)
+            places.append(
+                "\(location), with the data that `apus actors restore` replaced; delete it yourself")
+        }
+        for timeline in try await Timeline.all(in: store) {
+            places.append(timeline.retentionNotice)
+        }
+        return places
     }
 
     /// Returns the name of the newest backup at or before `time`. A partial time, such as a date alone,
@@ -145,7 +167,7 @@ package struct BackupFolder: Sendable {
         return String(text)
     }
 
-    // MARK: Adding and deleting backups
+    // MARK: Adding backups
 
     /// Writes the manifest, which completes the backup. The partition files must already be stored.
     /// - Returns: The name of the backup, which is the current time in whole seconds.
@@ -209,80 +231,5 @@ package struct BackupFolder: Sendable {
         if let file = manifest.files.first(where: { stored[$0] == nil }) {
             throw .ended("the backup failed: \(file) disappeared from \(path); try again")
         }
-    }
-
-    /// Deletes all but the newest `count` backups of a writer and its predecessors (D311), and then the files
-    /// that no remaining backup uses. Throws without deleting anything if any manifest is unreadable.
-    func pruneToNewest(_ count: Int, of writer: String, predecessors: [String] = []) async throws {
-        let owners: Set<String> = Set([writer] + predecessors)
-        var all: [(name: String, manifest: BackupManifest)] = []
-        for entry in try await backups() {
-            do {
-                all.append((entry.name, try entry.manifest.get()))
-            } catch {
-                // An unreadable manifest could reference any file, so nothing is safe to delete.
-                throw OperatorFailure.ended("no backups were deleted: \(error); repair or remove that file")
-            }
-        }
-        let expired = Set(all.filter { owners.contains($0.manifest.writer) }.dropLast(count).map(\.name))
-        var used = Set<String>()
-        var released = Set<String>()
-        for (name, manifest) in all {
-            let files = manifest.files
-            if expired.contains(name) {
-                released.formUnion(files)
-            } else {
-                used.formUnion(files)
-            }
-        }
-        // Delete manifests first, so that an interruption cannot leave a backup with missing files.
-        for name in expired.sorted() {
-            try await store.delete(Self.manifestFile(of: name))
-        }
-        try await store.sync(Self.root)
-        let isShared: Bool = Self.hasTimeline(besides: owners, in: all.map(\.manifest))
-        try await deleteParts(released: released, except: used, isShared: isShared)
-    }
-
-    /// Whether another deployment is known to write here. A file that no manifest lists may then be its own.
-    private static func hasTimeline(besides owners: Set<String>, in manifests: [BackupManifest]) -> Bool {
-        !Set(manifests.compactMap(\.timeline)).isSubset(of: owners)
-    }
-
-    /// Deletes the `released` files of expired backups, unless they are still `used`. Other unused files may
-    /// belong to a running backup, so they are deleted only after a grace period, and never if `isShared`.
-    private func deleteParts(released: Set<String>, except used: Set<String>, isShared: Bool) async throws {
-        let unused = try await store.list(PartitionArchive.directory).filter { name, file in
-            guard !used.contains(name), Self.isBackupFile(name) else { return false }
-            let ageSeconds = -file.modifiedAt.timeIntervalSinceNow
-            let isAbandoned: Bool = !isShared && ageSeconds > PartitionArchive.unlistedFileGraceSeconds
-            return released.contains(name) || isAbandoned
-        }
-        _ = try await Array(unused.keys).mapConcurrently {
-            try await store.delete(archive.path(of: $0))
-        }
-    }
-
-    /// Deletes temporary files that interrupted backups left behind, unless another deployment shares the
-    /// folder. `files` is the directory listing taken before the current backup started.
-    func deleteAbandonedFiles(among files: [String: StoredFile], of writer: String) async {
-        let abandoned: [String: StoredFile] = files.filter { name, file in
-            let ageSeconds = -file.modifiedAt.timeIntervalSinceNow
-            return name.hasSuffix(".new") && Self.isBackupFile(name)
-                && ageSeconds > Self.temporaryFileGraceSeconds
-        }
-        // The backup is already complete, and the next backup repeats a failed read or deletion.
-        guard !abandoned.isEmpty, let entries = try? await backups() else { return }
-        let manifests: [BackupManifest] = entries.compactMap { try? $0.manifest.get() }
-        guard !Self.hasTimeline(besides: [writer], in: manifests) else { return }
-        for name in abandoned.keys {
-            try? await store.delete(archive.path(of: name))
-        }
-    }
-
-    /// Whether Apus created this file. Files of other applications in a shared bucket must never be deleted.
-    private static func isBackupFile(_ name: String) -> Bool {
-        name.wholeMatch(of: /\d+-[0-9a-f-]+\.(db|index|pages)(\.new)?|apus-[0-9A-F-]+\.new/) != nil
-            || name.wholeMatch(of: /[0-9T-]+Z\.[0-9A-F-]+\.claim/) != nil
     }
 }

@@ -74,6 +74,8 @@ package struct BackupManifest: Codable, Sendable {
     package var unavailable: [UInt32]?
     /// The timeline of the deployment that wrote the backup. Nodes of earlier releases do not provide it.
     package var timeline: String?
+    /// The name of the writer's first backup in the folder, unless that is this one.
+    package var firstBackup: String?
 
     /// The name by which operators select the deployment that wrote the backup: its timeline or, if that is
     /// unknown, its cluster ID.

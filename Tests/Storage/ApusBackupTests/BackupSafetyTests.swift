@@ -131,7 +131,7 @@ final class BackupSafetyTests {
             try Data([0]).write(to: URL(filePath: path))
             try FileManager.default.setAttributes([.modificationDate: Date() - age], ofItemAtPath: path)
         }
-        try await folder.pruneToNewest(2, of: "b")
+        try await BackupRetention(in: folder, of: "b").prune(toNewest: 2)
         #expect(try await folder.backupNames() == [names[0], names[2], names[3]])
         let left = try FileManager.default.contentsOfDirectory(atPath: folder.path + "/parts")
         #expect(Set(left) == [files[0], files[2], files[3], "1-aa.pages", "notes.txt"])

@@ -130,7 +130,7 @@ final class BackupStorageTests {
         }
         try await runCommand(["backup", "list", url] + options)
         #expect(try await restoredCount([url, "--at", "2001-01-01"] + options) == 1)
-        try await folder.pruneToNewest(1, of: writer)
+        try await BackupRetention(in: folder, of: writer).prune(toNewest: 1)
         let names = try await folder.backupNames()
         try #require(names.count == 1)
         let listed = try await folder.manifest(names[0]).parts.flatMap(\.files)
@@ -194,7 +194,7 @@ final class BackupStorageTests {
             #expect(try await restoredCount([url] + options) == 1)
             try await client.archivist("a").add(1)
             let create = ["backup", "create", "--to", url, "--keep", "1", "--node", "\(node.location)"]
-            try await runCommand(create + options)
+            await #expect(throws: ExitCode.failure) { try await self.runCommand(create + options) }
             // The old backup names no deployment, so only the operator can decide that it is this one's.
             #expect(try await folder.backupNames().first == "2001-01-01T00-00-00Z")
             try await runCommand(create + ["--predecessor", new.cluster] + options)

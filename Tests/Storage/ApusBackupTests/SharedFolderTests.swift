@@ -189,7 +189,7 @@ final class SharedFolderTests {
             store.write([0], to: "parts/1-aa.pages")
             store.files.withLock { $0["parts/1-aa.pages"]?.modifiedAt = .distantPast }
             let count = Int.random(in: 1...3, using: &random)
-            try await folder.pruneToNewest(count, of: manifest.writer)
+            try await BackupRetention(in: folder, of: manifest.writer).prune(toNewest: count)
 
             expected[manifest.writer] = (expected[manifest.writer, default: []] + [name]).suffix(count)
             #expect(try await folder.backupNames() == expected.values.joined().sorted())

@@ -14,7 +14,7 @@ struct ReplacedImages {
         var staysParked: Bool
     }
 
-    private static let directory = "replaced"
+    static let directory: String = "replaced"
     private let store: any BackupStore
     private let address: ActorAddress
     private let cluster: String

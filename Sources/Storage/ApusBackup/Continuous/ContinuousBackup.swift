@@ -90,7 +90,7 @@ package final class ContinuousBackup: Sendable {
 
     package let tap: RecordTap
     let settings: Settings
-    let timeline: Timeline
+    package let timeline: Timeline
     let store: PartitionStore
     let directory: String
     let clock: @Sendable () -> Reading

@@ -42,6 +42,11 @@ package struct Timeline: Sendable {
     var expiryDirectory: String { directory + "/expired" }
     var archive: PartitionArchive { PartitionArchive(store: store, directory: directory + "/parts") }
 
+    /// Names this backup as a place where deleted actors remain.
+    package var retentionNotice: String {
+        "the continuous backup \(name) in \(store.location), until its retention period has passed"
+    }
+
     /// Returns the name under which a deployment writes all its backups.
     /// - Parameter origin: Bytes that are equal on all nodes of the cluster, and change with a restore.
     package static func name(of cluster: ClusterID, origin: [UInt8]) -> String {

@@ -30,6 +30,7 @@ package final class BackupRun: Sendable {
 
     private struct ClusterSnapshot: Sendable {
         var description: BackupNode
+        var members: [BackupNode]
         var sources: [Source]
         var chunkBytes: Int
         var unavailablePartitions: [UInt32]
@@ -53,7 +54,12 @@ package final class BackupRun: Sendable {
         /// The bytes that were written to the folder.
         package var copiedBytes: Int
         package var partitionCount: Int
+        /// The places in which the nodes keep earlier data.
+        package var otherCopies: [String]
         var unavailablePartitions: [UInt32]
+        var lineages: [BackupLineage]
+        /// The partition files from before this backup.
+        var earlierFiles: [String: StoredFile]
     }
 
     package init(
@@ -96,7 +102,7 @@ package final class BackupRun: Sendable {
             let outcome = try await copy(snapshot, existing: existing)
             let countsAsBackup = !isTemporary && unavailableCount == 0
             await releaseLocks(with: countsAsBackup ? BackupAPI.complete : BackupAPI.end)
-            await folder.deleteAbandonedFiles(among: existing, of: outcome.writer)
+            await BackupRetention(in: folder, of: outcome.writer).deleteTemporaryFiles(among: existing)
             return outcome
         } catch {
             await releaseLocks()
@@ -105,8 +111,12 @@ package final class BackupRun: Sendable {
     }
 
     /// Throws if the backup is partial. Otherwise, deletes all but the newest `count` backups of the
-    /// deployment and its `predecessors`. A nil `count` keeps all backups.
-    package func finish(_ outcome: Outcome, keeping count: Int?, predecessors: [String] = []) async throws {
+    /// deployment, including those that it has inherited and those of its `predecessors`. A nil `count` keeps
+    /// all backups.
+    @discardableResult
+    package func finish(
+        _ outcome: Outcome, keeping count: Int?, predecessors: [String] = []
+    ) async throws -> BackupRetention.Remainder {
         guard outcome.unavailablePartitions.isEmpty else {
             let numbers = outcome.unavailablePartitions.map { "\($0)" }.joined(separator: ", ")
             throw OperatorFailure.ended(
@@ -115,7 +125,14 @@ package final class BackupRun: Sendable {
                 see `apus cluster partitions --troubled`
                 """)
         }
-        if let count { try await folder.pruneToNewest(count, of: outcome.writer, predecessors: predecessors) }
+        guard let count else { return BackupRetention.Remainder() }
+        var retention = BackupRetention(in: folder, of: outcome.writer)
+        retention.predecessors = predecessors
+        retention.lineages = outcome.lineages
+        // A full backup ends an erasure, so the files of interrupted backups must not outlive it. If one of
+        // them belongs to a running backup after all, that backup fails instead of being saved without it.
+        if isFull { retention.filesWithoutGrace = outcome.earlierFiles }
+        return try await retention.prune(toNewest: count)
     }
 
     /// Requests a step of this backup from a node.
@@ -180,7 +197,7 @@ package final class BackupRun: Sendable {
     /// Pauses message delivery on all nodes, opens their snapshots, and resumes delivery. The attempt fails
     /// if a pause expired meanwhile. The nodes stay locked in every case, until `releaseLocks`.
     private func attemptSnapshot() async throws -> SnapshotAttempt {
-        let description = try await pauseDelivery()
+        let members: [BackupNode] = try await pauseDelivery()
         let snapshots = try await nodes.mapConcurrently(width: nodes.count) { [self] node -> NodeSnapshot in
             let response = try await request(BackupAPI.openSnapshots, from: node)
             return (node: node, response: try node.decode(BackupMarks.self, from: response))
@@ -191,17 +208,18 @@ package final class BackupRun: Sendable {
                 BackupFlow.self, from: await request(BackupAPI.resumeDelivery, from: node))
             if !flow.held { stayedPaused = false }
         }
-        guard let description, stayedPaused else {
+        guard let description = members.last, stayedPaused else {
             return .failed(reason: "the nodes took too long to take their snapshots")
         }
-        return Self.combine(snapshots, of: description)
+        return Self.combine(snapshots, of: description, members: members)
     }
 
     /// Locks each node for this backup and pauses its message delivery. Throws if their clusters differ.
-    /// - Returns: The last node's description of the cluster, or nil if there are no nodes.
-    private func pauseDelivery() async throws -> BackupNode? {
-        var description: BackupNode?
+    /// - Returns: The nodes' descriptions. The last one has the timeline if any has it.
+    private func pauseDelivery() async throws -> [BackupNode] {
+        var members: [BackupNode] = []
         for (index, node) in nodes.enumerated() {
+            let description: BackupNode? = members.last
             var found = try node.decode(
                 BackupNode.self, from: await request(BackupAPI.pauseDelivery, from: node))
             lockedNodes.withLock { $0.append(index) }
@@ -213,14 +231,14 @@ package final class BackupRun: Sendable {
             if let timeline = description?.timeline, timeline != found.timeline {
                 throw OperatorFailure.ended("\(node.location) belongs to another copy of this cluster")
             }
-            description = found
+            members.append(found)
         }
-        return description
+        return members
     }
 
     /// Combines the nodes' snapshots, unless they contain no partition, or one partition twice.
     private static func combine(
-        _ snapshots: [NodeSnapshot], of description: BackupNode
+        _ snapshots: [NodeSnapshot], of description: BackupNode, members: [BackupNode]
     ) -> SnapshotAttempt {
         let responses: [BackupMarks] = snapshots.map { $0.response }
         let served = responses.flatMap { $0.marks.map(\.partition) + $0.empty }
@@ -233,7 +251,8 @@ package final class BackupRun: Sendable {
         if hasDuplicates { return .failed(reason: "partitions are changing owners") }
         let sources: [Source] = snapshots.flatMap { node, response in response.marks.map { ($0, node) } }
         let snapshot = ClusterSnapshot(
-            description: description, sources: sources.sorted { $0.part.partition < $1.part.partition },
+            description: description, members: members,
+            sources: sources.sorted { $0.part.partition < $1.part.partition },
             chunkBytes: chunkBytes, unavailablePartitions: unavailable)
         return .taken(snapshot)
     }
@@ -259,11 +278,11 @@ package final class BackupRun: Sendable {
         let origin = snapshot.description
         let tokens = try await accessTokens()
         let writer: String = origin.timeline ?? origin.cluster
-        let own: BackupManifest? = try await folder.newestManifest(of: writer)
+        let own: SavedBackup? = try await folder.newestBackup(of: writer)
         // The first backup after an upgrade can share unchanged pages with one that names no timeline.
-        var newest: BackupManifest? = own
-        if newest == nil { newest = try await folder.newestManifest(of: origin.cluster) }
-        let previous: [BackupManifest.Part] = newest?.parts ?? []
+        var newest: SavedBackup? = own
+        if newest == nil { newest = try await folder.newestBackup(of: origin.cluster) }
+        let previous: [BackupManifest.Part] = newest?.manifest.parts ?? []
         let previousParts = Dictionary(uniqueKeysWithValues: previous.map { ($0.partition, $0) })
         let start = ContinuousClock.now
         let saved = try await snapshot.sources.mapConcurrently { [self] source in
@@ -286,6 +305,7 @@ package final class BackupRun: Sendable {
             seed: origin.seed,
             parts: saved.map(\.part) + earlier, accessTokens: tokens, settings: settings,
             timeline: origin.timeline)
+        if let own { manifest.firstBackup = try await folder.firstBackupName(before: own) }
         if !snapshot.unavailablePartitions.isEmpty {
             manifest.format = BackupManifest.partialFormat
             manifest.unavailable = snapshot.unavailablePartitions
@@ -294,7 +314,9 @@ package final class BackupRun: Sendable {
         return Outcome(
             name: name, cluster: origin.cluster, writer: writer, hasAccessTokens: tokens != nil,
             bytes: saved.reduce(0) { $0 + $1.part.bytes }, copiedBytes: saved.reduce(0) { $0 + $1.written },
-            partitionCount: saved.count, unavailablePartitions: snapshot.unavailablePartitions)
+            partitionCount: saved.count, otherCopies: snapshot.members.flatMap { $0.otherCopies ?? [] },
+            unavailablePartitions: snapshot.unavailablePartitions,
+            lineages: snapshot.members.compactMap(\.lineage), earlierFiles: existing)
     }
 
     /// Throws if another backup has taken over a node's lock, because the downloaded files could then mix

@@ -48,18 +48,22 @@ package final class SnapshotServer: Sendable {
     private let store: PartitionStore
     /// The file that stores the time of the last complete backup.
     private let timeFile: URL
+    private let directory: String
     private let timeline: String
+    private let continuousBackup: Timeline?
     private let tokens: @Sendable () -> AccessTable?
     private let pauseMessages: Pause
     private let state = Mutex(State())
 
     package init(
-        store: PartitionStore, directory: String, timeline: String,
+        store: PartitionStore, directory: String, timeline: String, continuousBackup: Timeline?,
         tokens: @escaping @Sendable () -> AccessTable?,
         pauseMessages: @escaping Pause
     ) {
         self.store = store
+        self.directory = directory
         self.timeline = timeline
+        self.continuousBackup = continuousBackup
         self.tokens = tokens
         self.pauseMessages = pauseMessages
         timeFile = URL(filePath: directory + "/backup-time")
@@ -107,7 +111,18 @@ package final class SnapshotServer: Sendable {
     /// Updates `lastSuccess`. Ignores a failed write, which only makes the last backup appear older.
     private func recordSuccess() {
         let seconds = Int(Date().timeIntervalSince1970)
+        guard (try? BackupLineage.preserve(in: directory)) != nil else { return }
         try? Data("\(seconds)".utf8).write(to: timeFile)
+    }
+
+    /// Describes the places in which this node keeps data that an erasure does not reach.
+    private var otherCopies: [String] {
+        let folders: [String] = ["damaged", "set-aside", "uncertain", "replaced"].filter {
+            (try? StoreFile.fileNames(in: directory + "/" + $0))?.isEmpty == false
+        }
+        let node: UInt64 = store.identity.node.rawValue
+        let places: [String] = folders.map { "the folder \($0) in the data directory of node \(node)" }
+        return places + [continuousBackup?.retentionNotice].compactMap { $0 }
     }
 
     /// Replaces the current pause with one that has already ended.
@@ -137,7 +152,9 @@ package final class SnapshotServer: Sendable {
         return Payload(
             encoding: BackupNode(
                 cluster: "\(identity.cluster)", node: identity.node.rawValue,
-                partitions: identity.ring.partitionCount, seed: store.manifestSeed, timeline: timeline))
+                partitions: identity.ring.partitionCount, seed: store.manifestSeed, timeline: timeline,
+                // An unreadable lineage proves nothing, and must not prevent the backup.
+                lineage: try? BackupLineage.load(from: directory), otherCopies: otherCopies))
     }
 
     /// Starts a task that ends the backup once it has been idle for `idleTimeout`.

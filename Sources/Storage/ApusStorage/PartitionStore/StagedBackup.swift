@@ -118,6 +118,8 @@ package struct StagedBackup {
         try StoreFile.syncDirectory(stagingDirectory)
         // Remove any token file that an interrupted restore of another backup left behind.
         try StoreFile.remove(accessPath)
+        // A restored directory inherits no backups from the data that it once had (D311).
+        for name in ["backup-time", "backup-lineage"] { try StoreFile.remove(dataDirectory + "/" + name) }
         if let accessTokens { try StoreFile.replace(accessPath, with: accessTokens) }
         try StoreFile.syncDirectory(dataDirectory)
         let ring = origin.ring

@@ -17,6 +17,9 @@ struct BackupCommand: AsyncParsableCommand {
                 Actors keep running. Messages between actors are paused briefly, so that the backup \
                 contains each message exactly once. Only the pages that have changed since the last \
                 backup in the folder are stored.
+
+                If --keep skips the backups of a deployment of this cluster that ended before this one \
+                began, the command saves its backup and then exits with status 1. With --every, it only warns.
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -85,8 +88,7 @@ struct BackupCommand: AsyncParsableCommand {
             failures == 0 ? period : min(period, .seconds(5 << min(failures, 8)))
         }
 
-        /// Reports the other deployments in the folder, and each predecessor that is not among them.
-        private func warn(about writers: [String], besides own: String) {
+        private func warnOfUnknownPredecessors(among writers: [String]) {
             for name in predecessors where !writers.contains(name) {
                 Console.printError(
                     """
@@ -94,7 +96,10 @@ struct BackupCommand: AsyncParsableCommand {
                     `apus backup list`, or omit the option if its backups have expired
                     """)
             }
-            let others: [String] = writers.filter { $0 != own && !predecessors.contains($0) }
+        }
+
+        /// Reports the other deployments in the folder.
+        private func warn(about others: [String], besides own: String) {
             guard !others.isEmpty else { return }
             let advice: String = "; --keep deletes those only if you name them with --predecessor"
             Console.printError(
@@ -119,9 +124,48 @@ struct BackupCommand: AsyncParsableCommand {
                     Console.printError(
                         "warning: the backup has no access tokens; upgrade the nodes to include them")
                 }
-                if let writers = try? await folder.writers() { warn(about: writers, besides: made.writer) }
-                try await backup.finish(made, keeping: keep, predecessors: predecessors)
+                // The backup is saved, so a folder that cannot be described must not fail it.
+                if let writers = try? await folder.writers() { warnOfUnknownPredecessors(among: writers) }
+                let remainder: BackupRetention.Remainder = try await backup.finish(
+                    made, keeping: keep, predecessors: predecessors)
+                if full, keep == 1 { try await nameRemainingCopies(in: folder, after: made, remainder) }
+                if let writers = try? await folder.writers() {
+                    let known: [String] = [made.writer] + predecessors + remainder.inheritedWriters
+                    warn(about: writers.filter { !known.contains($0) }, besides: made.writer)
+                }
+                try requireNoEndedWriter(in: remainder)
             }
+        }
+
+        /// Names the places that still contain erased actors after the last command of an erasure.
+        private func nameRemainingCopies(
+            in folder: BackupFolder, after backup: BackupRun.Outcome, _ remainder: BackupRetention.Remainder
+        ) async throws {
+            var places: Set<String> = Set(backup.otherCopies + (try await folder.dataOutsideBackups()))
+            if remainder.unlistedFileCount > 0 {
+                places.insert(
+                    """
+                    \(remainder.unlistedFileCount) files in \(to) that belong to no backup; they are kept \
+                    because another backup may be writing them
+                    """)
+            }
+            for place in places.sorted() {
+                Console.printError("warning: deleted actors can remain in \(place)")
+            }
+        }
+
+        /// Fails if `--keep` has skipped backups that no other job will delete.
+        private func requireNoEndedWriter(in remainder: BackupRetention.Remainder) throws(OperatorFailure) {
+            guard !remainder.endedWriters.isEmpty else { return }
+            let options: String = remainder.endedWriters.map { "--predecessor \($0)" }.joined(separator: " ")
+            let message: String = """
+                the backup was saved, but --keep has skipped the backups of \
+                \(BackupFolder.describe(remainder.endedWriters)), which ended before this deployment began; \
+                \(options) deletes those backups; if you still need them, use another folder
+                """
+            // After a failure, `--every` retries within seconds, and those backups would displace good ones.
+            guard every != nil else { throw .ended(message) }
+            Console.printError("warning: \(message)")
         }
     }
 

@@ -39,6 +39,8 @@ struct Backups: Feature {
     }
 
     private var latest: Backup?
+    /// The timelines that have created backups.
+    private var writers: Set<String> = []
     private var destination: (folder: String, options: [String])?
 
     static var targets: [String] { [ActorKeys.deployment] }
@@ -62,8 +64,13 @@ struct Backups: Feature {
                 folder = "s3://backups/\(UUID())"
                 options = try await S3Server.shared.options(credentialsFile: deployment.newPath())
             }
+            // After a restore or a recovery, `--keep` fails unless it may delete the earlier backups.
+            let timeline: String? = try await world.get("/status").body["timeline"]?.string
+            let predecessors: [String] = writers.filter { $0 != timeline }.flatMap { ["--predecessor", $0] }
             try await world.runCLI(
-                ["backup", "create", "--to", folder, "--keep", "2"] + options, port: deployment.ports[0])
+                ["backup", "create", "--to", folder, "--keep", "2"] + predecessors + options,
+                port: deployment.ports[0])
+            if let timeline { writers.insert(timeline) }
             latest = Backup(of: world, in: folder, options: options)
             destination = (folder, options)
             if !world.isReference {
