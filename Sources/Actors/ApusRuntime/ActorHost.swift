@@ -253,13 +253,15 @@ package final class ActorHost: ActorService {
         var live = 0
         var timers = 0
         var served = 0
+        var deliveryLag: Duration = .zero
         for shard in shards {
-            let (counters, count, due, own) = await shard.executor.run {
+            let (counters, count, due, own, lag) = await shard.executor.run {
                 (
                     shard.counters, shard.liveActors.count, shard.partitions.timerCount,
-                    shard.partitions.servedIDs.count
+                    shard.partitions.servedIDs.count, shard.courier.measureDeliveryLag(on: shard)
                 )
             }
+            deliveryLag = max(deliveryLag, lag)
             served += own
             total.shards.append(counters)
             live += count
@@ -278,6 +280,7 @@ package final class ActorHost: ActorService {
             ($0.runsEnded, $0.repliesRepeated) = (total.runsEnded, total.repliesRepeated)
             ($0.messagesSent, $0.messagesReceived) = (total.messagesSent, total.messagesReceived)
             ($0.messagesUndelivered, $0.answersDropped) = (total.messagesUndelivered, total.answersDropped)
+            $0.deliveryLagMicros = UInt64(clamping: deliveryLag.wholeMicroseconds)
         }
         return Payload(encoding: status)
     }

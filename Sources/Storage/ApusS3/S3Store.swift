@@ -23,7 +23,6 @@ struct S3Store: BackupStore {
     var sleep: @Sendable (Duration) async throws -> Void = { try await Task.sleep(for: $0) }
 
     var location: String { folder.description }
-    var scratchDirectory: String { NSTemporaryDirectory() }
 
     /// Does nothing, because S3 prefixes exist implicitly. The bucket must already exist.
     func create() {}

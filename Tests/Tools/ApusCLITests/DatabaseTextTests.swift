@@ -33,6 +33,16 @@ struct DatabaseTextTests {
                 + "0.5,\"say \"\"x\"\", y\",\r\n")
     }
 
+    @Test("In CSV, a negative decimal is a number, and other text after a minus sign is escaped")
+    func csvKeepsNegativeDecimals() {
+        func field(_ text: String) -> String {
+            let result = DatabaseDocuments.Result([SQLRow(columns: ["a"], values: [.text(text)])])
+            return String(DatabaseText.csv(result).dropFirst(2).dropLast())
+        }
+        for number in ["-120.5", "-7", "-1e-5"] { #expect(field(number) == number) }
+        for text in ["-", "-1+1", "-1e", "-A1", "+1", "-1\u{301}"] { #expect(field(text) == "'" + text) }
+    }
+
     @Test("In CSV, no text can end its own field")
     func csvKeepsGeneratedTextInOneField() {
         let alphabet = Array("a,\" \r\n\u{301}\u{FE0F}\u{200D}\u{600}".unicodeScalars)

@@ -16,11 +16,11 @@ struct ReportTests {
     func csvHasOneHeading() throws {
         var formatter = RowFormatter(.csv)
         let first = formatter.add(
-            Self.result(["a"], [.text("=1+1")]), of: try #require(ActorAddress(path: "k/-1")))
+            Self.result(["a"], [.text("=1+1")]), of: try #require(ActorAddress(path: "k/-a")))
         let second = formatter.add(
             Self.result(["a"], [.integer(-2)]), of: try #require(ActorAddress(path: "k/x/y")))
         #expect(
-            first + second + formatter.finish() == "actor_kind,actor_key,a\r\nk,'-1,'=1+1\r\nk,x/y,-2\r\n")
+            first + second + formatter.finish() == "actor_kind,actor_key,a\r\nk,'-a,'=1+1\r\nk,x/y,-2\r\n")
         #expect(formatter.mismatch(of: Self.result(["a", "b"], [.null, .null])) != nil)
     }
 

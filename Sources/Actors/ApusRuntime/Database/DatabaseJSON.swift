@@ -35,6 +35,11 @@ package enum DatabaseJSON {
         return [UInt8](try encoder.encode(document))
     }
 
+    /// Encodes raw pages, and marks that they can contain deleted rows.
+    static func encode(chunk: DatabaseDocuments.Chunk) throws -> [UInt8] {
+        Payload(try encode(chunk)).adding(["unscrubbed": true]).bytes
+    }
+
     static func encode(result: DatabaseDocuments.Result) -> [UInt8] {
         Payload.object([
             "changedRows": result.changedRows, "columns": result.columns,

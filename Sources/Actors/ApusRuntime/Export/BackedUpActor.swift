@@ -24,12 +24,12 @@ package struct BackedUpActor: Sendable {
 
     /// Runs read-only SQL, or returns nil if the actor has no database.
     package func query(_ sql: String, at now: Timestamp) throws -> DatabaseDocuments.Result? {
-        let database = try StoredDatabase(storage)
+        let database = try StoredDatabase(storage, of: address)
         return database.isEmpty ? nil : try database.read(SQL(text: sql), at: now)
     }
 
     package func databaseChunk(at offset: Int) throws -> DatabaseDocuments.Chunk {
-        try StoredDatabase(storage).chunk(
+        try StoredDatabase(storage, of: address).chunk(
             at: DatabaseDocuments.ChunkRequest(offset: offset), version: "backup")
     }
 

@@ -47,10 +47,11 @@ final class ExportReads {
             return
         }
         let id: ActorID = described.id
+        let address: ActorAddress = described.address
         let storage: StoredItems = described.storage
         let context = Context(version: version(of: id), now: described.now, isSimulated: isSimulated)
         readOffShard {
-            Payload(try export.read(StoredDatabase(storage), context))
+            Payload(try export.read(StoredDatabase(storage, of: address), context))
         } then: { [partition] result in
             if partition.exportReads.versions[id] == context.version {
                 partition.exportReads.reply(to: request, with: result)
@@ -144,10 +145,10 @@ extension ExportDatabaseChunk: DatabaseExport {
     }
 
     func read(_ database: LiveDatabase) throws -> [UInt8] {
-        try DatabaseJSON.encode(database.piece(at: place))
+        try DatabaseJSON.encode(chunk: database.piece(at: place))
     }
 
     func read(_ database: StoredDatabase, _ context: ExportReads.Context) throws -> [UInt8] {
-        try DatabaseJSON.encode(database.chunk(at: place, version: context.version))
+        try DatabaseJSON.encode(chunk: database.chunk(at: place, version: context.version))
     }
 }

@@ -4,8 +4,12 @@ import ApusStorage
 /// The database of an actor that is not in memory. The caller ensures that the stored pages do not change.
 struct StoredDatabase {
     private let pages: CommittedPages
+    private let address: ActorAddress
 
-    init(_ storage: any ActorStorage) throws { pages = try CommittedPages(storage) }
+    init(_ storage: any ActorStorage, of address: ActorAddress) throws {
+        pages = try CommittedPages(storage)
+        self.address = address
+    }
 
     var isEmpty: Bool { pages.pageCount() == 0 }
 
@@ -40,8 +44,9 @@ struct StoredDatabase {
     ) rethrows -> Value {
         let database = ActorDatabase(source: pages, limits: limits)
         defer { database.close() }
-        // A query stores nothing, so its random values need not be secret.
-        database.begin(.read, at: TransactionContext(microseconds: now.rawValue, seed: now.rawValue))
+        // A query stores nothing, so its random values need not be secret. They must differ between actors.
+        let seed: UInt64 = now.rawValue ^ XXH64.hash(Array(address.description.utf8))
+        database.begin(.read, at: TransactionContext(microseconds: now.rawValue, seed: seed))
         return try body(database)
     }
 }

@@ -12,6 +12,9 @@ package protocol PartitionCarrier: Sendable {
 
 /// Tracks which of a shard's outboxes have messages to send, and routes their batches to other partitions.
 final class Courier {
+    /// An upper bound for the age of any message.
+    private static let unknownLag: Duration = .seconds(100 * 365 * 86_400)
+
     var sendBatch: (MessageBatch, @escaping @Sendable (BatchResult) -> Void) -> Void = { $1(.unavailable) }
     /// Returns the service that routes requests to any partition, or nil if the host was deallocated.
     var service: () -> (any ActorService)? = { nil }
@@ -43,6 +46,12 @@ final class Courier {
         while !shard.isStopping, let bytesMax = budget.pageBytesMax, let next = pageRequests.popFirst() {
             shard.partitions[next.partition]?.outbox.sendPage(of: next.stream, bytesMax: bytesMax)
         }
+    }
+
+    /// Returns the largest delivery lag of the shard's outboxes. An unknown lag counts as `unknownLag`.
+    func measureDeliveryLag(on shard: Shard) -> Duration {
+        let outboxes: [Outbox] = busyPartitions.compactMap { shard.partitions[$0]?.outbox }
+        return outboxes.map { $0.measureDeliveryLag() ?? Self.unknownLag }.max() ?? .zero
     }
 
     /// Has a stream's next page sent at the end of a round, once the budget has room for it.

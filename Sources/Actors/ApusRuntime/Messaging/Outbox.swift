@@ -33,6 +33,7 @@ final class Outbox {
     /// The actors that have sent messages despite a full outbox, grouped by destination partition. Each actor
     /// maps to the recipient of one such message.
     private var overflows: [PartitionID: [ActorID: ActorAddress]] = [:]
+    private var watermark: DeliveryWatermark = DeliveryWatermark()
 
     init(_ partition: OwnedPartition) {
         self.partition = partition
@@ -277,6 +278,13 @@ final class Outbox {
     func whenAcknowledged(_ numbers: [PartitionID: UInt64], flow: MessageFlow, _ then: @escaping () -> Void) {
         acknowledgementWaiters.append((numbers, flow, then))
         notifyWaiters()
+    }
+
+    /// Returns an age above which all messages are acknowledged, or nil if none is known yet.
+    func measureDeliveryLag() -> Duration? {
+        // Clients compare the age with their own clocks, so it ignores a simulated one.
+        let now: ContinuousClock.Instant = .now
+        return watermark.read(core, now: now).map { now - $0 }
     }
 
     private func notifyWaiters() {

@@ -190,7 +190,7 @@ final class DatabasePart: ActorPart {
         case .describe: return Response(json: try DatabaseJSON.encode(try connection.describe()))
         case .read:
             let piece = try connection.piece(at: try DatabaseJSON.decode(use.document))
-            return Response(json: try DatabaseJSON.encode(piece))
+            return Response(json: try DatabaseJSON.encode(chunk: piece))
         case .replace: return try receive(try DatabaseJSON.decode(use.document), stagingOver: threshold, host)
         case .query:
             let query = try DatabaseJSON.query(use.document)

@@ -7,6 +7,8 @@ struct APIEndpoint {
 
     var name: String
     var summary: String?
+    /// A sentence that the description has in addition to the scope.
+    var warning: String?
     var method: String = "POST"
     var path: String
     var query: [String: TypeShape] = [:]
@@ -105,7 +107,8 @@ struct APIEndpoint {
         var members: [String: TypeShape] = inputMembers(of: definition)
         var input: TypeShape?
         var output: TypeShape = .unknown
-        switch try? definition.parse(OperationArguments(Payload(definition.example ?? "null"))) {
+        let operation = try? definition.parse(OperationArguments(Payload(definition.example ?? "null")))
+        switch operation {
         case .read(let read): output = .output(of: read)
         case .history: output = .document(HistoryDocument.self)
         case .destroy, .connection: output = .map(.unknown)
@@ -124,7 +127,8 @@ struct APIEndpoint {
         // An example shows only one use of an operation, so it cannot tell which members are required.
         if input == nil, !isQuery, !members.isEmpty { input = .members(optional: members) }
         return APIEndpoint(
-            name: definition.name, summary: definition.summary, method: route?.method ?? "POST",
+            name: definition.name, summary: definition.summary, warning: warning(about: operation),
+            method: route?.method ?? "POST",
             path: route?.target ?? "/actions/" + definition.action,
             query: members.filter { isQuery && $0.key != route?.placeholder },
             request: input.map(Content.json), isRequestRequired: isJob,
@@ -132,6 +136,17 @@ struct APIEndpoint {
             scope: definition.scope,
             taskRoot: isJob && definition.reply == .streamed
                 ? "/v2/actors/\(ActorAddress.taskKind)/{task}" : nil)
+    }
+
+    private static func warning(about operation: ActorRequest.Operation?) -> String? {
+        let rawPages: String = """
+            The pages are unscrubbed: they can contain deleted rows, which `apus actors export` erases.
+            """
+        switch operation {
+        case .read(let read) where read is ExportDatabaseChunk: return rawPages
+        case .database(let request) where request.command == .read: return rawPages
+        default: return nil
+        }
     }
 
     /// Returns the types of a worker's request and of its response.

@@ -87,11 +87,12 @@ package struct OpenAPIText {
             parameters.append(parameter("Last-Event-ID", in: "header", .string))
             responses["204"] = ["description": "The stream has no further events"]
         }
+        let access: String = "A token needs the scope `\(endpoint.scope.names.joined())`."
         var operation: JSONValue = [
             "operationId": .string(id), "tags": [.string(kind ?? subject + "s")],
             "parameters": .array(parameters),
             "summary": .string(endpoint.summary ?? endpoint.name), "responses": responses,
-            "description": .string("A token needs the scope `\(endpoint.scope.names.joined())`."),
+            "description": .string([access, endpoint.warning].compactMap { $0 }.joined(separator: " ")),
         ]
         operation["requestBody"] = endpoint.request.map {
             ["required": .boolean(endpoint.isRequestRequired), "content": content($0, id + " request")]

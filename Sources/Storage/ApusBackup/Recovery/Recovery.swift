@@ -31,7 +31,7 @@ package struct Recovery {
 
     /// Recovers one partition at a time in the temporary directory, and keeps only the report.
     package func examine() throws -> RecoveryReport {
-        let scratch: String = NSTemporaryDirectory() + "apus-recovery-\(UUID().uuidString)"
+        let scratch: String = TemporaryFolder.path + "apus-recovery-\(UUID().uuidString)"
         try StoreFile.createDirectory(scratch, syncName: false)
         defer { try? FileManager.default.removeItem(atPath: scratch) }
         var report: RecoveryReport = try recoverPartitions(in: scratch) { _, path in

@@ -85,7 +85,7 @@ package struct RestorePoint: Sendable {
             let report = try requireAccepted(snapshotReport(for: nil))
             return (partitionCount: manifest.parts.count, report: report)
         }
-        var outcome = try await load(into: NSTemporaryDirectory())
+        var outcome = try await load(into: TemporaryFolder.path)
         let unreported = try await catalog.missingFiles().subtracting(outcome.report.damagedFiles)
         if let example = unreported.min() {
             outcome.report.warnings.append(
@@ -97,7 +97,7 @@ package struct RestorePoint: Sendable {
     /// Loads each state store, which verifies it, and discards it at once to limit disk usage.
     private func verifySnapshotFiles() async throws {
         _ = try await manifest.parts.mapConcurrently { part in
-            _ = try await folder.archive.load(part, into: NSTemporaryDirectory(), isAnonymous: true)
+            _ = try await folder.archive.load(part, into: TemporaryFolder.path, isAnonymous: true)
         }
     }
 

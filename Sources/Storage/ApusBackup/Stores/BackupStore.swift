@@ -1,3 +1,4 @@
+import ApusStorage
 import ApusTransport
 import Foundation
 
@@ -42,6 +43,7 @@ package protocol BackupStore: Sendable {
 }
 
 extension BackupStore {
+    package var scratchDirectory: String { TemporaryFolder.path }
     package var encryption: BackupEncryption { .plaintext }
     package var rawFiles: any BackupStore { self }
     /// The default is small, because object storage charges for each request.

@@ -45,7 +45,7 @@ package struct StoreExamination: Sendable {
     /// - Throws: `.locked` if a node is running.
     package init(of directory: String) throws(StoreError) {
         self.directory = directory
-        scratchDirectory = NSTemporaryDirectory() + "apus-doctor-\(UUID().uuidString)"
+        scratchDirectory = TemporaryFolder.path + "apus-doctor-\(UUID().uuidString)"
         guard StoreFile.exists(directory) else {
             throw .configuration("directory \(directory) does not exist")
         }

@@ -14,8 +14,8 @@ extension ActorsCommand {
                 """,
             discussion: """
                 Each database is a consistent snapshot, even if the actor writes during the export, and \
-                contains no deleted rows. An existing file is replaced, and its -wal, -shm and -journal \
-                files are deleted.
+                contains no deleted rows. An existing file is replaced only if the export succeeds, and its \
+                -wal, -shm and -journal files are then deleted.
 
                 With a filter, the folder must be new or empty. It receives actors.jsonl, with the state and \
                 the run of each actor, and each actor's database, blobs and other stored values. No actor is \
@@ -89,12 +89,6 @@ extension ActorsCommand {
         private func exportDatabase(from node: NodeConnection) async throws {
             let file = try ExportFile(path: path)
             let size: Int = try await node.exportDatabase(of: address, write: file.write)
-            do throws(OperatorFailure) {
-                if size > 0 { try file.eraseDeletedRows() }
-            } catch {
-                // Keep the file, because an export is also the way to rescue a damaged database.
-                Console.printError("warning: \(error); do not pass the file on")
-            }
             try file.finish()
             Console.print("\(path): \(Phrases.bytes(UInt64(size)))")
         }

@@ -37,7 +37,9 @@ extension ClusterCommand {
             let request = ClusterRequest.CreateToken { ($0.validSeconds, $0.uses) = (hours * 3600, uses) }
             let bytes = try await node.send(ClusterAPI.createToken.request(request))
             let made = try node.decode(TokensDocument.Token.self, from: bytes)
-            guard let token = made.token else { return }
+            guard let token = made.token else {
+                throw OperatorFailure.foreign(node.location, "its response contains no token")
+            }
             if let file {
                 try write(token, to: file)
                 Console.printError("apus: wrote a token to \(file), valid until \(made.expiresAt)")

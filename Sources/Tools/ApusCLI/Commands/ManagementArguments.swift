@@ -30,7 +30,9 @@ struct ManagementArguments: ParsableArguments {
         }
         var counts = (changed: 0, same: 0, skipped: 0, refused: 0)
         let filter = try actors.selection.filter
+        var omissions = OmittedKinds()
         try await common.perform { node in
+            omissions = node.omittedKinds
             let targets =
                 if let previewed { previewed } else {
                     try await actors.targets(at: node, defaultStatuses: steering.listedStatuses(with: filter))
@@ -44,6 +46,7 @@ struct ManagementArguments: ParsableArguments {
             "\(counts.changed) changed, \(counts.same) unchanged, \(counts.refused) rejected"
             + (counts.skipped > 0 ? ", \(counts.skipped) skipped" : "")
         if common.json { Console.printError(summary) } else { Console.print(summary) }
+        try await OperatorCommand.perform { try omissions.requireCompleteSelection() }
         if counts.refused > 0 { throw ExitCode(1) }
     }
 

@@ -13,9 +13,10 @@ package struct OperatorCommand: AsyncParsableCommand {
         discussion: """
             Exit codes:
               0   success
-              1   the request failed, or a watched or awaited run did not complete
+              1   the work failed or is incomplete, or a watched or awaited run did not complete
               64  invalid arguments
               69  the node is unreachable
+              141 the reader of the output has closed its pipe
             Output is colored only on a terminal, and never if NO_COLOR is set.
             """,
         version: Release.version,
@@ -57,7 +58,8 @@ extension AsyncParsableCommand {
 
     package static func parseStrictly(_ arguments: [String]) throws -> any ParsableCommand {
         let arguments: [String] =
-            Self.self == OperatorCommand.self ? CommonOptions.movedAfterCommand(arguments) : arguments
+            Self.self == OperatorCommand.self
+            ? SQLCommand.protectingComments(in: CommonOptions.movedAfterCommand(arguments)) : arguments
         if Self.self == OperatorCommand.self, let problem = UnknownSubcommand.problem(in: arguments, of: self)
         {
             throw ValidationError(problem)

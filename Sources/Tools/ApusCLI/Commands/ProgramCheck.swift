@@ -29,7 +29,7 @@ struct ProgramCheckOptions: ParsableArguments {
 /// Checks batches of stored data with a new program, which runs as a child process, and reports the verdict.
 final class ProgramCheck {
     /// A private folder, which is deleted with this object.
-    let scratch: String = FileManager.default.temporaryDirectory.appending(path: "apus-verify-\(UUID())").path
+    let scratch: String = TemporaryFolder.path + "apus-verify-\(UUID())"
     var check: DeployCheck
     private let options: ProgramCheckOptions
     private let node: NodeConnection

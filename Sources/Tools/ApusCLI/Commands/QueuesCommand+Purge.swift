@@ -21,6 +21,9 @@ extension QueuesCommand {
         @Flag(help: "Delete the messages.")
         var yes: Bool = false
 
+        @Flag(help: "Show what the command would do, and change nothing.")
+        var preview: Bool = false
+
         @OptionGroup var attribution: Attribution
 
         func run(on node: NodeConnection) async throws {
@@ -29,7 +32,7 @@ extension QueuesCommand {
             _ = try await node.read(ListMessages(queue: queue, limit: 1), of: address)
             let (list, _) = try await node.read(ListQueues(), of: address)
             let totals = list.queues.first { $0.name == queue } ?? ListQueues.Queue()
-            guard yes else {
+            guard yes, !preview else {
                 try await printPreview(of: totals, in: address, at: node)
                 return
             }

@@ -82,6 +82,7 @@ extension RunsCommand {
             } else {
                 Console.print(summary)
             }
+            try node.omittedKinds.requireCompleteSelection()
             if others > 0 { throw ExitCode(1) }
         }
 

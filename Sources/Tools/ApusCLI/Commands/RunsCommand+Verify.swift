@@ -84,18 +84,23 @@ struct OpenRuns: ParsableArguments {
     func save(
         to path: String, _ node: NodeConnection, statuses: [String] = Self.unfinishedStatuses
     ) async throws -> Int {
-        let file: FileHandle
-        do {
-            try Data().write(to: URL(filePath: path))
-            file = try FileHandle(forWritingTo: URL(filePath: path))
-        } catch { throw OperatorFailure.ended("cannot write \(path): \(error.localizedDescription)") }
-        defer { try? file.close() }
+        // A pipe or a device, such as /dev/stdout, has no earlier contents and cannot be replaced.
+        var status = stat()
+        let isStream: Bool = stat(path, &status) == 0 && status.st_mode & S_IFMT != S_IFREG
+        let replacement: ReplacementFile? = isStream ? nil : try ReplacementFile(path: path)
+        guard let file = replacement?.handle ?? FileHandle(forWritingAtPath: path) else {
+            throw ReplacementFile.systemFailure(path)
+        }
         var count = 0
         try await node.forEachActor(selection.filter, defaultStatuses: statuses) { address, _ in
             let run = try await node.fetchHistory(address, .savedRun, onceWithin: nil)
-            try file.write(contentsOf: run + [UInt8(ascii: "\n")])
+            do {
+                try file.write(contentsOf: run + [UInt8(ascii: "\n")])
+            } catch { throw OperatorFailure.ended("cannot write \(path): \(error.fileReason)") }
             count += 1
         }
+        try node.omittedKinds.requireCompleteSelection()
+        try replacement?.finish()
         return count
     }
 }

@@ -23,7 +23,7 @@ struct SQLCommand: NodeCommand {
             No actor is woken. If an actor fails, the command continues, and then exits with status 1.
 
             In CSV output, text that a spreadsheet would run as a formula is prefixed with an \
-            apostrophe.
+            apostrophe. A negative number is not.
             """)
 
     @OptionGroup var common: CommonOptions
@@ -35,6 +35,9 @@ struct SQLCommand: NodeCommand {
     @Flag(help: "Print comma-separated values.")
     var csv = false
 
+    @Flag(help: "With --csv, begin with a byte-order mark, by which spreadsheets recognize UTF-8.")
+    var bom: Bool = false
+
     @Argument(help: ArgumentHelp("The actor's kind, or KIND/KEY. With a filter, the SQL.", valueName: "kind"))
     var firstWord: String
 
@@ -43,6 +46,7 @@ struct SQLCommand: NodeCommand {
 
     func validate() throws {
         if csv, common.json { throw ValidationError("--json and --csv cannot be combined") }
+        if bom, !csv { throw ValidationError("--bom requires --csv") }
         if scanned.hasFilter {
             guard words.isEmpty else {
                 throw ValidationError("specify either one actor or a filter, and put the SQL in quotes")
@@ -88,6 +92,19 @@ struct SQLCommand: NodeCommand {
         }
     }
 
+    /// Keeps the parser from reading SQL that begins with a `--` comment as an option. The name of an option
+    /// contains no whitespace, and a comment needs a line break before its statement.
+    static func protectingComments(in arguments: [String]) -> [String] {
+        guard arguments.first == _commandName else { return arguments }
+        return arguments.map { word in
+            let hasSpaceInName: Bool = word.prefix { $0 != "=" }.contains(where: \.isWhitespace)
+            let isComment: Bool = word.hasPrefix("--") && hasSpaceInName && word.utf8.contains(0x0A)
+            return isComment ? " " + word : word
+        }
+    }
+
+    private var byteOrderMark: String { bom ? "\u{FEFF}" : "" }
+
     private var reportFormat: RowFormatter.Format {
         if common.json { return .jsonLines }
         return csv ? .csv : .table(.automatic)
@@ -96,7 +113,9 @@ struct SQLCommand: NodeCommand {
     func run(on node: NodeConnection) async throws {
         if scanned.hasFilter {
             let report = try SQLReport(statement: statement ?? "")
-            try await report.print(from: scanned.makeScan(on: node), as: reportFormat)
+            let scan: ActorScan = try await scanned.makeScan(on: node)
+            Console.write(byteOrderMark)
+            try await report.print(from: scan, as: reportFormat)
             return
         }
         let address = try address
@@ -118,7 +137,7 @@ struct SQLCommand: NodeCommand {
         if common.json { return Console.print(json: bytes) }
         let result = DatabaseText.restoringReals(in: try node.decode(from: bytes), from: bytes)
         if csv {
-            Console.write(DatabaseText.csv(result))
+            Console.write(byteOrderMark + DatabaseText.csv(result))
         } else {
             Console.print(DatabaseText.table(result, .automatic))
         }

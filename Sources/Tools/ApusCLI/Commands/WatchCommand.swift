@@ -83,7 +83,7 @@ extension RunsCommand {
                 display.show(snapshot)
                 guard let run = snapshot.text.actor.run, !run.hasEnded else { return snapshot }
             }
-            return snapshot
+            throw OperatorFailure.ended("the node closed the connection before the run ended")
         }
 
         /// Polls the run and updates the display until the run ends. This is the fallback for nodes that

@@ -7,7 +7,7 @@ final class ImportSource {
     private static let signature = Array("SQLite format 3\0".utf8)
     private static let headerBytes = 100
 
-    private let workspace = NSTemporaryDirectory() + "apus-import-\(UUID().uuidString)"
+    private let workspace = TemporaryFolder.path + "apus-import-\(UUID().uuidString)"
     private let name: String
     /// The file to upload: the original, or a temporary database if the original had to be converted.
     private var path: String

@@ -35,13 +35,7 @@ final class ActorScan {
     ) async throws {
         var nextProgress: ContinuousClock.Instant = .now + Self.progressInterval
         gaps = try await source.forEachBatch(matching: filter, fields: fields) { actors in
-            let results: [Result<Value, any Error>] = try await actors.mapConcurrently { actor in
-                do {
-                    return .success(try await read(actor))
-                } catch let error where !Self.endsScan(error) {
-                    return .failure(error)
-                }
-            }
+            let results: [Result<Value, any Error>] = try await Self.read(actors, with: read)
             for (actor, result) in zip(actors, results) {
                 switch result {
                 case .success(let value): record(failure: try accept(actor.address, value), of: actor.address)
@@ -52,6 +46,32 @@ final class ActorScan {
             guard ContinuousClock.now >= nextProgress else { return }
             Console.printError("read \(readCount) actors so far")
             nextProgress = .now + Self.progressInterval
+        }
+    }
+
+    /// Passes the actors to `examine` until it returns false. They do not count as read.
+    func survey(_ examine: ([any SelectedActor]) async throws -> Bool) async throws {
+        struct Finished: Error {}
+        do {
+            _ = try await source.forEachBatch(matching: filter, fields: ["key"]) { actors in
+                guard try await examine(actors) else { throw Finished() }
+            }
+        } catch is Finished {
+            return
+        }
+    }
+
+    /// Reads a few actors at once. It throws only an error that every other actor would have too.
+    static func read<Value: Sendable>(
+        _ actors: [any SelectedActor],
+        with read: @escaping @Sendable (any SelectedActor) async throws -> Value
+    ) async throws -> [Result<Value, any Error>] {
+        try await actors.mapConcurrently { actor in
+            do {
+                return .success(try await read(actor))
+            } catch let error where !endsScan(error) {
+                return .failure(error)
+            }
         }
     }
 

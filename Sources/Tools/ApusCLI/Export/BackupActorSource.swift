@@ -73,7 +73,7 @@ struct BackupActorSource: ActorSource {
     private func forEachReplayedStateStore(
         _ body: (StateStoreCopy) async throws -> Void
     ) async throws -> [String] {
-        let scratch: String = NSTemporaryDirectory() + "/apus-read-\(UUID())"
+        let scratch: String = TemporaryFolder.path + "apus-read-\(UUID())"
         try FileManager.default.createDirectory(
             atPath: scratch, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
         defer { try? FileManager.default.removeItem(atPath: scratch) }
@@ -92,7 +92,7 @@ struct BackupActorSource: ActorSource {
     ) async throws -> [Result<StateStoreCopy, OperatorFailure>] {
         try await parts.mapConcurrently { [archive = folder.archive] part in
             do {
-                let file = try await archive.load(part, into: NSTemporaryDirectory(), isAnonymous: true)
+                let file = try await archive.load(part, into: TemporaryFolder.path, isAnonymous: true)
                 return .success(try file.makeReader())
             } catch {
                 return .failure(.ended("partition \(part.partition) is omitted: \(error)"))

@@ -46,6 +46,8 @@ struct ExportFolder: Sendable {
         guard includesContents else { return description }
         let name: String = "actors/\(Self.folderName(of: actor.address))"
         let folder: String = "\(path)/\(name)"
+        TemporaryPaths.add(folder)
+        defer { TemporaryPaths.release(folder) }
         try Self.createDirectory(folder)
         do {
             try await writeDatabase(of: actor, in: folder)
@@ -57,7 +59,16 @@ struct ExportFolder: Sendable {
         return description.setting("folder", to: Payload(encoding: name))
     }
 
-    func add(_ line: Payload) throws(OperatorFailure) { try write(Self.line(line), to: index) }
+    /// Adds an actor's line to the list, completely or not at all.
+    func add(_ line: Payload) throws(OperatorFailure) {
+        let end: off_t = lseek(index.fileDescriptor, 0, SEEK_CUR)
+        do {
+            try write(Self.line(line), to: index)
+        } catch {
+            _ = ftruncate(index.fileDescriptor, end)
+            throw error
+        }
+    }
 
     /// Gives the list of actors its final name, or records why the export is incomplete.
     func finish(omissions: [String]) throws(OperatorFailure) {
@@ -65,8 +76,10 @@ struct ExportFolder: Sendable {
             let text: String = omissions.joined(separator: "\n") + "\n"
             try write(Array(text.utf8), to: Self.createFile("\(path)/INCOMPLETE.txt"))
         }
+        // Some file systems report a full disk only when a file is synced.
+        guard fsync(index.fileDescriptor) == 0 else { throw ReplacementFile.systemFailure(path) }
         guard rename("\(path)/actors.jsonl.partial", "\(path)/actors.jsonl") == 0 else {
-            throw ExportFile.systemFailure("\(path)/actors.jsonl")
+            throw ReplacementFile.systemFailure("\(path)/actors.jsonl")
         }
     }
 
@@ -81,7 +94,6 @@ struct ExportFolder: Sendable {
         let file = try ExportFile(path: "\(folder)/database.sqlite")
         let size: Int = try await DatabaseDownload.run(read: actor.databaseChunk, write: file.write)
         guard size > 0 else { return }
-        try file.eraseDeletedRows()
         try file.finish()
     }
 
@@ -138,7 +150,7 @@ struct ExportFolder: Sendable {
 
     private static func createFile(_ path: String) throws(OperatorFailure) -> FileHandle {
         let descriptor: Int32 = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else { throw ExportFile.systemFailure(path) }
+        guard descriptor >= 0 else { throw ReplacementFile.systemFailure(path) }
         return FileHandle(fileDescriptor: descriptor, closeOnDealloc: true)
     }
 }

@@ -64,6 +64,7 @@ extension NodeConnection {
             search.cursor = try page.nextCursor
         } while search.cursor != nil
         ActorText.warn(unindexed: unindexed)
+        omittedKinds.note(unindexedCount: unindexed)
         try await checkKinds(of: filter, foundNone: isNone)
     }
 

@@ -1,9 +1,25 @@
+import ApusTransport
 import Synchronization
 
 /// Warns about the kinds that a node has left out of a result. Each kind is reported once for each command.
 final class OmittedKinds: Sendable {
     private let reported: Mutex<Set<String>> = Mutex([])
     private let hasReportedRestriction: Atomic<Bool> = Atomic(false)
+    private let hasUnindexedActors: Atomic<Bool> = Atomic(false)
+
+    var isRestricted: Bool { hasReportedRestriction.load(ordering: .relaxed) }
+
+    /// Notes the number of actors that a filter by attribute could not examine.
+    func note(unindexedCount: Int) {
+        if unindexedCount > 0 { hasUnindexedActors.store(true, ordering: .relaxed) }
+    }
+
+    /// Throws if a command that works on all matching actors has missed some, as its warnings explain.
+    func requireCompleteSelection() throws(OperatorFailure) {
+        let hasOmittedKinds: Bool = reported.withLock { !$0.isEmpty }
+        guard hasOmittedKinds || hasUnindexedActors.load(ordering: .relaxed) else { return }
+        throw .ended("the command is incomplete, because it could not list all matching actors")
+    }
 
     static func explanation(of kinds: some Sequence<String>) -> String {
         """

@@ -2,7 +2,7 @@ import Foundation
 
 /// Prepares and ends the process of a command-line tool.
 enum CommandProcess {
-    /// Turns the failures of all writes into errors. Call it before any file is opened.
+    /// Turns failed writes into errors, and takes charge of temporary files. Call it before opening a file.
     static func prepare() {
         // The next file or socket would take the number of a closed stream, and receive its output. A
         // placeholder that is open in the other direction fails like the closed stream.
@@ -13,11 +13,13 @@ enum CommandProcess {
         for number in [SIGPIPE, SIGXFSZ] {
             signal(number) { _ in }
         }
+        FolderKeeper.runIfRequested(by: Array(CommandLine.arguments.dropFirst()))
+        TemporaryPaths.activate()
     }
 
     /// Ends the process. Success becomes a failure if a message could not be written.
     static func exit(_ code: Int32) -> Never {
         let isIncomplete: Bool = code == EXIT_SUCCESS && Console.hasLostMessages
-        Foundation.exit(isIncomplete ? EXIT_FAILURE : code)
+        TemporaryPaths.removeAll { Foundation.exit(isIncomplete ? EXIT_FAILURE : code) }
     }
 }

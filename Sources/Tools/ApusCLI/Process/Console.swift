@@ -1,7 +1,7 @@
 import Foundation
 import Synchronization
 
-/// The only writer of standard output and standard error. It has no buffer, and checks every write.
+/// The only writer of standard output and standard error. It has no buffer, and checks every write (A402).
 ///
 /// If standard output fails, the command ends at once. If standard error fails, the command finishes its
 /// work, and then fails.

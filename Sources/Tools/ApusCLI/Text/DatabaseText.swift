@@ -108,10 +108,17 @@ package enum DatabaseText {
         return fields.joined(separator: ",") + "\r\n"
     }
 
+    private static func isNegativeNumber(_ text: String) -> Bool {
+        // `Double` alone would also accept "-inf" and hexadecimal numbers.
+        let hasOnlyNumerals: Bool = text.utf8.allSatisfy { "0123456789.eE+-".utf8.contains($0) }
+        return text.hasPrefix("-") && hasOnlyNumerals && Double(text) != nil
+    }
+
     private static func csvField(_ text: String) -> String {
         let signs = "=+-@\t\r＝＋－＠".unicodeScalars
         let isFormula = text.unicodeScalars.first.map { signs.contains($0) } ?? false
-        let safe = isFormula ? "'" + text : text
+        // A `Decimal` is stored as text, and a spreadsheet must still add a negative one.
+        let safe = isFormula && !isNegativeNumber(text) ? "'" + text : text
         let isPlain = !safe.isEmpty && !safe.unicodeScalars.contains { ",\"\r\n".unicodeScalars.contains($0) }
         return isPlain ? safe : "\"" + safe.doubling("\"") + "\""
     }

@@ -86,6 +86,27 @@ final class PageScrubberTests {
         #expect(try !contains("ecret"))
     }
 
+    @Test(
+        "An R-tree loses the cells of deleted rows, and keeps the others", arguments: ["rtree", "rtree_i32"])
+    func spatialIndexIsErased(module: String) throws {
+        // In a node, these IDs begin with the letters GONE.
+        let deletedIDs: String = "(0x474F4E45 << 32)"
+        try write(
+            """
+            CREATE VIRTUAL TABLE places USING \(module)(id, south, north, west, east, +name);
+            WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 400)
+            INSERT INTO places SELECT i + (i % 3 = 1) * \(deletedIDs), i, i + 1, -i, 0, 'name' FROM n;
+            DELETE FROM places WHERE id > \(deletedIDs)
+            """)
+        let rows: String = "SELECT printf('%d %d %d %s', id, north, west, name) FROM places WHERE south > 0"
+        let before: [String] = try texts(rows)
+        try #require(try contains("GONE"))
+        try erase()
+        #expect(try !contains("GONE"))
+        #expect(try texts(rows) == before)
+        #expect(try texts("SELECT rtreecheck('places')") == ["ok"])
+    }
+
     @Test("A freelist with a cycle is an error")
     func damagedFreelistIsRejected() throws {
         try write("CREATE TABLE t (a); INSERT INTO t VALUES (zeroblob(50000)); DELETE FROM t")

@@ -57,7 +57,7 @@ struct Expiry: Feature {
                 response.didChange == (isKept != (operation == .keep)), "keep is idempotent", "\(response)")
             isKept = operation == .keep
         case .delete, .previewDelete:
-            let confirmation = operation == .delete ? ["--yes"] : []
+            let confirmation = operation == .delete ? ["--yes"] : ["--yes", "--preview"]
             try await world.runCLI(
                 ["actors", "delete", "--kind", "ticket"] + confirmation, port: deployment.ports[0])
             if operation == .delete, !isKept { lastUse = nil }

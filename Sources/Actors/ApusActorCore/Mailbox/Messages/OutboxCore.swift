@@ -65,6 +65,11 @@ package struct OutboxCore: Sendable {
     /// The number of unacknowledged messages.
     package var count: Int { pendingStreams.reduce(0) { $0 + (streams[$1]?.count ?? 0) } }
 
+    /// The number of the last message of each stream that has unacknowledged messages.
+    package var lastPendingNumbers: [Stream: UInt64] {
+        pendingStreams.reduce(into: [:]) { $0[$1] = streams[$1]?.lastNumber }
+    }
+
     /// Changes a stream, and updates the totals.
     private mutating func update<Value>(_ stream: Stream, _ body: (inout OutboxStream) -> Value) -> Value {
         var state = streams.removeValue(forKey: stream) ?? OutboxStream()

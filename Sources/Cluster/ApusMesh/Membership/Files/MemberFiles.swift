@@ -74,7 +74,7 @@ struct MemberFiles {
         guard StoreFile.exists(controlPath) else {
             throw .damaged(path: controlPath, detail: "it is missing")
         }
-        let copy: String = NSTemporaryDirectory() + "apus-control-\(UUID())"
+        let copy: String = TemporaryFolder.path + "apus-control-\(UUID())"
         defer { try? FileManager.default.removeItem(atPath: copy) }
         do {
             // The copy of a symbolic link would lead to the original files.

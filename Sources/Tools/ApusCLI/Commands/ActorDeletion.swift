@@ -1,0 +1,101 @@
+import ApusBase
+import ApusProtocol
+import Foundation
+
+/// Deletes the selected actors or, in a preview, predicts the outcome for each actor.
+struct ActorDeletion: Sendable {
+    enum Outcome: Sendable {
+        case deleted(status: String, detail: String, consequences: [String] = [])
+        case kept
+        /// The actor has been deleted or modified since it was listed.
+        case changed
+        case rejected(String)
+    }
+
+    /// The number of actors to delete concurrently, which lets the deletions share commits.
+    private static let batchSize: Int = 16
+
+    let node: NodeConnection
+    let filter: ActorFilter
+    let includesKept: Bool
+    let isPreview: Bool
+
+    private func delete(_ target: ActorSelection.Target) async throws(OperatorFailure) -> Outcome {
+        guard !isPreview else { return try await predictOutcome(target) }
+        let condition = CommandCondition(run: target.run, filter: filter, skipsKept: !includesKept)
+        var node = node
+        node.waitsForUpgrade = false
+        do throws(OperatorFailure) {
+            let json = try await node.perform(.delete(condition), on: target.address, key: UUID().uuidString)
+            let outcome: SteeringOutcome = try node.decode(from: json)
+            return outcome.changed
+                ? .deleted(status: target.status ?? "unknown", detail: outcome.detail)
+                : outcome == .kept ? .kept : .changed
+        } catch .refused(let error)
+            where [.upgradePending, .methodNotAllowed, .routeNotFound].contains(error.typedCode)
+        {
+            // Below format version 4, nodes have no conditional delete. Check the condition first, and then
+            // delete the actor in a separate request.
+            let outcome = try await predictOutcome(target)
+            if case .deleted = outcome {
+                _ = try await node.perform(.destroy, on: target.address, key: UUID().uuidString)
+            }
+            return outcome
+        }
+    }
+
+    /// Fetches the actor and returns the outcome that deleting it would have, without deleting it.
+    private func predictOutcome(_ target: ActorSelection.Target) async throws(OperatorFailure) -> Outcome {
+        let actor: ActorDocument = try node.decode(from: await node.perform(.describe, on: target.address))
+        if actor.kept == true, !includesKept { return .kept }
+        let status = actor.run?.status.rawValue ?? "unknown"
+        let listed = target.status ?? "unknown"
+        let isSame =
+            actor.run?.id == target.run && ActorFilter.statuses(equivalentTo: [listed]).contains(status)
+        let skipsHook = ["parked", "quarantined"].contains(status)
+        let detail = skipsHook ? "deleted without calling onDestroy" : "deleted"
+        guard isSame else { return .changed }
+        return .deleted(status: status, detail: detail, consequences: try await consequences(for: target))
+    }
+
+    private func consequences(for target: ActorSelection.Target) async throws(OperatorFailure) -> [String] {
+        guard isPreview else { return [] }
+        var node = node
+        node.waitsForUpgrade = false
+        do throws(OperatorFailure) {
+            let (plan, _) = try await node.read(ReadDeletionPlan(), of: target.address)
+            return plan.consequences
+        } catch .refused(let error) {
+            return ["its unfinished work is unknown: \(error.message)"]
+        }
+    }
+
+    func delete(_ targets: [ActorSelection.Target], _ report: inout DeletionReport) async throws {
+        for start in stride(from: 0, to: targets.count, by: Self.batchSize) {
+            try await delete(batch: targets[start...].prefix(Self.batchSize), &report)
+        }
+    }
+
+    private func delete(batch: ArraySlice<ActorSelection.Target>, _ report: inout DeletionReport) async throws
+    {
+        let tasks = batch.map { target in
+            Task { () throws -> Outcome in
+                do {
+                    return try await delete(target)
+                } catch OperatorFailure.refused(let error) {
+                    return error.is(.actorNotFound) ? .changed : .rejected(error.message)
+                }
+            }
+        }
+        // Report the results of all deletions before throwing the first error.
+        var failure: (any Error)?
+        for (target, task) in zip(batch, tasks) {
+            do {
+                try report.add(await task.value, of: target)
+            } catch {
+                failure = failure ?? error
+            }
+        }
+        if let failure { throw failure }
+    }
+}

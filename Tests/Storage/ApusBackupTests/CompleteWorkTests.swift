@@ -1,0 +1,188 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import ApusServer
+import ApusStorage
+import ArgumentParser
+import Foundation
+import Logging
+import NIOHTTP1
+import Testing
+
+@testable import ApusBackup
+@testable import ApusCLI
+
+private struct Ward: DurableActor {
+    struct State: DurableState { var released: [String] = [] }
+    struct Actions: Declarations {
+        let release = Action<String, NoOutput> { turn, patient in turn.state.released.append(patient) }
+    }
+
+    let migrations: [SQL] = ["CREATE TABLE bill (cents, status); INSERT INTO bill VALUES (100, 'paid')"]
+}
+
+/// Calls its tenant's ward when it is deleted, which creates that ward again.
+private struct Wing: DurableActor {
+    func onDestroy(_ turn: inout Turn<Self>) {
+        let tenant: String = turn.key.parts[0]
+        turn.call(\Hospital.ward, tenant) { $0.release("PATIENT-" + tenant) }
+    }
+}
+
+private struct Hospital: Registry {
+    let ward: Ward = Ward()
+    let wing: Wing = Wing()
+}
+
+@Suite("Commands that must not succeed with incomplete work", .timeLimit(.minutes(5)))
+final class CompleteWorkTests {
+    private let directory: String = NSTemporaryDirectory() + "apus-complete-\(UUID())"
+    private var port: Int = 0
+    private var folder: BackupFolder { BackupFolder(store: LocalStore(location: directory + "/backups")) }
+    private var connection: NodeConnection { NodeConnection(NodeLocation(host: "127.0.0.1", port: port)) }
+
+    deinit { try? FileManager.default.removeItem(atPath: directory) }
+
+    private func withNode(_ name: String = "data", _ body: () async throws -> Void) async throws {
+        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
+        let node: Node = try await Node.start(
+            Hospital(), configuration: NodeConfiguration(dataDirectory: "\(directory)/\(name)", port: 0),
+            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+        ) { Issue.record($0) }
+        port = node.port
+        do { try await body() } catch { Issue.record(error) }
+        try await node.stop()
+    }
+
+    private func succeeds(_ words: String...) async throws -> Bool {
+        let parsed = try OperatorCommand.parseStrictly(words + ["--node", "127.0.0.1:\(port)"])
+        var command = try #require(parsed as? any AsyncParsableCommand)
+        do {
+            try await command.run()
+            return true
+        } catch is ExitCode {
+            return false
+        }
+    }
+
+    private func backUp(keeping count: Int) async throws -> Bool {
+        try await succeeds("backup", "create", "--to", folder.path, "--keep", "\(count)")
+    }
+
+    private func create(_ paths: String...) async throws {
+        for path in paths { _ = try await connection.send(.PUT, "/v2/actors/" + path) }
+    }
+
+    private func backupsContain(_ text: String) throws -> Bool {
+        try FileManager.default.subpathsOfDirectory(atPath: folder.path).contains {
+            FileManager.default.contents(atPath: "\(folder.path)/\($0)")?.range(of: Data(text.utf8)) != nil
+        }
+    }
+
+    @Test("A404: erasing a busy tenant fails or leaves no marker, also after an interrupted backup")
+    func busyTenantIsErased() async throws {
+        try await withNode { () async throws in
+            for tenant in ["one", "two"] {
+                try await create("ward/\(tenant)")
+                for number in 0..<20 { try await create("wing/\(tenant),\(number)") }
+            }
+            #expect(try await succeeds("actors", "delete", "--key", "one/%", "--yes", "--preview"))
+            _ = try await connection.get("/v2/actors/ward/one")
+            try await folder.store.write(Array("PATIENT-one".utf8), to: "parts/1-aa.pages")
+            #expect(try await succeeds("actors", "delete", "--key", "one/%", "--yes", "--until-gone"))
+            #expect(try await succeeds("actors", "delete", "--kind", "wing", "--yes"))
+            try await MessageBarrier(node: connection).wait()
+            #expect(try await succeeds("backup", "create", "--to", folder.path, "--full", "--keep", "1"))
+            #expect(try !backupsContain("PATIENT-one") && backupsContain("PATIENT-two"))
+        }
+    }
+
+    @Test("A404: a deletion by key fails if a deleted actor exists again, and skips a kept one")
+    func recreatedActorFailsDeletion() async throws {
+        try await withNode { () async throws in
+            // Actors are deleted in batches by kind, so the ward is deleted before the last wings.
+            try await create("ward/one", "ward/kept", "wing/new,1")
+            for number in 0..<20 { try await create("wing/one,\(number)") }
+            #expect(try await !succeeds("actors", "delete", "--key", "one/%", "--yes"))
+            #expect(try await succeeds("actors", "keep", "ward", "kept"))
+            #expect(try await succeeds("actors", "delete", "--key", "kept/%", "--yes", "--until-gone"))
+            #expect(try await succeeds("actors", "delete", "--key", "new/%", "--yes"))
+            for survivor in ["kept", "new"] { _ = try await connection.get("/v2/actors/ward/" + survivor) }
+        }
+    }
+
+    @Test("A quoted word is a column for all actors of a report, or text for all")
+    func quotedNameIsNotTextForSome() async throws {
+        try await withNode { () async throws in
+            try await create("ward/a", "ward/b")
+            let alteration: String = "-- a comment\nALTER TABLE bill ADD COLUMN vat DEFAULT 19"
+            #expect(try await succeeds("sql", "ward", "b", "--write", alteration))
+            #expect(try await backUp(keeping: 1))
+            let outcomes: [String: Bool] = [
+                #"SELECT sum(cents + "vat") FROM bill WHERE status = "paid""#: false,
+                #"SELECT "cents" FROM bill WHERE "status" IN ("paid", "a""`b")"#: true,
+            ]
+            for (sql, isValid) in outcomes {
+                #expect(try await succeeds("sql", "--kind", "ward", sql) == isValid)
+                #expect(try await succeeds("sql", "--kind", "ward", "--from", folder.path, sql) == isValid)
+            }
+            let pages = Payload(try await connection.get("/v2/actors/ward/a/export/database"))
+            #expect(pages["unscrubbed"]?.boolean == true)
+        }
+    }
+
+    @Test("D311: an upgraded directory inherits its backups, and a restored copy fails instead")
+    func onlyUpgradedDirectoryInherits() async throws {
+        var old: String = ""
+        try await withNode { () async throws in
+            try await create("ward/a")
+            old = try await BackupRun(from: connection, to: folder, rate: nil).run().name
+        }
+        // Leave the files as release 0.8 does.
+        var manifest: BackupManifest = try await folder.manifest(old)
+        manifest.timeline = nil
+        try await folder.store.write(Array(JSONEncoder().encode(manifest)), to: old + ".json")
+        let seconds: Int = try #require(SavedBackup(name: old, manifest: manifest).seconds)
+        try Data("\(seconds)".utf8).write(to: URL(filePath: directory + "/data/backup-time"))
+        try FileManager.default.removeItem(atPath: directory + "/data/backup-lineage")
+        try await folder.restorePoint(at: nil, of: nil).restore(into: directory + "/copy")
+        try await withNode("copy") { () async throws in
+            for _ in 0..<2 { #expect(try await !backUp(keeping: 1)) }
+        }
+        let names: [String] = try await folder.backupNames()
+        try #require(names.count == 2 && names[0] == old)
+        try await folder.store.delete(names[1] + ".json")
+        try await withNode { () async throws in
+            #expect(try await backUp(keeping: 2))
+            #expect(try await folder.backupNames().first == old)
+            #expect(try await backUp(keeping: 2))
+            #expect(try await !folder.backupNames().contains(old))
+        }
+    }
+
+    @Test("D311: a lineage covers only the backups that its directory can have written")
+    func lineageCoversOnlyProvenBackups() throws {
+        let golden: String = """
+            {"adoption":{"at":1798761660,"timeline":"c.1"},\
+            "upgrade":{"existsSince":1798761610,"lastBackupAt":1798761641}}
+            """
+        let lineage = try JSONDecoder().decode(BackupLineage.self, from: Data(golden.utf8))
+        func backup(_ time: String, at position: UInt64, of timeline: String? = nil) -> SavedBackup {
+            let part = BackupManifest.Part(partition: 0, position: position, hash: "1", bytes: 1)
+            let manifest = BackupManifest(
+                release: "", cluster: "c", partitions: 1, seed: "", parts: [part], timeline: timeline)
+            return SavedBackup(name: "2027-01-01T00-\(time)Z", manifest: manifest)
+        }
+        let own: [SavedBackup] = [
+            backup("00-20", at: 2), backup("00-40", at: 3), backup("00-55", at: 4, of: "c.1"),
+        ]
+        let others: [SavedBackup] = [
+            backup("00-05", at: 1), backup("00-30", at: 7), backup("00-50", at: 3),
+            backup("01-10", at: 4, of: "c.1"),
+        ]
+        let all: [SavedBackup] = (own + others).sorted { $0.name < $1.name }
+        let current: BackupManifest = backup("02-00", at: 9, of: "c.2").manifest
+        #expect(lineage.inheritedBackups(among: all, by: current).sorted() == own.map(\.name))
+        #expect(lineage.inheritedBackups(among: others, by: current) == [])
+    }
+}
