@@ -16,7 +16,11 @@ struct DeploySample: Codable {
     enum Content: Codable {
         case actor(header: SavedRun, wakeAt: UInt64?, items: [Item])
         case message(encoded: Data)
+        /// No data: the program reports its edition instead of a finding.
+        case edition
     }
+
+    static let edition: DeploySample = DeploySample(content: .edition)
 
     /// The large data that no finding depends on.
     private static let omittedSpaces: Set<ItemSpace> = [
@@ -24,6 +28,8 @@ struct DeploySample: Codable {
     ]
 
     let content: Content
+
+    private init(content: Content) { self.content = content }
 
     init(_ message: ActorMessage) { content = .message(encoded: Data(message.encoded())) }
 
@@ -44,6 +50,8 @@ struct DeploySample: Codable {
     /// Returns the identities of the findings that `kinds` have in this data.
     func identities(in kinds: [any ActorKindDefinition]) async throws -> [String] {
         switch content {
+        case .edition:
+            return kinds.first?.edition.map { [DeployBaseline.identity(ofEdition: $0.number)] } ?? []
         case .message(let encoded):
             let message = try ActorMessage.decode(Array(encoded))
             let found = try await KindReader.contained { DeployCheckRun.findings(of: message, kinds) }

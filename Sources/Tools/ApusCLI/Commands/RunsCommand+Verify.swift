@@ -46,6 +46,7 @@ extension RunsCommand {
             guard count > 0 else { return Console.print("no actors match") }
             if try program.supportsSavedRuns() {
                 try await program.perform(savedRuns: file)
+                await program.compareEditions(asksNodes: true)
                 try program.report(json: common.json)
             } else {
                 try checkWithEarlierRelease(file, count: count)

@@ -96,6 +96,7 @@ struct VerifyCommand: NodeCommand {
                 "the backup is incomplete; to check only its existing data, pass --accept incomplete-backup"
             )
         }
+        await program.compareEditions(asksNodes: from == nil)
         try program.report(json: common.json)
     }
 
