@@ -88,7 +88,7 @@ package final class MemberNode: Sendable {
         onFailure: @escaping @Sendable (NodeFailure) -> Void
     ) async throws -> MemberNode {
         let kinds = try RegistryReader.kinds(of: registry)
-        ProgramWarnings.log(for: registry, kinds: kinds, to: logger)
+        await ProgramWarnings.log(for: registry, kinds: kinds, settings: configuration.settings, to: logger)
         let configuration = try await configuration.withAuditLog(logger).withMCPTools(of: kinds, in: registry)
         let files = try FileBudget.ofProcess(
             wantedStores: StoreConfiguration(directory: configuration.dataDirectory).openStateStoresMax,

@@ -172,7 +172,7 @@ package final class Node: Sendable {
         onFailure: @escaping @Sendable (StoreError) -> Void
     ) async throws -> Node {
         let kinds = try RegistryReader.kinds(of: registry)
-        ProgramWarnings.log(for: registry, kinds: kinds, to: logger)
+        await ProgramWarnings.log(for: registry, kinds: kinds, settings: configuration.settings, to: logger)
         let configuration = try await configuration.withAuditLog(logger).withMCPTools(of: kinds, in: registry)
         var storage = StoreConfiguration(directory: configuration.dataDirectory)
         storage.adoptStoredPartitionCount()

@@ -1,9 +1,15 @@
 import Apus
+import ApusRuntime
 import Logging
 
 /// The problems of a program that a node logs when it starts.
 enum ProgramWarnings {
-    static func log(for registry: some Registry, kinds: [any ActorKindDefinition], to logger: Logger) {
+    static func log(
+        for registry: some Registry, kinds: [any ActorKindDefinition], settings: HostSettings,
+        to logger: Logger
+    ) async {
+        let trapWarnings: [String] = settings.handlesTraps ? await TrapChecks.warnings() : []
+        for warning in ReflectionChecks.warnings + trapWarnings { logger.warning("\(warning)") }
         for warning in NearMisses.warnings(in: registry, kinds: kinds) { logger.warning("\(warning)") }
         guard linksUnsafeURLSession else { return }
         logger.warning(

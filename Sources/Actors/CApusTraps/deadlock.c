@@ -120,24 +120,44 @@ bool apus_thread_waits_indefinitely(const struct apus_actor_thread *thread) {
     return !read_call(thread->system_id, &call) || has_no_timeout(&call);
 }
 
-/// The owner of the contended `pthread_mutex_t` at `address`, or 0 if the memory is not laid out as one.
+#if defined(__GLIBC__)
+/// The owner of a contended `pthread_mutex_t`, or 0 if the memory is not laid out as one.
 ///
 /// The allocator's locks and the `Mutex` of Swift 6.4 wait in the same way but record no owner. A `Mutex` is
 /// followed by its value, which may equal the ID of a trapped thread, so the other members are checked too.
-static uint32_t glibc_mutex_owner(int memory, off_t address) {
-#if defined(__GLIBC__)
+static uint32_t contended_owner(const struct __pthread_mutex_s *mutex) {
     // The bits of `__kind` for the mutex type, process sharing and lock elision.
     enum { kind_mask = 0x3 | 0x80 | 0x300 };
+    bool is_held = mutex->__lock == 2 && mutex->__nusers > 0 && mutex->__nusers < thread_id_limit;
+    return is_held && (mutex->__kind & ~kind_mask) == 0 ? (uint32_t)mutex->__owner : 0;
+}
+
+static uint32_t glibc_mutex_owner(int memory, off_t address) {
     struct __pthread_mutex_s mutex;
-    if (pread(memory, &mutex, sizeof mutex, address) != sizeof mutex) return 0;
-    bool is_held = mutex.__lock == 2 && mutex.__nusers > 0 && mutex.__nusers < thread_id_limit;
-    return is_held && (mutex.__kind & ~kind_mask) == 0 ? (uint32_t)mutex.__owner : 0;
+    if (!apus_assumption_holds(APUS_C_MUTEX_OWNERS)) return 0;
+    return pread(memory, &mutex, sizeof mutex, address) == sizeof mutex ? contended_owner(&mutex) : 0;
+}
+
+bool apus_check_mutex_owners(void) {
+    pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+    pthread_mutex_lock(&mutex);
+    // A wait whose time has expired marks the mutex as contended, so the check needs no second thread.
+    const struct timespec past = {0, 0};
+    pthread_mutex_timedlock(&mutex, &past);
+    uint32_t owner = contended_owner(&mutex.__data);
+    pthread_mutex_unlock(&mutex);
+    pthread_mutex_destroy(&mutex);
+    return owner == (uint32_t)syscall(SYS_gettid);
+}
 #else
+static uint32_t glibc_mutex_owner(int memory, off_t address) {
     (void)memory;
     (void)address;
     return 0;
-#endif
 }
+
+bool apus_check_mutex_owners(void) { return false; }
+#endif
 
 /// The thread that owns the lock for which a call waits, or 0 if the lock does not record its owner.
 static uint32_t lock_owner(const struct blocked_call *call, int memory) {
@@ -237,14 +257,39 @@ bool apus_thread_waits_indefinitely(const struct apus_actor_thread *thread) {
 void apus_traps_monitor(void) {}
 #endif
 
-/// `print` calls `description` while it holds the lock of the stream, which itself is intact.
-static void release_stream(FILE *stream) {
+/// Whether the calling thread holds the lock of a stream.
+static bool owns_stream(FILE *stream) {
 #if defined(__GLIBC__)
+    // Only the owner is read, because the meaning of the depth changed in glibc 2.37.
     const volatile struct { int state, depth; pthread_t owner; } *lock = stream->_lock;
-    while (lock != NULL && lock->depth > 0 && pthread_equal(lock->owner, pthread_self())) funlockfile(stream);
+    return lock != NULL && pthread_equal(lock->owner, pthread_self());
 #else
     (void)stream;
+    return false;
 #endif
+}
+
+bool apus_check_stream_locks(void) {
+    // Another thread may hold the locks of the standard streams.
+    char byte = 0;
+    FILE *stream = fmemopen(&byte, sizeof byte, "r");
+    if (stream == NULL) return false;
+    bool is_correct = !owns_stream(stream);
+    flockfile(stream);
+    flockfile(stream);
+    for (int depth = 2; depth > 0; depth--) {
+        is_correct &= owns_stream(stream);
+        funlockfile(stream);
+    }
+    is_correct &= !owns_stream(stream);
+    fclose(stream);
+    return is_correct;
+}
+
+/// `print` calls `description` while it holds the lock of the stream, which itself is intact.
+static void release_stream(FILE *stream) {
+    if (!apus_assumption_holds(APUS_STREAM_LOCKS)) return;
+    while (owns_stream(stream)) funlockfile(stream);
 }
 
 void apus_thread_note_trap(const struct apus_actor_thread *thread) {

@@ -40,14 +40,21 @@ void apus_ledger_note_foreign_trap(void) { note(foreign_trap_record, 0); }
 
 #if defined(__linux__)
 /// Replaces the C library's function, which runs no handlers, to record the actor that calls it.
-__attribute__((weak)) void _exit(int status) {
+__attribute__((noreturn)) static void record_and_exit(int status) {
     const struct apus_actor_thread *thread = apus_thread_current();
     if (thread != NULL && thread->visit != 0 && thread->marker != NULL)
         note(exit_record, apus_marker_mark(thread->marker));
     for (;;) syscall(SYS_exit_group, status);
 }
 
+__attribute__((weak, alias("record_and_exit"))) void _exit(int status);
 __attribute__((weak)) void _Exit(int status) { _exit(status); }
+
+bool apus_check_exit_replacement(void) {
+    // The linker or the loader may have chosen another definition.
+    void (*volatile chosen)(int) = _exit;
+    return chosen == record_and_exit;
+}
 #endif
 
 bool apus_read_stat(int thread_id, char text[stat_bytes]) {

@@ -24,3 +24,12 @@ bool apus_adjust_priority(int thread_id, bool may_block_others);
 
 /// Whether a thread exists, is not abandoned, and has not inherited an abandoned thread's priority.
 bool apus_has_normal_priority(int thread_id);
+
+// The checks of `apus_assumptions_check`. Each returns whether it has passed. The first two also look up the
+// addresses that the signal handler uses.
+bool apus_check_abort_message(void);
+bool apus_check_library_ranges(void);
+bool apus_check_stream_locks(void);
+bool apus_check_mutex_owners(void);
+bool apus_check_exit_replacement(void);
+bool apus_check_brief_demangler(void);

@@ -1,5 +1,6 @@
 #define _GNU_SOURCE
 #include "CApusTraps.h"
+#include "internal.h"
 #include <dlfcn.h>
 #include <errno.h>
 #include <signal.h>
@@ -12,6 +13,7 @@
 #include <fcntl.h>
 #include <link.h>
 #include <spawn.h>
+#include <sys/auxv.h>
 #include <sys/socket.h>
 #endif
 
@@ -21,13 +23,25 @@ extern char *swift_demangle(const char *name, size_t length, char *output, size_
 /// The demangler of Swift's crash reports, which omits modules and types. Not part of the stable interface.
 extern char *_swift_backtrace_demangle(const char *name, size_t length, char *output, size_t *size)
     __attribute__((weak));
+
+static char *demangle_briefly(const char *name) {
+    size_t size = 0;
+    return _swift_backtrace_demangle ? _swift_backtrace_demangle(name, strlen(name), NULL, &size) : NULL;
+}
+
+bool apus_check_brief_demangler(void) {
+    // Without the function, `swift_demangle` provides the names.
+    if (_swift_backtrace_demangle == NULL) return true;
+    char *text = demangle_briefly("$s4Shop4CartV5totalSiyF");
+    bool is_correct = text != NULL && strcmp(text, "Cart.total()") == 0;
+    free(text);
+    return is_correct;
+}
 #endif
 
 char *apus_symbol_demangle(const char *name) {
 #if defined(__linux__)
-    size_t size = 0;
-    char *brief =
-        _swift_backtrace_demangle ? _swift_backtrace_demangle(name, strlen(name), NULL, &size) : NULL;
+    char *brief = apus_assumption_holds(APUS_BRIEF_DEMANGLER) ? demangle_briefly(name) : NULL;
     if (brief != NULL) return brief;
 #endif
     return swift_demangle(name, strlen(name), NULL, NULL, 0);
@@ -55,25 +69,63 @@ void apus_symbolizer_stop(struct apus_symbolizer symbolizer) {
 }
 
 #if defined(__linux__)
-static int subtract_load_address(struct dl_phdr_info *object, size_t size, void *context) {
-    (void)size;
-    uintptr_t *address = context, offset = *address - object->dlpi_addr;
-    *address = 0;
-    for (int index = 0; index < object->dlpi_phnum; index++) {
-        const ElfW(Phdr) *part = &object->dlpi_phdr[index];
-        if (part->p_type == PT_LOAD && offset - part->p_vaddr < part->p_memsz) *address = offset;
+/// A file that the loader has mapped.
+struct loaded_object {
+    /// NULL if the process has no such file.
+    const char *path;
+    uintptr_t load_address;
+    const ElfW(Phdr) *parts;
+    int part_count;
+};
+
+static bool contains(const struct loaded_object *object, uintptr_t address) {
+    for (int index = 0; index < object->part_count; index++) {
+        const ElfW(Phdr) *part = &object->parts[index];
+        uintptr_t distance = address - object->load_address - part->p_vaddr;
+        if (part->p_type == PT_LOAD && distance < part->p_memsz) return true;
     }
+    return false;
+}
+
+static const char *executable_path(void) {
+    // If the program was an argument of the loader, the kernel loaded no interpreter, and its link names the
+    // loader.
+    if (getauxval(AT_BASE) == 0) return program_invocation_name;
+    // Opened before the child's exec, this is the running program even if a deploy has replaced its file.
+    return "/proc/self/exe";
+}
+
+static int note_object(struct dl_phdr_info *info, size_t size, void *context) {
+    (void)size;
+    struct loaded_object *files = context;
+    struct loaded_object object = {info->dlpi_name, info->dlpi_addr, info->dlpi_phdr, info->dlpi_phnum};
     // The first object is the executable.
-    return 1;
+    bool is_executable = files[APUS_EXECUTABLE].path == NULL;
+    bool contains_apus = contains(&object, (uintptr_t)note_object);
+    if (is_executable) {
+        object.path = executable_path();
+        files[APUS_EXECUTABLE] = object;
+    } else if (contains_apus) {
+        files[APUS_OWN_LIBRARY] = object;
+    }
+    return contains_apus;
 }
 
-uintptr_t apus_symbol_file_address(uintptr_t address) {
-    dl_iterate_phdr(subtract_load_address, &address);
-    return address;
+static struct loaded_object find_object(enum apus_code_file file) {
+    struct loaded_object files[2] = {{.path = NULL}, {.path = NULL}};
+    dl_iterate_phdr(note_object, files);
+    return files[file];
 }
 
-struct apus_symbolizer apus_symbolizer_start(const char *tool, bool is_llvm) {
+uintptr_t apus_symbol_file_address(uintptr_t address, enum apus_code_file file) {
+    struct loaded_object object = find_object(file);
+    return contains(&object, address) ? address - object.load_address : 0;
+}
+
+struct apus_symbolizer apus_symbolizer_start(const char *tool, bool is_llvm, enum apus_code_file file) {
     struct apus_symbolizer symbolizer = {.socket = -1};
+    struct loaded_object object = find_object(file);
+    if (object.path == NULL) return symbolizer;
     int ends[2];
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0) return symbolizer;
     posix_spawn_file_actions_t actions;
@@ -81,8 +133,7 @@ struct apus_symbolizer apus_symbolizer_start(const char *tool, bool is_llvm) {
     posix_spawn_file_actions_adddup2(&actions, ends[1], STDIN_FILENO);
     posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO);
     posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, "/dev/null", O_WRONLY, 0);
-    // Opened before the child's exec, this is the running program even if a deploy has replaced its file.
-    posix_spawn_file_actions_addopen(&actions, 3, "/proc/self/exe", O_RDONLY, 0);
+    posix_spawn_file_actions_addopen(&actions, 3, object.path, O_RDONLY, 0);
 #if defined(__GLIBC__) && (__GLIBC__ > 2 || __GLIBC_MINOR__ >= 34)
     posix_spawn_file_actions_addclosefrom_np(&actions, 4);
 #endif
@@ -109,13 +160,15 @@ struct apus_symbolizer apus_symbolizer_start(const char *tool, bool is_llvm) {
     return symbolizer;
 }
 #else
-uintptr_t apus_symbol_file_address(uintptr_t address) {
+uintptr_t apus_symbol_file_address(uintptr_t address, enum apus_code_file file) {
     (void)address;
+    (void)file;
     return 0;
 }
 
-struct apus_symbolizer apus_symbolizer_start(const char *tool, bool is_llvm) {
+struct apus_symbolizer apus_symbolizer_start(const char *tool, bool is_llvm, enum apus_code_file file) {
     (void)tool;
+    (void)file;
     (void)is_llvm;
     return (struct apus_symbolizer){.socket = -1};
 }

@@ -31,12 +31,20 @@ __thread struct apus_actor_thread *apus_thread_here;
 /// The message that glibc sets before it aborts on memory corruption. Swift's runtime does not set it.
 static char **abort_message;
 
+bool apus_check_abort_message(void) {
+    char **message = dlsym(RTLD_DEFAULT, "__abort_msg");
+    // The process has not aborted, so the message must be unset.
+    if (message != NULL && *message == NULL) abort_message = message;
+    return abort_message != NULL;
+}
+
 /// A function of the Swift runtime that only reads thread-local storage. The identity is NULL for code that
 /// is not isolated to an actor. `dlsym` would not find it in a static runtime, and C programs lack it.
 struct serial_executor { void *identity; uintptr_t implementation; };
 extern __attribute__((swiftcall, weak)) struct serial_executor swift_task_getCurrentExecutor(void);
 
-static bool is_in_swift_actor(void) {
+bool apus_thread_is_in_swift_actor(void) {
+    if (!apus_assumption_holds(APUS_CURRENT_EXECUTOR)) return false;
     return swift_task_getCurrentExecutor != NULL && swift_task_getCurrentExecutor().identity != NULL;
 }
 
@@ -96,25 +104,61 @@ static _Unwind_Reason_Code find_caller_of_library(struct _Unwind_Context *contex
     return _URC_END_OF_STACK;
 }
 
-/// Records a backtrace by following Swift's frame pointers while they ascend the thread's stack.
-static void note_frames(struct apus_actor_thread *thread, int signal, const ucontext_t *context) {
-    struct stack_position position = {.code = program_counter(context), .frame = frame_pointer(context)};
-    // The C library omits frame pointers, so unwinding from `abort` needs the unwind tables.
-    if (signal == SIGABRT) _Unwind_Backtrace(find_caller_of_library, &position);
+/// Follows frame pointers while they ascend the stack between `low` and `high`. Stores the address of each
+/// call, and returns their number.
+static int follow_frames(uintptr_t frame, uintptr_t low, uintptr_t high, uintptr_t *calls, int capacity) {
     int count = 0;
-    thread->frames[count++] = position.code;
-    uintptr_t frame = position.frame;
-    while (count < (int)(sizeof(thread->frames) / sizeof(thread->frames[0]))) {
-        if (frame < thread->stack_low || frame + 16 > thread->stack_high || frame % sizeof(void *)) break;
+    while (count < capacity) {
+        if (frame < low || frame > high - 16 || frame % sizeof(void *)) break;
         uintptr_t next = ((uintptr_t *)frame)[0];
         // An asynchronous function marks its frame by the highest bits of the link.
         next &= ~((uintptr_t)0xF << 60);
         // Subtract one from the return address, so that it resolves to the line of the call.
-        thread->frames[count++] = ((uintptr_t *)frame)[1] - 1;
+        calls[count++] = ((uintptr_t *)frame)[1] - 1;
         if (next <= frame) break;
         frame = next;
     }
-    thread->frame_count = count;
+    return count;
+}
+
+/// Records a backtrace of the thread.
+static void note_frames(struct apus_actor_thread *thread, int signal, const ucontext_t *context) {
+    struct stack_position position = {.code = program_counter(context), .frame = frame_pointer(context)};
+    // The C library omits frame pointers, so unwinding from `abort` needs the unwind tables.
+    if (signal == SIGABRT) _Unwind_Backtrace(find_caller_of_library, &position);
+    thread->frames[0] = position.code;
+    thread->frame_count = 1;
+    if (thread->stack_high == 0 || !apus_assumption_holds(APUS_FRAME_POINTERS)) return;
+    int capacity = (int)(sizeof(thread->frames) / sizeof(thread->frames[0])) - 1;
+    thread->frame_count +=
+        follow_frames(position.frame, thread->stack_low, thread->stack_high, thread->frames + 1, capacity);
+}
+
+/// The calls that the unwind tables report, starting with the call of the unwinder itself.
+struct unwound_calls {
+    uintptr_t calls[1 + APUS_SAMPLE_FRAMES];
+    int count;
+    /// The stack pointer of the outermost caller.
+    uintptr_t stack;
+};
+
+static _Unwind_Reason_Code note_call(struct _Unwind_Context *context, void *argument) {
+    struct unwound_calls *unwound = argument;
+    unwound->calls[unwound->count++] = _Unwind_GetIP(context) - 1;
+    unwound->stack = _Unwind_GetCFA(context);
+    return unwound->count > APUS_SAMPLE_FRAMES ? _URC_END_OF_STACK : _URC_NO_REASON;
+}
+
+__attribute__((noinline)) int apus_frames_matching_unwinder(void) {
+    struct unwound_calls unwound = {.count = 0};
+    _Unwind_Backtrace(note_call, &unwound);
+    if (unwound.count <= APUS_SAMPLE_FRAMES) return 0;
+    uintptr_t frame = (uintptr_t)__builtin_frame_address(0);
+    uintptr_t calls[APUS_SAMPLE_FRAMES];
+    int count = follow_frames(frame, frame, unwound.stack, calls, APUS_SAMPLE_FRAMES);
+    int matching = 0;
+    while (matching < count && calls[matching] == unwound.calls[1 + matching]) matching++;
+    return matching;
 }
 #endif
 
@@ -132,6 +176,7 @@ static bool may_go_on(const struct apus_actor_thread *thread, int signal, const 
     case SIGABRT: return abort_message != NULL && *abort_message == NULL;
 #if defined(__linux__)
     case SIGSEGV: {
+        if (!apus_assumption_holds(APUS_LIBRARY_RANGES)) return false;
         uintptr_t address = (uintptr_t)info->si_addr;
         // The guard page lies below the stack; a large frame may miss it by some pages.
         if (address + (1 << 20) < thread->stack_low) return false;
@@ -150,6 +195,7 @@ static bool may_go_on(const struct apus_actor_thread *thread, int signal, const 
 /// did.
 static bool opens_reserve(struct apus_actor_thread *thread, int signal, const siginfo_t *info,
                           const ucontext_t *context) {
+    if (!apus_assumption_holds(APUS_LIBRARY_RANGES)) return false;
     uintptr_t address = (uintptr_t)info->si_addr;
     if (signal != SIGSEGV || thread->reserve_low == 0 || address < thread->reserve_low ||
         address >= thread->stack_low || !is_in_library(program_counter(context))) {
@@ -222,7 +268,13 @@ static bool leaves_library(struct apus_actor_thread *thread, int signal, const s
 
 static void on_trap(int signal, siginfo_t *info, void *context) {
     struct apus_actor_thread *thread = apus_thread_here;
-    if (thread != NULL && thread->visit != 0) {
+    // A signal from another process, such as a supervisor's SIGABRT, is not a trap.
+    bool is_trap = info->si_code > 0 || info->si_pid == getpid();
+#if !defined(__linux__)
+    // Other systems may not report the sender.
+    is_trap |= thread != NULL;
+#endif
+    if (is_trap && thread != NULL && thread->visit != 0) {
         bool is_sound = may_go_on(thread, signal, info, context);
 #if defined(CAN_LEAVE_LIBRARY)
         if (leaves_library(thread, signal, info, context)) return;
@@ -240,7 +292,7 @@ static void on_trap(int signal, siginfo_t *info, void *context) {
             // Ensure that the process exits, even if other threads block.
             apus_process_set_deadline(fatal_seconds);
         }
-        thread->holds_swift_actor = is_sound && is_in_swift_actor();
+        thread->holds_swift_actor = is_sound && apus_thread_is_in_swift_actor();
         apus_thread_note_trap(thread);
         // The watchdog attributes this trap, and the thread never runs again.
         apus_marker_free(thread->marker);
@@ -249,8 +301,7 @@ static void on_trap(int signal, siginfo_t *info, void *context) {
         if (!is_sound) apus_process_await_deadline();
         for (;;) pause();
     }
-    // A signal from another process, such as a supervisor's SIGABRT, is not a trap.
-    if (thread == NULL && (info->si_code > 0 || info->si_pid == getpid())) apus_ledger_note_foreign_trap();
+    if (is_trap && thread == NULL) apus_ledger_note_foreign_trap();
     for (int index = 0; index < trap_count; index++) {
         if (traps[index] == signal) sigaction(signal, &earlier[index], NULL);
     }
@@ -285,14 +336,14 @@ static int note_library(struct dl_phdr_info *object, size_t size, void *context)
     return 0;
 }
 
-static void find_libraries(void) {
+bool apus_check_library_ranges(void) {
     const uintptr_t inside[library_count] = {
         (uintptr_t)dlsym(RTLD_DEFAULT, "abort"), (uintptr_t)dlsym(RTLD_DEFAULT, "__tls_get_addr"),
         (uintptr_t)dlsym(RTLD_DEFAULT, "malloc")};
     dl_iterate_phdr(note_library, (void *)inside);
+    bool has_library = is_in_library(inside[0]) && is_in_library(inside[2]);
+    return has_library && !is_in_library((uintptr_t)on_trap);
 }
-#else
-static void find_libraries(void) {}
 #endif
 
 static pthread_mutex_t install_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -314,8 +365,7 @@ bool apus_traps_install(void) {
     }
     if (bell[0] >= 0 && is_allowed && !is_installed) {
         is_installed = true;
-        abort_message = dlsym(RTLD_DEFAULT, "__abort_msg");
-        find_libraries();
+        apus_assumptions_check();
         for (int index = 0; index < trap_count; index++) {
             struct sigaction action;
             memset(&action, 0, sizeof action);
@@ -353,6 +403,12 @@ struct apus_actor_thread *apus_thread_register(void) {
         sigaltstack(&stack, NULL);
         thread->signal_stack = memory;
     }
+    // A thread that a Dispatch worker has started inherits a mask that blocks SIGABRT. Since glibc 2.41,
+    // `abort` then ends the process without calling the handler.
+    sigset_t signals;
+    sigemptyset(&signals);
+    for (int index = 0; index < trap_count; index++) sigaddset(&signals, traps[index]);
+    pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
     apus_thread_here = thread;
     return thread;
 }

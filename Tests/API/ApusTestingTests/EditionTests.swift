@@ -2,7 +2,6 @@ import Apus
 import Synchronization
 import Testing
 
-// These types are not private, because the near-miss checks find no symbols for a private type.
 struct EditionPlainKind: DurableActor {}
 
 struct EditionDeclaringKind: DurableActor { let edition: Edition = .v1 }
@@ -18,6 +17,10 @@ struct ComputedEditionRegistry: Registry { var edition: Edition { .v1 } }
     }
 
     private struct Earlier: Registry { let edition: EditionPlainKind = EditionPlainKind() }
+
+    private struct Static: Registry { private static let edition: Edition = .v1 }
+
+    private struct Computed: Registry { var edition: Edition { .v1 } }
 
     private final class Messages: Sendable { let all: Mutex<[String]> = Mutex([]) }
 
@@ -69,6 +72,22 @@ struct ComputedEditionRegistry: Registry { var edition: Edition { .v1 } }
             #expect(warnings.joined().contains("would be ignored; write `let edition = Edition.v1`"))
         }
     }
+
+    #if os(Linux)
+    @Test("An ignored edition of a private or local registry is reported, but not for its namesake")
+    func ignoredEditionOfPrivateRegistryIsReported() throws {
+        struct Local: Registry { static let edition: Edition = .v1 }
+        func namesake() -> some Registry {
+            struct Local: Registry { struct Inner { static let edition: Edition = .v1 } }
+            return Local()
+        }
+        let advice = "would be ignored; write `let edition = Edition.v1`"
+        #expect(try nearMisses(in: Static()) == ["Static: `static edition` \(advice)"])
+        #expect(try nearMisses(in: Computed()) == ["Computed: `edition` \(advice)"])
+        #expect(try nearMisses(in: Local()) == ["Local: `static edition` \(advice)"])
+        #expect(try nearMisses(in: namesake()) == [])
+    }
+    #endif
 
     @Test func oldRuleIsReportedOnceAndOnlyWithoutAnEdition() throws {
         let warnings: [String] = try oldRuleWarnings(in: Earlier())

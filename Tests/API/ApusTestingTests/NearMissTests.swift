@@ -75,6 +75,11 @@ struct NearMissTests {
     }
     #endif
 
+    @Test("The self-checks of reflection and symbols pass, however the tests are linked")
+    func selfChecksPass() {
+        #expect(ReflectionChecks.warnings == [])
+    }
+
     @Test("An action named destroy never destroys the actor by accident")
     func actionNamedDestroyKeepsActor() async throws {
         let node = try await TestNode(NearlyRight.Kinds())

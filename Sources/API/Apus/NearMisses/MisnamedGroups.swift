@@ -45,6 +45,15 @@ enum MisnamedGroups {
         }
     }
 
+    /// Whether the lookup finds a known nested type, in the builds that use it.
+    static var findsNestedTypes: Bool {
+        #if DEBUG
+        nestedType("Nested", in: SymbolSample.self) == SymbolSample.Nested.self
+        #else
+        true
+        #endif
+    }
+
     /// Looks up a nested struct by its mangled name. This works only for non-generic types.
     private static func nestedType(_ name: String, in type: any Any.Type) -> (any Any.Type)? {
         #if DEBUG

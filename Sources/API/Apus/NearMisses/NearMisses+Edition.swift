@@ -5,23 +5,25 @@ extension NearMisses {
         // A stored optional that is nil deliberately selects no edition.
         let unset: [String] = Mirror(reflecting: registry).children
             .filter { type(of: $0.value) == Edition?.self }.compactMap(\.label)
-        return editionProperties(of: registry).filter { !unset.contains($0) }.map {
+        let members: [TypeMember] =
+            TypeMember.all(of: registry) + TypeMember.declaredMembers(inPrivateType: type(of: registry))
+        return editionProperties(among: members).filter { !unset.contains($0) }.map {
             "`\($0)` would be ignored; write `\(Edition.declaration)`"
         }
     }
 
     /// Warns about an edition that is declared on a kind instead of the registry.
     static func editionWarnings(onKind definition: some DurableActor, named kind: String) -> [String] {
-        editionProperties(of: definition).map {
+        editionProperties(among: TypeMember.all(of: definition)).map {
             "\(kind): `\($0)` would be ignored; write `\(Edition.declaration)` in the registry"
         }
     }
 
     /// Returns the names of the properties whose type mentions `Edition`.
-    private static func editionProperties(of value: Any) -> [String] {
+    private static func editionProperties(among members: [TypeMember]) -> [String] {
         // Compare the qualified name, because a program may have its own type named `Edition`.
         let editionType: String = String(reflecting: Edition.self)
-        let properties: [TypeMember] = TypeMember.all(of: value).filter { member in
+        let properties: [TypeMember] = members.filter { member in
             let words: [Substring] = member.type.split { !$0.isLetter && !$0.isNumber && $0 != "." }
             return !member.isMethod && words.contains(Substring(editionType))
         }

@@ -28,7 +28,7 @@ package struct TypeMember: Sendable {
     }
 
     /// Returns the members of a value's type. Stored properties come from reflection. Other members,
-    /// including those in extensions of user protocols, come from the executable's symbol table.
+    /// including those in extensions of user protocols, come from the symbol table.
     package static func all(of value: Any) -> [TypeMember] {
         let stored: [TypeMember] = Mirror(reflecting: value).children.map {
             TypeMember(name: $0.label ?? "", type: String(reflecting: Swift.type(of: $0.value)))
@@ -42,28 +42,56 @@ package struct TypeMember: Sendable {
 
     /// Returns the names of the protocols that a type conforms to.
     static func protocols(of type: String) -> [String] {
+        protocols(of: type, among: symbols(near: withoutGenericArguments(type)))
+    }
+
+    static func protocols(of type: String, among symbols: [String]) -> [String] {
         let prefix = "protocol conformance descriptor for "
         let name = withoutGenericArguments(type)
         let start = prefix + name
-        return symbols(near: name).filter { $0.hasPrefix(start) }.compactMap { symbol in
+        return symbols.filter { $0.hasPrefix(start) }.compactMap { symbol in
             let words = withoutGenericArguments(String(symbol.dropFirst(prefix.count))).split(separator: " ")
             return words.count > 2 && words[0] == name ? String(words[2]) : nil
         }
     }
 
-    /// Looks up a type's members in the executable's symbol table. Finds nothing for a private type.
+    /// Looks up a type's members in the symbol table. Finds nothing for a private type.
     static func declaredMembers(in type: String) -> [TypeMember] {
+        declaredMembers(in: type, among: symbols(near: withoutGenericArguments(type)))
+    }
+
+    /// Looks up the members of a private or local type, which `declaredMembers` cannot find by its name.
+    static func declaredMembers(inPrivateType type: any Any.Type) -> [TypeMember] {
+        let reflected = TypeName(String(reflecting: type))
+        guard reflected.isPrivate, let name = ProgramSymbols.name(of: type) else { return [] }
+        let symbols: [String] = ProgramSymbols.all(near: name, in: String(reflected.module))
+        // The symbol of a local type's member names the type last.
+        let suffix: String = " in \(name)"
+        let local: [TypeMember] = symbols.filter { $0.hasSuffix(suffix) }.compactMap { symbol in
+            let isStatic: Bool = symbol.hasPrefix("static ")
+            let text: Substring = symbol.dropLast(suffix.count).trimmingPrefix("static ")
+            return parse(text, isStatic: isStatic)
+        }
+        return local + declaredMembers(in: name, among: symbols)
+    }
+
+    static func declaredMembers(in type: String, among symbols: [String]) -> [TypeMember] {
         let owner = withoutGenericArguments(type) + "."
         let extended = "(extension in \(owner.prefix { $0 != "." })):" + owner
         let prefixes: [String] = [owner, extended, "static " + owner, "static " + extended]
-        return symbols(near: owner).compactMap { symbol in
+        return symbols.compactMap { symbol in
             guard let prefix = prefixes.first(where: { symbol.hasPrefix($0) }) else { return nil }
-            let match = declaration.withLock { symbol.dropFirst(prefix.count).wholeMatch(of: $0)?.output }
-            guard let (_, name, property, method) = match else { return nil }
-            return TypeMember(
-                name: String(name), isStatic: prefix.hasPrefix("static "), isMethod: method != nil,
-                type: String(property ?? method ?? ""))
+            return parse(symbol.dropFirst(prefix.count), isStatic: prefix.hasPrefix("static "))
         }
+    }
+
+    /// Parses a symbol without its owner, such as `retention.getter : Apus.RetentionPolicy`.
+    private static func parse(_ text: Substring, isStatic: Bool) -> TypeMember? {
+        let match = declaration.withLock { text.wholeMatch(of: $0)?.output }
+        guard let (_, name, property, method) = match else { return nil }
+        return TypeMember(
+            name: String(name), isStatic: isStatic, isMethod: method != nil,
+            type: String(property ?? method ?? ""))
     }
 
     private static func symbols(near type: String) -> [String] {

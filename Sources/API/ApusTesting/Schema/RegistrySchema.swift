@@ -26,6 +26,7 @@ public enum RegistrySchema {
         in registry: some Registry, file: String = "apus-schema.json", caller: String = #filePath
     ) async throws -> [String] {
         let kinds = try RegistryReader.kinds(of: registry)
+        ReflectionChecks.printWarnings()
         let url = file.hasPrefix("/") ? URL(filePath: file) : packageRoot(of: caller).appending(path: file)
         let isAccepted = ProcessInfo.processInfo.environment["APUS_ACCEPT_SCHEMA"] == "1"
         let recorded = isAccepted ? nil : try read(url)

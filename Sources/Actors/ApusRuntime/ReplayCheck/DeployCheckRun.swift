@@ -143,6 +143,7 @@ extension DeployCheck {
             return
         }
         if savedRuns == nil { ignoredDeclarations = NearMisses.warnings(in: registry, kinds: kinds) }
+        ReflectionChecks.printWarnings()
         var run = DeployCheckRun(self, kinds: kinds)
         if let savedRuns {
             try await run.checkSavedRuns(in: savedRuns)

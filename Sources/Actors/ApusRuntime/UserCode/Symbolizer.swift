@@ -16,7 +16,8 @@ struct SourceFrame: Hashable, Sendable {
 /// A separate process keeps the memory for the debug information out of the node. It starts at the first
 /// lookup and exits when it has been idle for a while.
 final class Symbolizer: Sendable {
-    static let shared = Symbolizer()
+    /// A symbolizer for each file that can contain user code.
+    private static let all: [Symbolizer] = [Symbolizer(APUS_EXECUTABLE), Symbolizer(APUS_OWN_LIBRARY)]
 
     private struct State {
         var process: apus_symbolizer?
@@ -35,30 +36,41 @@ final class Symbolizer: Sendable {
 
     private static let idleMicros: UInt64 = 10_000_000
     private static let cacheEntriesMax = 10_000
+    /// The tools in the order of preference. Names without a slash are looked up in `PATH`.
+    private static let tools: [String] = ["llvm-symbolizer", "addr2line", "/usr/bin/addr2line"]
 
-    private let tools: [String]
+    private let file: apus_code_file
     private let state = Mutex(State())
 
-    /// Creates a symbolizer that tries `tools` in order. Names without a slash are looked up in `PATH`.
-    init(tools: [String] = ["llvm-symbolizer", "addr2line", "/usr/bin/addr2line"]) { self.tools = tools }
+    private init(_ file: apus_code_file) { self.file = file }
 
-    /// Returns the frames at the addresses that lie in the executable, or nil if no tool responds in time.
+    /// Returns the frames at the addresses that lie in the program, or nil if no tool responds in time.
     /// - Parameter deadline: microseconds of `SystemClock.uptimeMicros`.
-    func frames(at addresses: [UInt], deadline: UInt64) -> [SourceFrame]? {
-        let addresses = addresses.map { apus_symbol_file_address($0) }.filter { $0 != 0 }
+    static func frames(at addresses: [UInt], deadline: UInt64) -> [SourceFrame]? {
+        var frames: [UInt: [SourceFrame]] = [:]
+        for symbolizer in all {
+            guard let found = symbolizer.framesByAddress(addresses, deadline) else { return nil }
+            frames.merge(found) { first, _ in first }
+        }
+        return addresses.flatMap { frames[$0] ?? [] }
+    }
+
+    private func framesByAddress(_ addresses: [UInt], _ deadline: UInt64) -> [UInt: [SourceFrame]]? {
+        let pairs: [(UInt, UInt)] = Set(addresses).map { ($0, apus_symbol_file_address($0, file)) }
+        let fileAddresses: [UInt: UInt] = Dictionary(uniqueKeysWithValues: pairs).filter { $0.value != 0 }
         return state.withLock { state in
             if state.frameCache.count > Self.cacheEntriesMax { state.frameCache = [:] }
-            let missing = Set(addresses).subtracting(state.frameCache.keys).sorted()
+            let missing = Set(fileAddresses.values).subtracting(state.frameCache.keys).sorted()
             guard missing.isEmpty || lookUp(missing, &state, deadline) else { return nil }
-            return addresses.flatMap { state.frameCache[$0] ?? [] }
+            return fileAddresses.compactMapValues { state.frameCache[$0] }
         }
     }
 
     private func lookUp(_ addresses: [UInt], _ state: inout State, _ deadline: UInt64) -> Bool {
         defer { state.lastUse = SystemClock.uptimeMicros }
         if Self.query(addresses, &state, deadline) { return true }
-        for tool in tools where SystemClock.uptimeMicros < deadline {
-            let process = apus_symbolizer_start(tool, tool.hasSuffix("llvm-symbolizer"))
+        for tool in Self.tools where SystemClock.uptimeMicros < deadline {
+            let process = apus_symbolizer_start(tool, tool.hasSuffix("llvm-symbolizer"), file)
             guard process.socket >= 0 else { continue }
             state.process = process
             guard Self.query(addresses, &state, deadline) else { continue }

@@ -45,13 +45,13 @@ struct Trap: Sendable {
     }
 
     /// Symbolizes the stack. This can take seconds, so do not call it on a shard or on the watchdog.
-    func symbolized(by symbolizer: Symbolizer = .shared) -> Trap {
+    func symbolized() -> Trap {
         guard !addresses.isEmpty else { return self }
         var trap = self
         // Use a shorter deadline for a fatal trap, which must be recorded within the five seconds before the
         // process exits.
         let deadline = SystemClock.uptimeMicros + (isFatal ? 2_000_000 : 5_000_000)
-        guard let frames = symbolizer.frames(at: addresses, deadline: deadline), !frames.isEmpty else {
+        guard let frames = Symbolizer.frames(at: addresses, deadline: deadline), !frames.isEmpty else {
             trap.sourceLocation =
                 Self.formatFrames(addresses.map(SourceFrame.init(exported:)), count: 8)
                 + " (file names require an unstripped binary, and llvm-symbolizer or addr2line)"

@@ -99,6 +99,45 @@ void apus_thread_release_stack(const struct apus_actor_thread *thread);
 /// Terminates the process with `signal`, as if no handler were installed.
 void apus_traps_end_process(int signal);
 
+// MARK: Self-checks
+
+/// The private details of the C library and the Swift runtime that this module uses.
+enum apus_assumption {
+    APUS_ABORT_MESSAGE,
+    APUS_LIBRARY_RANGES,
+    APUS_STREAM_LOCKS,
+    APUS_C_MUTEX_OWNERS,
+    APUS_INITIALIZER_OWNERS,
+    APUS_SWIFT_MUTEX_OWNERS,
+    APUS_EXIT_REPLACEMENT,
+    APUS_CURRENT_EXECUTOR,
+    APUS_FRAME_POINTERS,
+    APUS_BRIEF_DEMANGLER,
+};
+
+/// Runs the checks that need no Swift code, once. Do not call it in a signal handler.
+void apus_assumptions_check(void);
+
+/// Records that a check has failed, so that this module stops using the detail.
+void apus_assumption_reject(enum apus_assumption assumption);
+
+/// Whether no check has rejected the assumption. Safe to call in a signal handler.
+bool apus_assumption_holds(enum apus_assumption assumption);
+
+/// Whether the calling code is isolated to a Swift actor.
+bool apus_thread_is_in_swift_actor(void);
+
+#if defined(__linux__)
+/// Whether a futex word contains the calling thread's ID, as an uncontended lock with an owner does.
+bool apus_futex_names_caller(const void *futex);
+
+enum { APUS_SAMPLE_FRAMES = 2 };
+
+/// Returns how many of the innermost `APUS_SAMPLE_FRAMES` callers are the same in the chain of frame pointers
+/// and in the unwind tables.
+int apus_frames_matching_unwinder(void);
+#endif
+
 // MARK: Deadlocks after a trap
 
 /// The number of threads of the process that have trapped.
@@ -184,14 +223,21 @@ struct apus_symbolizer {
     int process;
 };
 
-/// Starts `llvm-symbolizer` or `addr2line` for the running executable.
-struct apus_symbolizer apus_symbolizer_start(const char *tool, bool is_llvm);
+/// The files that can contain user code.
+enum apus_code_file {
+    APUS_EXECUTABLE,
+    /// The shared library that contains Apus, if any. Swift Build links each test target as one.
+    APUS_OWN_LIBRARY,
+};
+
+/// Starts `llvm-symbolizer` or `addr2line` for a file.
+struct apus_symbolizer apus_symbolizer_start(const char *tool, bool is_llvm, enum apus_code_file file);
 
 /// Ends the process and closes its socket.
 void apus_symbolizer_stop(struct apus_symbolizer symbolizer);
 
-/// Converts a code address to an address in the executable's file. Returns 0 for code in a shared library.
-uintptr_t apus_symbol_file_address(uintptr_t address);
+/// Converts a code address to an address in a file. Returns 0 for code in another file.
+uintptr_t apus_symbol_file_address(uintptr_t address, enum apus_code_file file);
 
 /// Writes the exported symbol at an address, or else its file and offset.
 void apus_symbol_describe(uintptr_t address, char *text, size_t size);

@@ -4,7 +4,7 @@ import ApusBase
 ///
 /// These functions are not supported API, and a wrong offset could hide a change of state. They are
 /// therefore used only if they describe a known type correctly.
-enum RuntimeFields {
+package enum RuntimeFields {
     struct Field {
         let type: any Any.Type
         let offset: Int
@@ -17,7 +17,7 @@ enum RuntimeFields {
     }
 
     /// Whether the runtime's description of a sample type agrees with the compiler's.
-    private static let isReliable: Bool = {
+    package static let isReliable: Bool = {
         let pair = (UInt8, Int).self
         guard MetadataKind(of: Sample.self) == .structure, MetadataKind(of: pair) == .tuple else {
             return false
