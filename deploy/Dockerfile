@@ -38,7 +38,8 @@ RUN --mount=type=cache,target=/apus/.build-debug,sharing=locked \
 FROM source AS build
 RUN --mount=type=cache,target=/apus/.build-dist,sharing=locked \
     Scripts/build-release example-node apus \
-    && install -D -t /out .build-dist/release/example-node .build-dist/release/apus
+    && install -D -t /out .build-dist/release/example-node .build-dist/release/apus \
+    && install -D -m 644 -t /versions Package.resolved
 # The node keeps the debug information from which llvm-symbolizer reads the file and line of a trap.
 # That information also names the functions, so the node needs no symbol table.
 RUN objcopy --compress-debug-sections --strip-all --keep-section '.debug_*' \
@@ -79,6 +80,8 @@ COPY --from=build-debug /out/ /usr/local/bin/
 
 FROM base AS runtime
 COPY --from=build /out/ /usr/local/bin/
+# The repository does not pin its dependencies, so the image records the versions that it contains.
+COPY --from=build /versions/ /usr/local/share/apus/
 
 FROM runtime AS tools
 USER root

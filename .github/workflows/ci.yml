@@ -16,13 +16,16 @@ concurrency:
 jobs:
   linux:
     name: make ${{ matrix.goal }}
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     # The container runs as root, so the Makefile can install the packages that each goal needs.
     container:
       image: swift:6.3-bookworm
       # Thread Sanitizer turns off address randomization, which Docker's default profile forbids.
       options: --security-opt seccomp=unconfined
-    timeout-minutes: 120
+    # `make test-upgrade` compiles every release, and a private repository's runner has two cores.
+    timeout-minutes: ${{ matrix.goal == 'test-upgrade' && 360 || 120 }}
+    # The cross compiler comes from Debian unstable, which can change or remove it at any time.
+    continue-on-error: ${{ matrix.goal == 'check-arm64' }}
     strategy:
       fail-fast: false
       matrix:
@@ -59,7 +62,7 @@ jobs:
 
   sqlite:
     name: make test with ${{ matrix.package }}
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     container: swift:6.3-bookworm
     timeout-minutes: 90
     strategy:
@@ -82,10 +85,18 @@ jobs:
       - run: make test
 
   newest-swift:
-    name: a new project with the newest Swift
-    runs-on: ubuntu-latest
+    # This image also has a newer glibc than Debian 12, and `make test` uses its default build system.
+    name: make ${{ matrix.goal }} with the newest Swift
+    runs-on: ubuntu-24.04
     container: swift:latest
-    timeout-minutes: 120
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        goal:
+          - guide
+          - test
+          - test-system MODULE=Process FILTER='/(Trap|Exit|SelfCheck)Tests/'
     steps:
       - uses: actions/checkout@v4
         with:
@@ -98,7 +109,7 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE/.git"
           Scripts/install-missing make pkg-config
       - run: swift --version
-      - run: make guide
+      - run: make ${{ matrix.goal }}
 
   arm64:
     name: make test on arm64 (not yet verified)
@@ -120,8 +131,9 @@ jobs:
   containers:
     name: make ${{ matrix.goal }}
     # The runner has Docker and kind. Swift runs only inside the image build.
-    runs-on: ubuntu-latest
-    timeout-minutes: 120
+    runs-on: ubuntu-24.04
+    # `make test-containers` compiles Apus three times.
+    timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:
@@ -139,8 +151,8 @@ jobs:
     # Remove the notice here and in docs/internals/releases.md when the job has passed.
     name: Publish the images (has not run yet)
     if: github.ref_type == 'tag'
-    needs: [linux, containers]
-    runs-on: ubuntu-latest
+    needs: [linux, newest-swift, containers]
+    runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:
       contents: read

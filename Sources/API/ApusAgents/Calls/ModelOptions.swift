@@ -13,6 +13,9 @@ public struct ModelOptions: Sendable {
     /// The maximum length of a response, or `nil` for the model's default.
     public var outputTokensMax: Int?
     /// The sampling temperature, or `nil` for the provider's default.
+    ///
+    /// Some models, including reasoning models of OpenAI and Anthropic, reject any other value than their
+    /// default. Leave it `nil` unless your model's documentation lists the parameter.
     public var temperature: Double?
     /// The concurrency or rate limit for requests. A provider's `Retry-After` header delays all calls that
     /// share the limit's key.
