@@ -89,7 +89,7 @@ lint: ## Check the Swift, Python and shell sources without changing files
 	shellcheck --shell sh $(POSIX_SCRIPTS)
 	for script in $(POSIX_SCRIPTS); do dash -n $$script || exit 1; done
 	shellcheck Scripts/arm64-toolchain Scripts/check-arm64-demo Scripts/test-containers Scripts/test-deploy \
-		Scripts/check-arm64 Scripts/simulate Scripts/test-quietly Tests/Deploy/local-cluster
+		Scripts/check-arm64 Scripts/simulate Scripts/test-newer-libraries Scripts/test-quietly Tests/Deploy/local-cluster
 	shellcheck --external-sources Examples/Library/run deploy/chaos/remote-steps deploy/chaos/scale
 	swift format lint --strict --parallel --recursive $(SWIFT_SOURCES)
 	./Scripts/check-tuples $(SWIFT_SOURCES)
@@ -125,7 +125,7 @@ test-product: build ## Test random combinations of all features for MINUTES=10, 
 test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEASES: prebuilt programs)
 	@./Scripts/install-missing git python3
 	@$(call build_products,example-node mock-services apus ThirdReleasedProgram FourthReleasedProgram \
-		FifthReleasedProgram SixthReleasedProgram SeventhReleasedProgram EighthReleasedProgram)
+		FifthReleasedProgram SixthReleasedProgram SeventhReleasedProgram EighthReleasedProgram NinthReleasedProgram)
 	./Scripts/test-upgrade $(TEST_FOLDER)/debug
 
 test-sanitized: deps ## Run a node and a cluster under Thread Sanitizer

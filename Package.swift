@@ -5,6 +5,8 @@ import PackageDescription
 let includesSystemTier: Bool = Context.environment["APUS_SYSTEM_TESTS"] == "1"
 /// The only test target to declare, for `make test MODULE=NAME`. SwiftPM builds all declared tests together.
 let selectedTests: String = Context.environment["APUS_TEST_TARGET"] ?? ""
+/// Swift Build lets a test target depend on another one only from Swift 6.4.
+let usesSwiftBuild: Bool = Context.environment["APUS_BUILD_SYSTEM"] == "swiftbuild"
 
 let settings: [SwiftSetting] = [
     .enableUpcomingFeature("ExistentialAny"), .enableUpcomingFeature("MemberImportVisibility"),
@@ -60,10 +62,13 @@ func optional(_ name: String, trait: String) -> Target.Dependency {
 }
 
 /// A library in `Tests/Support`. It is a test target, which `swift build` skips, unless the programs of the
-/// system tier need to import it.
-func support(_ name: String, _ dependencies: [Target.Dependency], _ flags: [SwiftSetting]? = nil) -> Target {
+/// system tier need to import it, or the build system needs a library.
+func support(
+    _ name: String, _ dependencies: [Target.Dependency], _ flags: [SwiftSetting]? = nil,
+    isForPrograms: Bool = true
+) -> Target {
     let path = "Tests/Support/\(name)"
-    if includesSystemTier {
+    if usesSwiftBuild || (includesSystemTier && isForPrograms) {
         return .target(name: name, dependencies: dependencies, path: path, swiftSettings: flags ?? settings)
     }
     return .testTarget(name: name, dependencies: dependencies, path: path, swiftSettings: flags ?? settings)
@@ -335,17 +340,13 @@ let package = Package(
         .target(
             name: "StubServer", dependencies: [nioCore, nioHTTP1, nioPosix], path: "Tests/Support/StubServer",
             swiftSettings: settings),
-        .testTarget(
-            name: "TestTiers", dependencies: ["CTestParallelism"], path: "Tests/Support/TestTiers",
-            swiftSettings: tiered),
+        support("TestTiers", ["CTestParallelism"], tiered, isForPrograms: false),
         support("FaultyDisk", ["ApusStorage", "CFaultyDisk"]),
         support("RogueActors", ["Apus"], optimized),
         support(
             "Simulator", ["ApusClusterCore", "ApusGateway", "ApusRuntime", "ApusTransport", "FaultyDisk"]),
         support("TestSupport", ["ApusProtocol", "CApusOpenSSL", "StubServer", nioCore, nioPosix, tracing]),
-        .testTarget(
-            name: "WorkflowTrials", dependencies: ["ApusRuntime", "TestSupport"],
-            path: "Tests/Support/WorkflowTrials", swiftSettings: settings),
+        support("WorkflowTrials", ["ApusRuntime", "TestSupport"], isForPrograms: false),
         tool("ScriptedModelServer", ["ApusModels", "StubServer", argumentParser]),
 
         // The tests of each module
@@ -436,6 +437,7 @@ if includesSystemTier {
         released(
             "SeventhReleasedProgram", "3a5252ae", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
         released("EighthReleasedProgram", "c232a75f", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
+        released("NinthReleasedProgram", "dae720f8", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
     ]
     #endif
 }

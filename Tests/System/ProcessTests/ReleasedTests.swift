@@ -30,14 +30,22 @@ extension ProcessTests {
             (commit: "3a5252ae", program: "SeventhReleasedProgram"),
             (commit: "c232a75f", program: "EighthReleasedProgram"),
         ]
+
+        /// The check of this release mostly waits, so its tests check several directories at once.
+        private static let ninthRelease: (commit: String, program: String) = (
+            "dae720f8", "NinthReleasedProgram"
+        )
+        private static let programs: [String] = releases.map(\.program) + [ninthRelease.program]
         #else
         private static let linuxReleases: [(commit: String, program: String)] = []
+        private static let programs: [String] = releases.map(\.program)
         #endif
 
         /// The environment of each deploy that fills the data, as the program's header describes.
         private static func fillingDeploys(of program: String) -> [[String: String]] {
             switch program {
-            case "FourthReleasedProgram": [["BASELINE_DEPLOY": "1"], ["BASELINE_DEPLOY": "2"]]
+            case "FourthReleasedProgram", "NinthReleasedProgram":
+                [["BASELINE_DEPLOY": "1"], ["BASELINE_DEPLOY": "2"]]
             case "FifthReleasedProgram":
                 [["BASELINE_DEPLOY": "1", "APUS_SHARDS": "1"], ["APUS_SHARDS": "1"]]
             case "SixthReleasedProgram", "SeventhReleasedProgram", "EighthReleasedProgram":
@@ -126,9 +134,39 @@ extension ProcessTests {
                 try await Self.checkRunningNode(with: program, in: fixture)
             }
         }
+
+        @Test("The directories of release 0.9, including a held copy and a member, are fully readable")
+        func ninthReleaseDataIsReadable() async throws {
+            let (commit, program) = Self.ninthRelease
+            try await Self.concurrently(["base-data", "stopped-data", "held-data", "adopted-member"]) {
+                name in
+                try await ProcessFixture.with(program: program) { fixture in
+                    try await Self.unpack("\(commit)/data.tar.gz", into: fixture.directory)
+                    let isMember: Bool = name == "adopted-member"
+                    let mesh: [String] = isMember ? ["--mesh", "127.0.0.1:\(try FreePorts.take())"] : []
+                    try await fixture.startNode(mesh, data: "\(fixture.directory)/\(name)")
+                    try await Self.checkRunningNode(with: program, in: fixture)
+                }
+            }
+        }
+
+        @Test("The backups of release 0.9, including a held copy and two timelines, restore all data")
+        func ninthReleaseBackupsAreRestored() async throws {
+            try await Self.concurrently(["on-demand", "continuous", "held", "shared"]) { name in
+                try await releasedBackupIsRestored(release: Self.ninthRelease, name: name)
+            }
+        }
+
+        private static func concurrently(
+            _ names: [String], _ body: @escaping @Sendable (String) async throws -> Void
+        ) async throws {
+            try await withThrowingDiscardingTaskGroup { group in
+                for name in names { group.addTask { try await body(name) } }
+            }
+        }
         #endif
 
-        @Test("The program compiles and works with data of its own", arguments: releases.map(\.program))
+        @Test("The program compiles and works with data of its own", arguments: programs)
         func releasedProgramWorks(name: String) async throws {
             try await ProcessFixture.with(program: name) { fixture in
                 for deploy in Self.fillingDeploys(of: name) {
