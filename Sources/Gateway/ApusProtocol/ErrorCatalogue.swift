@@ -31,7 +31,7 @@ extension ActorError.Code {
     /// The actor's code trapped or blocked a thread repeatedly, so the node no longer runs it.
     public static let actorQuarantined = Self(
         "actor.quarantined", 503, "Deploy a fix, then run `apus actors release` or `apus runs recover`.")
-    /// An operator or a restore parked the actor.
+    /// An operator or a restore parked the actor, or its `onWake` threw an error.
     public static let actorParked = Self(
         "actor.parked", 503,
         "Run `apus actors release`, or `apus backup release` after a restore with `--hold`.")
