@@ -92,7 +92,8 @@ private enum RunEnd {
         } catch let error as ActorError {
             // The target also enforces the timeout. Its error can arrive first if this run was paused.
             if timeout != nil, error == .deadlineExceeded { return nil }
-            try await workflow.driver.releaseChild(target)
+            // A failed child stays registered, because an operator could revive it after this run has ended.
+            if RunFailure(error) == nil { try await workflow.driver.releaseChild(target) }
             throw error
         }
         if output != nil { try await workflow.driver.releaseChild(target) }

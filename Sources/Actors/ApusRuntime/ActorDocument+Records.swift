@@ -94,6 +94,7 @@ extension RunDocument {
         explanation = RunExplanation.text(run, parking, next: next)
         step = facts.step.nonEmpty
         error = facts.error?.document()
+        closedBy = facts.closer?.name
         failure = run.failureDocument
         // A run that only retries owed rollbacks has not failed.
         if case .resume? = run.pendingCommand?.action, !run.isRollingBackWholeRun { failure = nil }

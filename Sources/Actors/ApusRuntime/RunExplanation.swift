@@ -6,10 +6,19 @@ enum RunExplanation {
     /// Returns the explanation. `next` is the run's next wake time, in microseconds since 1970.
     static func text(_ run: RunRecord, _ parking: Parking?, next: UInt64?) -> String {
         let status = statusText(run, parking, next: next)
-        let text = parking == nil && !run.status.hasEnded ? status + details(of: run) : status
+        var text: String = status
+        if parking == nil { text += run.status.hasEnded ? closure(of: run) : details(of: run) }
         guard run.owedRollbackCount > 0 else { return text }
         let count: String = run.owedRollbackCount == 1 ? "1 rollback" : "\(run.owedRollbackCount) rollbacks"
         return text + (text.hasSuffix(".") ? "" : ".") + " The actor owes \(count); see `apus runs owed`."
+    }
+
+    private static func closure(of run: RunRecord) -> String {
+        switch run.closer {
+        case nil: ""
+        case .operator: " Its problem is closed."
+        case .parent: " Only its parent, \(run.links.parent ?? "which is unknown"), can repeat its work."
+        }
     }
 
     /// Returns sentences that describe the last error of a retrying step, the current waits and the failed
@@ -83,13 +92,11 @@ enum RunExplanation {
         case .completed: return "The run completed at \(since)."
         case .cancelled:
             guard !run.detail.isEmpty else { return "The run was cancelled at \(since)." }
-            return
-                "The run was cancelled at \(since), but \(run.detail). Use `recover` to retry the rollback."
-        case .failed:
-            return """
-                The run failed at \(since). Use `recover` to retry it (unless its rollback succeeded), \
-                `rewind` to return to an earlier step, or `restart --rollback` to start over.
-                """
+            // Whether a replay can reach an owed rollback depends on the history; `runs owed` shows that.
+            let advice: String = run.owedRollbackCount > 0 ? "" : " Use `recover` to retry the rollback."
+            return "The run was cancelled at \(since), but \(run.detail)." + advice
+        // The commands that help depend on the history, so only the remedies of the problem name them.
+        case .failed: return "The run failed at \(since)."
         case .destroyed: return "The actor was destroyed."
         }
     }

@@ -13,6 +13,9 @@ package struct SentMessage: Hashable, Sendable {
         }
     }
 
+    /// The last version of a history entry whose messages have no `request`.
+    static let versionWithoutRequest: UInt8 = 15
+
     /// The target actor, for display.
     package var target: String
     package var partition: UInt32
@@ -30,7 +33,7 @@ package struct SentMessage: Hashable, Sendable {
         writer.string(target)
         writer.fixed(partition)
         writer.varint(number)
-        guard version > 15 else { return }
+        guard version > Self.versionWithoutRequest else { return }
         writer.optional(request) { writer, request in
             writer.string(request.name)
             writer.blob(request.argument)
@@ -41,7 +44,7 @@ package struct SentMessage: Hashable, Sendable {
         let target = try reader.string()
         let partition = try reader.fixed(UInt32.self)
         var message = SentMessage(target: target, partition: partition, number: try reader.varint())
-        guard version > 15 else { return message }
+        guard version > Self.versionWithoutRequest else { return message }
         message.request = try reader.optional { reader throws(WireError) in
             Request(name: try reader.string(), argument: try reader.blob())
         }

@@ -82,7 +82,8 @@ public struct ActorFilter: Hashable, Sendable {
     /// Selects runs whose error has exactly this type name.
     public var errorType: String?
     /// Selects runs with (`true`) or without (`false`) an error. A run has an error if it has failed, is
-    /// retrying a step, has a failed branch, or is stalled or parked.
+    /// retrying a step, has a failed branch, or is stalled or parked. The error of a closed run does not
+    /// count.
     public var isFailing: Bool?
     /// Selects actors that need attention for this reason: `failedAnswer`, `approval`, `deadLetters`,
     /// `backlog`, `fullQueue`, `failedSchedule`, `undelivered`, `owedRollback` or `setAsideValues`.

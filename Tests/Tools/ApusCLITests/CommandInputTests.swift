@@ -105,6 +105,8 @@ final class CommandInputTests: Sendable {
         #expect(try commands(.failed) == ["apus runs show order/a", "apus runs restart --rollback order/a"])
         advice.rewindTarget = "charge"
         #expect(try commands(.failed)[1] == "apus runs rewind --rollback order/a --to charge")
+        advice.canClose = true
+        #expect(try commands(.failed).last == "apus runs cancel order/a")
         advice.canRetryRollback = true
         #expect(try commands(.failed).first == "apus runs recover order/a")
         advice.retryingRollback = "charge/#0"

@@ -696,6 +696,8 @@ export interface Run {
   awaits?: string[]
   /** The number of rollbacks that have failed or were abandoned, and are not resolved. */
   owedRollbacks?: number
+  /** The party that has closed the ended run, so that its error is no problem. */
+  closedBy?: "operator" | "parent"
   /** The failed branches of unfinished joins and races. */
   failedBranches?: { path: string; type: string; message: string }[]
   /** The run's result. */

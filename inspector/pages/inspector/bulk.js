@@ -156,7 +156,9 @@ async function needsRestart(actor) {
 async function* apply(name, targets, filter, body) {
   const anyStatus = new URLSearchParams([...filter].filter(([part]) => part !== "status"))
   // An owner that runs an earlier release checks only the status.
-  const ifStatus = name === "restart" ? ["failed"] : statusesFor(name, anyStatus)
+  const usual = name === "restart" ? ["failed"] : statusesFor(name, anyStatus)
+  const closes = name === "cancel" && filter.getAll("status").includes("failed")
+  const ifStatus = closes ? [...usual, "failed"] : usual
   const rollback = name === "restart" ? required(body.rollback) : body.rollback
   const input = { ...body, rollback, ifMatch: String(filter), ifStatus }
   const gone = skip("the actor no longer exists")

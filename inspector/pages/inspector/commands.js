@@ -118,7 +118,7 @@ export const commands = {
   },
   cancel: {
     title: "Cancel run",
-    says: "Ends the run permanently. The actor and its state are kept.",
+    says: "Ends the run permanently, or closes the problem of a failed run. The actor and its state are kept.",
     fields: ["rollback", "reason", "by"], isGrave: true, hasPlan: true,
     fits: [...going, "paused", "stalled", "quarantined"],
     perform: (actor, values) => actor.cancel({ ...who(values), rollback: Boolean(values.rollback) }),
@@ -245,7 +245,10 @@ export const forMany = ["recover", "retry", "resume", "pause", "cancel", "releas
 export function statusesFor(name, filter) {
   const all = Object.values(groups).flatMap(group => group.statuses)
   const owes = filter.get("attention") === "owedRollback"
-  return (filter.has("status") ? filter.getAll("status") : all).filter(status => fits(name, status, owes))
+  if (!filter.has("status")) return all.filter(status => fits(name, status, owes))
+  // `cancel` closes the problem of a failed run, but only if the filter names that status.
+  return filter.getAll("status")
+    .filter(status => fits(name, status, owes) || (name === "cancel" && status === "failed"))
 }
 
 /**

@@ -20,6 +20,7 @@ const dialogs = {
   "queues redeliver": ["redeliver", { queue: "from", message: "message" }],
   "queues resend": ["resend"],
   "queues skip": ["skip", { queue: "from", message: "message" }],
+  "runs cancel": ["cancel"],
   "runs complete": ["complete", { step: "step", reason: "reason" }],
   "runs fail": ["fail", { step: "step" }],
   "runs recover": ["recover"],

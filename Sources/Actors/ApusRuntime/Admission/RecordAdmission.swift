@@ -105,7 +105,7 @@ struct RecordAdmission {
             return (.v5, .runs)
         }
         switch operation {
-        case .set(.run, let value) where value.first == 16: return (.v10, .runs)
+        case .set(.run, let value) where value.first == 16 || value.first == 17: return (.v10, .runs)
         case .set(.run, let value) where value.first == 15: return (.v9, .runs)
         case .set(.run, let value) where value.first == 14: return (.v8, .runs)
         case .set(.run, let value) where value.first == 13: return (.v7, .runs)

@@ -10,6 +10,7 @@ final class ChildRollbacks {
     typealias Outcome = Result<ActorReply, ActorError>
 
     private struct Waiter {
+        let ending: ChildEnding
         let parent: ParentLink
         let end: (Outcome) -> Void
     }
@@ -20,15 +21,17 @@ final class ChildRollbacks {
 
     init(_ partition: OwnedPartition) { self.partition = partition }
 
-    /// Calls `end` when the rollback of `child` has ended or stalled.
+    /// Calls `end` when the parent's request to end `child` has an outcome.
     func wait(
-        for child: ActorAddress, of parent: ParentLink, as id: [UInt8], then end: @escaping (Outcome) -> Void
+        for ending: ChildEnding, of child: ActorAddress, by parent: ParentLink, as id: [UInt8],
+        then end: @escaping (Outcome) -> Void
     ) {
-        waiters[child, default: [:]][id] = Waiter(parent: parent, end: end)
+        waiters[child, default: [:]][id] = Waiter(ending: ending, parent: parent, end: end)
         review(child)
     }
 
-    /// Examines a run that has stopped executing, once its current record is written.
+    /// Examines a run that has stopped executing or has received a command, once its current record is
+    /// written.
     func runStopped(at address: ActorAddress) {
         guard !waiters.isEmpty, waiters[address] != nil else { return }
         partition.shard.post { [partition] in partition.calls.childRollbacks.review(address) }
@@ -40,6 +43,8 @@ final class ChildRollbacks {
         for (id, waiter) in waiting.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
             let outcome: Outcome? =
                 switch record {
+                case .success(let run) where waiter.ending == .cancel:
+                    Self.outcomeOfCancellation(of: run, by: waiter.parent)
                 case .success(let run): Self.outcome(of: run, at: child, for: waiter.parent)
                 // This error makes the partition repeat the call.
                 case .failure: .failure(.storeUnavailable)
@@ -49,6 +54,16 @@ final class ChildRollbacks {
             waiter.end(outcome)
         }
         if waiters[child]?.isEmpty == true { waiters[child] = nil }
+    }
+
+    /// Returns nil while the child, or a child that ends with it, has work to reverse (W168).
+    private static func outcomeOfCancellation(of run: RunRecord?, by parent: ParentLink) -> Outcome? {
+        let success: Outcome = .success(.output(.null))
+        guard let run, run.closer == .parent, run.parent?.actorHash == parent.actorHash else {
+            return success
+        }
+        let isSettled: Bool = run.status.hasEnded && run.owedRollbackCount == 0 && run.endingChildren.isEmpty
+        return isSettled ? success : nil
     }
 
     /// Returns nil while the child is still rolling back.
@@ -68,7 +83,8 @@ final class ChildRollbacks {
             let remedy: String = "settle them (see `apus runs owed \(child)`), and then `recover` its parent"
             return .failure(ActorError(.rollbackOwed, "the child run owes rollbacks; \(remedy)"))
         }
-        return run.isRolledBack ? success : .failure(.notRecoverable("a command interrupted its rollback"))
+        guard run.isRolledBack else { return .failure(.notRecoverable("a command interrupted its rollback")) }
+        return run.endingChildren.isEmpty ? success : nil
     }
 }
 

@@ -232,7 +232,7 @@ final class StoredCalls {
                 place.partition.calls.requestEnded(message, place, result, child: child)
             }
         }
-        work.rollsBackChild = child?.request == .rollBack
+        work.childEnding = child.flatMap { ChildEnding($0.request) }
         (work.parent, work.sender) = (child?.parent, message.sender)
         work.workID = message.workHash.map { TurnOperation.itemID($0) + (message.isOneWay ? place.id : []) }
         work.isOneWay = message.isOneWay || message.isSend
@@ -247,11 +247,13 @@ final class StoredCalls {
         _ message: ActorMessage, _ place: InboxPosition, _ result: Result<ActorReply, ActorError>,
         child: ChildCall?
     ) {
-        guard let child, child.request == .rollBack, case .success = result else {
+        guard let child, let ending = ChildEnding(child.request), ending != .close, case .success = result
+        else {
             end(message, place, result)
             return
         }
-        childRollbacks.wait(for: message.target, of: child.parent, as: place.id) { [unowned self] in
+        childRollbacks.wait(for: ending, of: message.target, by: child.parent, as: place.id) {
+            [unowned self] in
             end(message, place, $0)
         }
     }

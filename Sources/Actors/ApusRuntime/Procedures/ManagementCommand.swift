@@ -47,7 +47,9 @@ struct ManagementCommand {
                 return
             }
             switch try dispatch() {
-            case .recorded: break
+            // The command may have settled or restarted a child for which its parent waits.
+            case .recorded: actor.partition.calls.childRollbacks.runStopped(at: actor.address)
+            case .skipped(let reason): replyUnchanged(.skipped(reason))
             case .unchanged(let detail): replyUnchanged(SteeringOutcome(changed: false, detail: detail))
             case .previewed(let detail, let totals): replyUnchanged(.preview(detail, totals))
             }
@@ -83,14 +85,19 @@ struct ManagementCommand {
         return matches ? nil : .skipped("the run is now \(status)")
     }
 
-    /// Executes the command. After `.recorded`, its handler is responsible for the reply.
-    private func dispatch() throws -> RunCommandResult {
-        let commands = actor.run.commands(
+    private var runCommands: RunCommands {
+        let repetition = RepetitionCheck(steering: steering, request: request, actor: actor)
+        return actor.run.commands(
             RunCommands.Request(
                 steering: steering, parent: request.parent, isFromRun: request.isStoredCall,
-                rollsBackChild: request.rollsBackChild,
-                hasCode: !actor.lifecycle.isCommandOnly, claimActor: claimActor, recordCommand: recordCommand)
-        )
+                childEnding: request.childEnding, hasCode: !actor.lifecycle.isCommandOnly,
+                claimActor: claimActor, recordCommand: recordCommand,
+                checkRepetition: { try repetition.perform() }))
+    }
+
+    /// Executes the command. After `.recorded`, its handler is responsible for the reply.
+    private func dispatch() throws -> RunCommandResult {
+        let commands: RunCommands = runCommands
         let messages = MessageCommands(actor: actor, options: steering.options, recordCommand: recordCommand)
         let steps = StepSettlement(commands: commands, retryLater: retryInLaterRound)
         let undelivered = UndeliveredCommands(actor: actor, recordCommand: recordCommand)
@@ -120,7 +127,7 @@ struct ManagementCommand {
             return try messages.cancel(number, in: queue, skip(commands))
         case .redeliver(let queue, let number, let target, let body):
             return try messages.redeliver(number, from: queue, to: target, body: body)
-        case .cancel where request.rollsBackChild:
+        case .cancel where request.childEnding == .rollBack:
             if !deferIfParked() { return try ChildRollback(commands: commands).perform() }
         case .cancel(let rollback):
             if let parent = request.parent, parent.actorHash != actor.run.record.parent?.actorHash {
@@ -128,7 +135,9 @@ struct ManagementCommand {
             }
             // Treat an ended run as cancellable while calls to it are suspended, because one may restart it.
             let isMoot = actor.hasRunEnded && !actor.partition.calls.hasSuspended(to: actor.address)
-            if isMoot || !deferIfParked() { return try commands.cancel(rollback: rollback) }
+            if isMoot || !deferIfParked() {
+                return try RunClosing(commands: commands).cancel(rollback: rollback)
+            }
         case .park: return result(of: park)
         case .release: return try result(of: release)
         case .keep: return try result { try setRetentionExempt(true) }

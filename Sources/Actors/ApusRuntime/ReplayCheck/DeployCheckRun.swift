@@ -36,13 +36,20 @@ struct DeployCheckRun {
             throw StoreError.damaged(what: "the deploy check", detail: "its cluster ID is invalid")
         }
         let checker = try ReplayChecker(kinds, cluster: cluster)
+        let families: FileHandle? = try check.familyRuns.map {
+            try FileHandle(forWritingTo: URL(filePath: $0))
+        }
+        defer { try? families?.close() }
+        try families?.seekToEnd()
         for path in check.files {
             let file = try StateStoreCopy(path: path)
             var last: ActorAddress?
             repeat {
                 let page = try file.actors(limit: Self.pageSize, after: last)
                 last = page.last?.address
-                for actor in page where !actor.isTombstone && isSelected(actor.address) {
+                for actor in page where !actor.isTombstone && !actor.address.isLimit {
+                    if let families { try Self.saveIfInFamily(actor, of: file, in: cluster, to: families) }
+                    guard isSelected(actor.address) else { continue }
                     let found = try await checker.findings(of: actor, items: file.reader(of: actor.id))
                     check.actorCount += 1
                     try add(found, of: actor.address) {
@@ -60,10 +67,49 @@ struct DeployCheckRun {
         try await SavedRunFile(path: path).forEach(with: kinds) { run, checker in
             let found: [DeployFinding] = try await checker.findings(of: run)
             check.actorCount += 1
-            try add(found, of: run.address) {
-                let items = try run.items
-                return try DeploySample(run.actor, cluster: run.clusterID) { items[$0] ?? [] }
+            try add(found, of: run.address) { try DeploySample(run) }
+        }
+    }
+
+    /// Saves a run for `checkReversibleChildren`, because its parent or its child can be in another batch.
+    private static func saveIfInFamily(
+        _ actor: StoredActor, of file: StateStoreCopy, in cluster: ClusterID, to families: FileHandle
+    ) throws {
+        var history: [StoredItem] = []
+        // The check of the actor reports unreadable data.
+        guard let record = try? actor.runRecord() else { return }
+        let member: ReversibleChildren.Member? = try? ReversibleChildren.Member(record) {
+            history = try file.items(of: actor.id, space: .history)
+            return history
+        }
+        guard member != nil else { return }
+        var run = SavedRun(actor, cluster)
+        run.history = history.map { Data($0.body) }
+        try families.write(contentsOf: try run.jsonLine() + [UInt8(ascii: "\n")])
+    }
+
+    /// Replays the rollback of each ended child in a file of saved runs, if a run in that file can still
+    /// begin it.
+    mutating func checkReversibleChildren(in path: String) async throws {
+        let file = SavedRunFile(path: path)
+        var children = ReversibleChildren()
+        try await file.forEach(with: kinds) { run, _ in
+            if let member = try run.familyMember { children.add(member, at: try run.address) }
+        }
+        var unchecked: Set<String> = children.addresses
+        guard !unchecked.isEmpty else { return }
+        try await file.forEach(with: kinds) { run, checker in
+            let address: ActorAddress = try run.address
+            // A repeated batch saves its runs again.
+            guard unchecked.remove(address.description) != nil, isSelected(address),
+                try run.familyMember?.awaitsParent == true
+            else { return }
+            let reopened: SavedRun = try run.rolledBackByParent()
+            let reported: Set<DeployFinding> = Set(try await checker.findings(of: run))
+            let found: [DeployFinding] = try await checker.findings(of: reopened).filter {
+                !reported.contains($0)
             }
+            try add(found, of: address) { try DeploySample(reopened) }
         }
     }
 
@@ -147,6 +193,9 @@ extension DeployCheck {
         var run = DeployCheckRun(self, kinds: kinds)
         if let savedRuns {
             try await run.checkSavedRuns(in: savedRuns)
+            try await run.checkReversibleChildren(in: savedRuns)
+        } else if let familyRuns, files.isEmpty {
+            try await run.checkReversibleChildren(in: familyRuns)
         } else {
             try await run.checkStateFiles()
         }

@@ -41,6 +41,11 @@ struct DeploySample: Codable {
         content = .actor(header: SavedRun(actor, cluster), wakeAt: actor.wakeAt, items: items)
     }
 
+    init(_ run: SavedRun) throws {
+        let items: [ItemSpace: [StoredItem]] = try run.items
+        self.init(try run.actor, cluster: try run.clusterID) { items[$0] ?? [] }
+    }
+
     /// Whether the actor is parked or quarantined, so that a node must not run its code.
     var isHalted: Bool {
         guard case .actor(let header, _, _) = content else { return false }

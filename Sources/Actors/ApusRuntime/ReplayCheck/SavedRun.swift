@@ -71,7 +71,7 @@ package struct SavedRun: Codable, Sendable {
         _ = (try actor, try items)
     }
 
-    private func jsonLine() throws -> [UInt8] {
+    func jsonLine() throws -> [UInt8] {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         return [UInt8](try encoder.encode(self))
@@ -84,7 +84,7 @@ package struct SavedRun: Codable, Sendable {
     /// Whether the run has ended, and so will not be replayed again.
     package var hasEnded: Bool { get throws { try record.status.hasEnded } }
 
-    private var record: RunRecord {
+    var record: RunRecord {
         get throws {
             guard let run else { return RunRecord(status: .pending, since: createdAt, startedAt: createdAt) }
             return try RunRecord.decode(Array(run))

@@ -87,6 +87,7 @@ extension ReadDeletionPlan: ActorReader {
 
 extension ReadAdvice: ActorReader {
     private static let heldMessagesMax: Int = 100
+    private static let awaitedChildrenMax: Int = 4
 
     func read(_ actor: DescribedActor) throws -> Output {
         guard let record = try actor.runRecord() else { return Output() }
@@ -103,19 +104,52 @@ extension ReadAdvice: ActorReader {
             advice.heldMessages[index].queue = kind.storedNames.queue(advice.heldMessages[index].queue)
         }
         advice.hasUnfinishedWork = try !actor.consequencesOfDeleting(run).isEmpty || actor.isRetentionExempt()
+        if actor.store.formatVersion.supports(.closedProblems) {
+            advice.canClose = record.status == .failed && record.closer == nil
+        }
+        let name: [UInt8] = LiveActor.runName(
+            actor.store.identity, actor.address, actor.id, record.lineage.withoutRestarts)
+        advice.identity = String(ParentLink.hash(actor: name))
         return advice
     }
 
-    /// Returns the innermost operation around `path` to which the run can be rewound, unless that repeats as
-    /// many effects as a restart.
-    private static func rewindTarget(
-        around path: HistoryPath, in run: StoredRun, insteadOf restart: RunPlan
-    ) -> String? {
+    /// Returns the first children of the run whose calls `recovery` repeats.
+    private static func children(awaitedBy recovery: RunRecovery, in run: StoredRun) -> [AwaitedChild] {
+        var targets: Set<String> = []
+        for node in recovery.reopenedPaths.compactMap(run.history.node(at:)) {
+            guard case .call(let sent, _, .answered(let reply))? = run.history.recordedOperation(at: node),
+                ReplyRecord.isRunFailure(reply)
+            else { continue }
+            targets.insert(sent.target)
+        }
+        let starts: [(path: HistoryPath, child: String)] = run.history.entries.compactMap { entry in
+            guard entry.operation.startsChild, case .call(let sent, _, _) = entry.operation,
+                targets.contains(sent.target)
+            else { return nil }
+            return (entry.path, sent.target)
+        }
+        guard let first = starts.first else { return [] }
+        // One rewind must reach the starts of all children, which can be in different branches.
+        var scope: [PathComponent] = Array(first.path.components)
+        for start in starts { scope = zip(scope, start.path.components).prefix { $0 == $1 }.map(\.0) }
+        let target: String? = rewind(around: scope.isEmpty ? first.path : HistoryPath(scope), in: run)?.target
+        return starts.prefix(awaitedChildrenMax).map { start in
+            AwaitedChild {
+                $0.address = start.child
+                $0.rewindTarget = target
+            }
+        }
+    }
+
+    /// Returns the innermost operation around `path` to which the run can be rewound.
+    private static func rewind(
+        around path: HistoryPath, in run: StoredRun
+    ) -> (target: String, plan: RunPlan)? {
+        guard run.record.lineage.rewinds.count < RunLineage.rewindsMax else { return nil }
         for count in path.components.indices.reversed() {
             let target: String = HistoryPath(Array(path.components[...count])).description
-            let rewind: RunPlan = run.plan(.rewind(to: target, RepeatOptions(rollsBack: true)))
-            guard rewind.refusal == nil else { continue }
-            return rewind.repeatedEffects.count < restart.repeatedEffects.count ? target : nil
+            let plan: RunPlan = run.plan(.rewind(to: target, RepeatOptions(rollsBack: true)))
+            if plan.refusal == nil { return (target, plan) }
         }
         return nil
     }
@@ -127,9 +161,13 @@ extension ReadAdvice: ActorReader {
         advice.canRetryRollback = !recovery.awaited.isEmpty
         let restart: RunPlan = run.plan(.restart(RepeatOptions(rollsBack: true)))
         advice.canRestart = restart.refusal == nil
-        if case .recovery(.undone(let reversed))? = recovery.refusal, let first = reversed.first {
-            advice.rewindTarget = rewindTarget(around: first, in: run, insteadOf: restart)
+        if case .recovery(.undone(let reversed))? = recovery.refusal, let first = reversed.first,
+            let rewind = rewind(around: first, in: run),
+            rewind.plan.repeatedEffects.count < restart.repeatedEffects.count
+        {
+            advice.rewindTarget = rewind.target
         }
+        advice.awaitedChildren = recovery.recovery.flatMap { children(awaitedBy: $0, in: run).nonEmpty }
         advice.retryingRollback = Rollbacks(in: run.history).retrying.map { "\(run.history.path(of: $0))" }
         advice.heldMessages = run.skippableMessages.prefix(heldMessagesMax).map { message in
             HeldMessage {

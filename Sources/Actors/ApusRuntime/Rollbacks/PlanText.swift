@@ -38,6 +38,9 @@ struct PlanText {
             Self.clause(
                 "these child runs are not rolled back with this run, so the work of a completed child stays",
                 plan.unreversedChildren),
+            Self.clause(
+                "these child runs are cancelled and rolled back, unless they have completed",
+                plan.cancelledChildren),
         ]
         return Self.joined(clauses)
     }

@@ -91,7 +91,7 @@ struct KindFilter {
             && run.statusChangedAt < statusChangeTimes.to
             && isMet(filter.step, by: run.step) && isMet(filter.errorType, by: run.error?.type)
             && isMet(filter.parent, by: run.parent)
-            && filter.isFailing.map { $0 == (run.error != nil) } != false
+            && filter.isFailing.map { $0 == run.isFailing } != false
             && error.map { run.error?.contains(lowercased: $0) == true } != false
     }
 
@@ -103,8 +103,10 @@ struct KindFilter {
     func selections(statuses: [String]) -> [[IndexRange]] {
         var byKey = predicates.compactMap(\.equalRanges)
         if let parent = filter.parent { byKey.append([.parent(parent, of: kind)]) }
-        if filter.isFailing == true || error != nil || filter.errorType?.isEmpty == false {
+        if filter.isFailing == true {
             byKey.append([.errors(of: kind)])
+        } else if error != nil || filter.errorType?.isEmpty == false {
+            byKey.append([.errors(of: kind), .closedErrors(of: kind)])
         }
         if let step = filter.step, !step.isEmpty { byKey.append([.step(step, of: kind)]) }
         if let text { byKey.append(text.ranges) }
@@ -177,9 +179,9 @@ private struct FreeText {
         values = schema.attributes.compactMap { attribute in
             attribute.type.value(of: text).flatMap { attribute.isExact($0) ? (attribute.name, $0) : nil }
         }
-        ranges =
-            [IndexRange.keys(of: kind).keys(withPrefix: keyPrefix), .step(text, of: kind), .errors(of: kind)]
-            + values.map { .attribute($0, is: $1, of: kind) }
+        let keys: IndexRange = IndexRange.keys(of: kind).keys(withPrefix: keyPrefix)
+        let runs: [IndexRange] = [.step(text, of: kind), .errors(of: kind), .closedErrors(of: kind)]
+        ranges = [keys] + runs + values.map { .attribute($0, is: $1, of: kind) }
     }
 
     func matches(_ entry: IndexEntry, _ record: AttributeRecord?) -> Bool {

@@ -37,7 +37,7 @@ extension Shard {
         }
         let violation = try steering.condition.violation(by: .stored(stored, partition))
         // The rollback of an ended child run calls `onCancel`.
-        let reopensRun: Bool = try request.rollsBackChild && stored.runRecord()?.parking == nil
+        let reopensRun: Bool = try request.childEnding == .rollBack && stored.runRecord()?.parking == nil
         if violation == nil, try reopensRun || needsCode(steering, stored, kind) {
             if partition.hold.isActive { throw ActorError.onHold }
             return performCommand(try partition.actors.activate(stored), steering, request, nil)

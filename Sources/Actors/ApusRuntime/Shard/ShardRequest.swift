@@ -26,8 +26,10 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     var scheduledAt: Timestamp?
     /// The parent run that starts or cancels the actor's run with this request.
     var parent: ParentLink?
-    /// Whether that parent's cancellation also rolls back a run that has ended.
-    var rollsBackChild: Bool = false
+    /// How that parent ends the run, if it does.
+    var childEnding: ChildEnding?
+    /// Whether the parent of a closed child exists, once an operator's command has asked it.
+    var parentExists: Result<Bool, ActorError>?
     /// The calling actor, if this request is a stored call.
     var sender: ActorAddress?
     /// A unique ID for a stored call or schedule firing, from which the action's idempotency key is derived.

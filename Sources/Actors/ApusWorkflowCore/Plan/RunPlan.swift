@@ -62,6 +62,8 @@ package struct RunPlan: Sendable {
     package var unreversed: [RollbackReference] = []
     /// The starts of the child runs whose work stays, although the command ends or discards the start.
     package var unreversedChildren: [HistoryPath] = []
+    /// The starts of the child runs that end with this run, and are rolled back unless they have completed.
+    package var cancelledChildren: [HistoryPath] = []
     /// The steps, calls and sends that run again without having been reversed.
     package var repeatedEffects: [HistoryPath] = []
     /// The turns that run again, and keep their earlier changes.
@@ -174,5 +176,12 @@ package struct StoredRun {
     }
 
     /// Decides what a command does, without changing anything.
-    package func plan(_ command: RunPlan.Command) -> RunPlan { RunPlanner(run: self).plan(command) }
+    package func plan(_ command: RunPlan.Command) -> RunPlan {
+        var plan: RunPlan = RunPlanner(run: self).plan(command)
+        switch command {
+        case .cancel, .restart, .delete: plan.separateCancelledChildren(of: self)
+        default: break
+        }
+        return plan
+    }
 }

@@ -14,10 +14,13 @@ package struct ParentLink: Hashable, Sendable {
     ///   - actor: The bytes that identify the parent actor.
     ///   - run: The bytes that identify the current execution of the parent's run.
     package init(actor: [UInt8], run: [UInt8], path: HistoryPath) {
-        self.actorHash = XXH64.hash(actor)
+        self.actorHash = Self.hash(actor: actor)
         operationHash = StableNames.seed(run: [], path: path, count: 0)
         executionHash = StableNames.seed(run: run, path: path, count: 0)
     }
+
+    /// Returns the `actorHash` in the links of an actor's children.
+    package static func hash(actor: [UInt8]) -> UInt64 { XXH64.hash(actor) }
 
     /// Whether this is the same operation as `earlier`, executed again after a rewind or a restart.
     package func repeats(_ earlier: ParentLink) -> Bool {
@@ -53,12 +56,14 @@ package struct ChildCall: Hashable, Sendable {
         static let cancel: UInt8 = 1
         static let startReversible: UInt8 = 2
         static let rollBack: UInt8 = 3
+        static let close: UInt8 = 4
     }
 
     package enum Request: Hashable, Sendable {
         /// Creates the child, or restarts it if an earlier execution of the same operation created it.
         case start(input: [UInt8])
-        /// Cancels and rolls back the child run, but only if this parent started it.
+        /// Cancels and rolls back the child run, but only if this parent started it. From format version 10,
+        /// it responds when the child has ended and owes nothing.
         case cancel
         /// Like `start`, but also restarts a child of this parent that has been rolled back. `abandons`
         /// repeats work whose rollback the child owes. Requires format version 9.
@@ -66,12 +71,14 @@ package struct ChildCall: Hashable, Sendable {
         /// Rolls back the child run even if it has ended, and responds when that is done. Requires format
         /// version 9.
         case rollBack
+        /// Closes the child run if it has failed or was cancelled. Requires format version 10.
+        case close
 
         /// The child's input, or nil if the request does not start it.
         package var input: [UInt8]? {
             switch self {
             case .start(let input), .startReversible(let input, _): input
-            case .cancel, .rollBack: nil
+            case .cancel, .rollBack, .close: nil
             }
         }
     }
@@ -97,6 +104,7 @@ package struct ChildCall: Hashable, Sendable {
             writer.blob(input)
             writer.bool(abandons)
         case .rollBack: writer.byte(RequestTag.rollBack)
+        case .close: writer.byte(RequestTag.close)
         }
         return writer.bytes
     }
@@ -112,9 +120,20 @@ package struct ChildCall: Hashable, Sendable {
         case RequestTag.startReversible:
             request = .startReversible(input: try reader.blob(), abandons: try reader.bool())
         case RequestTag.rollBack: request = .rollBack
+        case RequestTag.close: request = .close
         case let tag: throw .unknown(what: "child request", value: UInt64(tag))
         }
         try reader.finish()
         return ChildCall(request, from: parent)
+    }
+}
+
+extension RunLineage {
+    /// The lineage that names the actor in a `ParentLink`, so that a child recognizes its parent after a
+    /// restart.
+    package var withoutRestarts: RunLineage {
+        var lineage = RunLineage()
+        lineage.origin = origin
+        return lineage
     }
 }

@@ -61,6 +61,24 @@ extension RunCore {
         return (unlinked: Array(children[..<count]), linked: children[count...] + starting)
     }
 
+    /// Notes the calls that cancel children. Each replaces an earlier call to the same child.
+    package mutating func expectEnds(of cancellations: [SentMessage]) {
+        let children = Set(cancellations.map(\.target))
+        record.endingChildren.removeAll { children.contains($0.target) }
+        record.endingChildren += cancellations
+        isChanged = true
+    }
+
+    /// Stops expecting the end of the children whose cancellations match.
+    /// - Returns: Whether any cancellation matched.
+    @discardableResult
+    package mutating func removeEndingChildren(where matches: (SentMessage) -> Bool = { _ in true }) -> Bool {
+        guard record.endingChildren.contains(where: matches) else { return false }
+        record.endingChildren.removeAll(where: matches)
+        isChanged = true
+        return true
+    }
+
     /// Begins the rollback of a run that has completed, or was cancelled without a rollback.
     package mutating func cancelEndedRun(_ why: String, at time: Timestamp) {
         if record.workflowStatus == .cancelled { record.isReopenedAfterCancellation = true }
@@ -72,6 +90,7 @@ extension RunCore {
     ///   it, so idempotency keys are unchanged if the parent starts the child again after a restore.
     package mutating func link(to parent: ParentLink, isNew: Bool) {
         record.parent = parent
+        record.closer = nil
         isChanged = true
         if isNew { record.lineage.origin = parent.executionHash }
     }
@@ -85,5 +104,7 @@ extension RunRecord {
         let linked = Set(later.children.suffix(later.linkedChildCount) + later.startingChildren)
         let room = max(0, RunCore.childrenMax - children.count - startingChildren.count)
         startingChildren += linked.subtracting(known).sorted().prefix(room)
+        // The responses to the restored cancellations may already have arrived.
+        endingChildren = later.endingChildren
     }
 }

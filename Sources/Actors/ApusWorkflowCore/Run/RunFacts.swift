@@ -15,6 +15,10 @@ package struct RunFacts: Hashable, Sendable {
     package var error: FailureRecord?
     /// The address of the actor whose run started this run as its child.
     package var parent: String?
+    /// Set if the run has ended and is closed, so that its error is no problem.
+    package var closer: RunCloser?
+
+    package var isFailing: Bool { error != nil && closer == nil }
 
     package init(status: String, since: UInt64) {
         self.status = status
@@ -41,6 +45,7 @@ package struct RunFacts: Hashable, Sendable {
         } else {
             self.init(status: run.status.name, since: run.statusChangedAt)
             error = Self.error(of: run)
+            if run.status.hasEnded { closer = run.closer }
         }
         parent = run.links.parent
         step = run.diagnosis.step

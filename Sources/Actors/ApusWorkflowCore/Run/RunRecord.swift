@@ -27,7 +27,7 @@ package enum StoredRunStatus: UInt8, Sendable, CaseIterable {
 package struct RunRecord: Hashable, Sendable {
     /// The newest version of the record's encoding. A record is written in the oldest version that can
     /// represent it.
-    package static let version: UInt8 = 16
+    package static let version: UInt8 = 17
     package static let outputBytesMax = 256 << 10
 
     package var status: StoredRunStatus
@@ -58,9 +58,13 @@ package struct RunRecord: Hashable, Sendable {
     /// The children whose start call has not returned yet. Each moves to `children` when the call returns,
     /// unless an unrelated actor already existed at its address.
     package var startingChildren: [String] = []
+    /// The unanswered calls that have cancelled children. Each is answered when its child has reversed its
+    /// work.
+    package var endingChildren: [SentMessage] = []
     private static let childrenMax = 10_000
     /// The parent's `start` operation, or nil if this is not a child run.
     package var parent: ParentLink?
+    package var closer: RunCloser?
     package var links = RunLinks()
     package var inputDigest = InputDigest.empty
     package var pendingCommand: PendingCommand?
@@ -108,6 +112,8 @@ package struct RunRecord: Hashable, Sendable {
     /// Whether a failure or a cancellation has made all of the run's compensations due.
     package var isRollingBackWholeRun: Bool { !status.hasEnded && failure?.isPostponedCommand == false }
 
+    private var needsVersion17: Bool { closer != nil || !endingChildren.isEmpty }
+
     private var needsVersion16: Bool { edition != nil || rollbackRetryTime != nil }
 
     private var needsVersion14: Bool {
@@ -137,6 +143,7 @@ package struct RunRecord: Hashable, Sendable {
         if isReopenedAfterCancellation { version = 13 }
         if needsVersion14 { version = hasErrorValue ? 15 : 14 }
         if needsVersion16 { version = 16 }
+        if needsVersion17 { version = 17 }
         var writer = ByteWriter(version: version, capacity: 48)
         writer.byte(status.rawValue)
         writer.varint(statusChangedAt)
@@ -179,6 +186,7 @@ package struct RunRecord: Hashable, Sendable {
             writer.bool(isStalledByInput)
         }
         if version > 15 { writeVersion16(to: &writer) }
+        if version > 16 { writeVersion17(to: &writer) }
         writer.optional(diagnosis.isEmpty ? nil : diagnosis) { $1.write(to: &$0) }
         writer.varint(linkedChildCount)
         return writer.bytes
@@ -228,9 +236,23 @@ package struct RunRecord: Hashable, Sendable {
         record.isReopenedAfterCancellation = version == 13
         if version > 13 { try record.readVersion14(&reader) }
         if version > 15 { try record.readVersion16(&reader) }
+        if version > 16 { try record.readVersion17(&reader) }
         if version > 10 { try record.readVersion11(&reader) }
         try reader.finish()
         return record
+    }
+
+    private func writeVersion17(to writer: inout ByteWriter) {
+        writer.optional(closer) { $0.byte($1.rawValue) }
+        writer.varint(endingChildren.count)
+        for call in endingChildren { call.write(to: &writer, SentMessage.versionWithoutRequest) }
+    }
+
+    private mutating func readVersion17(_ reader: inout ByteReader) throws(WireError) {
+        if try reader.bool() { closer = try reader.tag("closer of a run") as RunCloser }
+        for _ in 0..<(try reader.count("ending children", limit: Self.childrenMax)) {
+            endingChildren.append(try SentMessage.read(&reader, SentMessage.versionWithoutRequest))
+        }
     }
 
     private func writeVersion16(to writer: inout ByteWriter) {
@@ -258,6 +280,7 @@ package struct RunRecord: Hashable, Sendable {
         if try reader.bool() { diagnosis = try RunDiagnosis(from: &reader) }
         let needsLaterVersion: Bool =
             hasErrorDescription || isReopenedAfterCancellation || needsVersion14 || needsVersion16
+            || needsVersion17
         let countMin: Int = needsLaterVersion ? 0 : 1
         guard let count = Int(exactly: try reader.varint()), count >= countMin, count <= children.count else {
             throw .invalid("the number of a run's linked children is out of range")

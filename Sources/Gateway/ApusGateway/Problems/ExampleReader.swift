@@ -42,6 +42,17 @@ struct ExampleReader {
         guard statuses.contains(example.status) else { return }
         example.advice = await read(ReadAdvice(), of: example.address)
         if example.status == .quarantined { example.subject = await dueSchedule(of: example.address) }
+        for child in example.advice?.awaitedChildren ?? [] {
+            guard await isClosedByParent(child.address) else { continue }
+            example.advice?.excludeRecovery(awaiting: child)
+            return
+        }
+    }
+
+    private func isClosedByParent(_ path: String) async -> Bool {
+        guard let address = ActorAddress(path: path) else { return false }
+        let child: ActorDocument? = await reply(to: .describe, of: address)
+        return child?.run?.closedBy == "parent"
     }
 
     private func dueSchedule(of address: ActorAddress) async -> ProblemExample.Subject? {

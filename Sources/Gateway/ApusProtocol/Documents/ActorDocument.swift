@@ -65,6 +65,8 @@ package struct RunDocument: WireDocument {
     package var strikes: [StrikeDocument]?
     /// The number of rollbacks that the actor owes, including those of earlier runs.
     package var owedRollbacks: UInt64?
+    /// `operator` or `parent`, if the run has ended and is closed. Its error is then no problem.
+    package var closedBy: String?
     package init() {}
 
     package var hasEnded: Bool { [.completed, .failed, .cancelled].contains(status) }

@@ -53,6 +53,7 @@ extension JSONOutput {
             member("steering", run.steering)
             member("strikes", run.strikes)
             member("owedRollbacks", run.owedRollbacks)
+            member("closedBy", run.closedBy)
         }
     }
 }

@@ -27,6 +27,7 @@ package struct ActorProblem: WireDocument {
 
     /// Returns the problem of a run, which has at most one.
     package init?(of run: RunDocument) {
+        guard run.closedBy == nil else { return nil }
         let status: String = run.status.rawValue
         if let error = run.error {
             self.init(ProblemReason(statusWithError: status), message: error.message)

@@ -18,7 +18,7 @@ package struct ProblemExample: Sendable {
     package let status: RunStatus
     package var subject: Subject?
     package var message: String?
-    /// Nil if the advice was not read. The remedies then state their conditions.
+    /// Nil if the advice was not read. A failed run then has no remedy that changes it.
     package var advice: ReadAdvice.Output?
 
     package init(_ address: ActorAddress, status: RunStatus, subject: Subject? = nil) {
@@ -28,6 +28,8 @@ package struct ProblemExample: Sendable {
     }
 
     package func remedies(for reason: ProblemReason) -> [Remedy] {
+        // A parked actor rejects the commands that run its code.
+        if status == .parked, reason == .owedRollback || reason == .failedSchedule { return runRemedies }
         if let subject { return remedies(for: subject) }
         switch reason {
         case .failed, .quarantined, .stalled, .retrying, .paused, .parked, .backoff, .noWorker, .rollingBack:
@@ -70,14 +72,16 @@ package struct ProblemExample: Sendable {
     }
 
     private var failureRemedies: [Remedy] {
-        let continuation: String = "Fix the cause, then continue the run"
-        guard let advice else {
-            return [remedy(continuation + ", unless it was rolled back", "runs recover"), restart]
-        }
+        guard let advice else { return [remedy("Read the run's history and its remedies", "runs show")] }
         let restarts: [Remedy] = advice.canRestart ? [restart] : []
-        if advice.canContinue { return [remedy(continuation, "runs recover")] + restarts }
+        let closing: [Remedy] =
+            advice.canClose == true ? [remedy("Or close the problem, and keep the actor", "runs cancel")] : []
+        if advice.canContinue {
+            return [remedy("Fix the cause, then continue the run", "runs recover")] + restarts + closing
+        }
         if advice.canRetryRollback {
-            return [remedy("Fix the cause, then retry the failed rollbacks", "runs recover")] + restarts
+            let retry: Remedy = remedy("Fix the cause, then retry the failed rollbacks", "runs recover")
+            return [retry] + restarts + closing
         }
         var remedies: [Remedy] = [remedy("The run cannot be recovered; read its history", "runs show")]
         if let target = advice.rewindTarget {
@@ -85,7 +89,7 @@ package struct ProblemExample: Sendable {
             remedies.append(remedy(purpose, "runs rewind --rollback", ["--to": target]))
         }
         remedies += restarts
-        guard !advice.hasUnfinishedWork else { return remedies }
+        guard closing.isEmpty, !advice.hasUnfinishedWork else { return remedies + closing }
         return remedies + [remedy("To close the problem, delete the actor and all its data", "actors delete")]
     }
 

@@ -15,12 +15,31 @@ package struct ReadAdvice: ReadOperation {
         package var canRestart: Bool = false
         /// The operation to which a rolled-back run can be rewound, if that repeats less than a restart.
         package var rewindTarget: String?
+        /// Whether `cancel` closes the problem of the failed run. Nil before format version 10.
+        package var canClose: Bool?
+        /// The child runs whose results `recover` would await again.
+        package var awaitedChildren: [AwaitedChild]?
+        /// The hash by which the actor's children recognize it, as a decimal number.
+        package var identity: String?
         /// Whether a deletion would lose messages, rollbacks or other unfinished work.
         package var hasUnfinishedWork: Bool = false
         /// The path of a rollback that waits for its next attempt.
         package var retryingRollback: String?
         /// The messages that `queues skip` can skip.
         package var heldMessages: [HeldMessage] = []
+        package init() {}
+
+        /// Replaces `recover`, which would only receive the failure of a child that this run has closed.
+        package mutating func excludeRecovery(awaiting child: AwaitedChild) {
+            canContinue = false
+            rewindTarget = child.rewindTarget
+        }
+    }
+
+    package struct AwaitedChild: WireDocument {
+        package var address: String = ""
+        /// The operation to which the run can be rewound to start the child again.
+        package var rewindTarget: String?
         package init() {}
     }
 

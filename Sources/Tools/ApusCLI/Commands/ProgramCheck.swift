@@ -32,6 +32,7 @@ final class ProgramCheck {
     /// A private folder, which is deleted with this object.
     let scratch: String = TemporaryFolder.path + "apus-verify-\(UUID())"
     var check: DeployCheck
+    private var familyRuns: String { "\(scratch)/families" }
     private let options: ProgramCheckOptions
     private let node: NodeConnection
 
@@ -43,6 +44,7 @@ final class ProgramCheck {
         check.accepted = options.accept
         try FileManager.default.createDirectory(
             atPath: scratch, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        try Data().write(to: URL(filePath: familyRuns))
     }
 
     deinit { try? FileManager.default.removeItem(atPath: scratch) }
@@ -56,7 +58,7 @@ final class ProgramCheck {
     }
 
     /// Checks one batch. If the deployed program has some of the same findings, repeats the batch so that
-    /// they do not fail it (W140).
+    /// they do not fail it (W140). A batch without data checks the ended children of the earlier batches.
     func perform(files: [String] = [], savedRuns: String? = nil) async throws {
         let folder: String = "\(scratch)/samples"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
@@ -64,6 +66,7 @@ final class ProgramCheck {
         var batch: DeployCheck = check
         batch.files = files
         batch.savedRuns = savedRuns
+        batch.familyRuns = familyRuns
         batch.sampleFolder = folder
         check = try run(options.with, on: batch)
         let samples: [String] = try FileManager.default.contentsOfDirectory(atPath: folder)
@@ -74,6 +77,7 @@ final class ProgramCheck {
             check = try run(options.with, on: batch)
         }
         check.savedRuns = nil
+        check.familyRuns = nil
         check.sampleFolder = nil
         check.deployedFindings = nil
     }

@@ -107,7 +107,8 @@ struct RunsCommand: AsyncParsableCommand {
 
     struct Cancel: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Cancel runs. Their actors and data are kept.")
+            abstract: "Cancel runs. Their actors and data are kept.",
+            discussion: "For a failed run that you name, or select with --status failed, close its problem.")
 
         @OptionGroup var target: ManagementArguments
         @OptionGroup var confirmation: Confirmation

@@ -87,6 +87,7 @@ struct VerifyCommand: NodeCommand {
             Console.printError(
                 "checked \(number) of \(manifest.parts.count) partitions, \(program.check.actorCount) actors")
         }
+        try await program.perform()
         Console.printError(Self.limits)
         if !kind.isEmpty, program.check.actorCount == 0 {
             throw OperatorFailure.ended("no actor has the kind \(kind.joined(separator: " or "))")
@@ -101,6 +102,7 @@ struct VerifyCommand: NodeCommand {
     }
 
     private func check(_ files: [ScratchFile], with program: ProgramCheck) async throws {
+        guard !files.isEmpty else { return }
         defer { withExtendedLifetime(files) {} }
         try await program.perform(files: files.map(\.path))
     }

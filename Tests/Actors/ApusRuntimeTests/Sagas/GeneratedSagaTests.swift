@@ -102,7 +102,7 @@ struct GeneratedSagaTests {
         Shape(children: ["lamp", "desk"], isConsumer: true, pay: child.pay),
     ]
 
-    /// An operator who gives random commands during random outages, and follows the advice on owed rollbacks.
+    /// An operator who gives random commands during random outages, and follows the node's advice.
     private struct Operator {
         let shop: SagaShop
         let shape: Shape
@@ -138,6 +138,7 @@ struct GeneratedSagaTests {
             case 16: try settleStep(of: actor)
             case 17: try redeliver()
             case 18: try settleOwed(of: actor)
+            case 19: try followAdvice()
             default: break
             }
             try settle()
@@ -166,6 +167,16 @@ struct GeneratedSagaTests {
             {
                 steps.append("\(actor): \(error.message)")
                 return nil
+            }
+        }
+
+        /// Gives each failed run any command that the node advises. The run must accept it.
+        mutating func followAdvice() throws {
+            for actor in shape.actors.reversed() where (try? shop.status(actor)) == "failed" {
+                let remedies: [[String]] = try shop.remedies(forFailed: actor)
+                if remedies.isEmpty { continue }
+                steps.append("\(actor), as advised: \(try shop.follow(pick(remedies), for: actor))")
+                try settle()
             }
         }
 
@@ -218,6 +229,7 @@ struct GeneratedSagaTests {
         mutating func finish() throws {
             shop.provider.set([:])
             for _ in 0..<3 {
+                try followAdvice()
                 for actor in shape.actors.reversed() {
                     try give(.resume, to: actor)
                     try give(.recover, to: actor)

@@ -85,8 +85,6 @@ enum ManualPrograms {
     /// The payment service. Tests substitute a fake.
     protocol Payments: Sendable {
         func charge(_ cents: Int, order: String, key: String) async throws -> String
-        /// The form of the compensation guide.
-        func charge(_ cents: Int, key: String) async throws
         /// Refunds the charge with this key if there is one, and rejects it if it arrives later.
         func refund(_ cents: Int, chargeKey: String) async throws
     }
@@ -95,7 +93,7 @@ enum ManualPrograms {
 
     struct Trip: DurableActor {
         struct Queues: Declarations { let confirmations = Queue<Bool>() }
-        let payments: any Payments
+        let payments: any PaymentProvider
 
         func run(_ workflow: inout Workflow<Self>) async throws {
             try await workflow.withDeadline("booking", in: .minutes(15)) { saga in
@@ -104,11 +102,7 @@ enum ManualPrograms {
                 } rollback: { turn, _ in
                     turn.call(\Travel.flight, "LH400") { $0.addPassengers(-1) }
                 }
-                try await saga.reversible("charge", input: 900, retry: .upTo(3)) { cents, attempt in
-                    try await payments.charge(cents, key: attempt.idempotencyKey)
-                } rollback: { cents, charge in
-                    try await payments.refund(cents, chargeKey: charge.idempotencyKey)
-                }
+                try await saga.charge(900, with: payments)
                 _ = try await saga.next("confirmation", from: \.confirmations)
             }
         }

@@ -7,7 +7,7 @@ import TestTiers
 import Testing
 
 /// An external service that applies requests idempotently, and rejects the reference "bad".
-final class FakeVendor: ManualPrograms.Payments, ManualPrograms.Bookings {
+final class FakeVendor: ManualPrograms.Payments, ManualPrograms.Bookings, PaymentProvider {
     enum Fault: CaseIterable { case rejection, lostResponse, hang }
 
     private let state = Mutex<(keys: [String: Set<String>], requestCount: Int)>(([:], 0))
@@ -37,7 +37,19 @@ final class FakeVendor: ManualPrograms.Payments, ManualPrograms.Bookings {
     }
 
     func refund(_ cents: Int, chargeKey: String) async throws { try await cancel(key: chargeKey) }
-    func charge(_ cents: Int, key: String) async throws { try await book("a", key: key) }
+
+    func create(cents: Int, key: String) async throws -> String { key }
+    func cancel(_ id: String) async throws {}
+    func refund(_ id: String) async throws { try await cancel(key: id) }
+
+    func confirm(_ id: String, key: String) async throws -> Int {
+        try await book("a", key: id)
+        return 900
+    }
+
+    func status(of id: String) async throws -> PaymentStatus {
+        state.withLock { $0.keys["a"]?.contains(id) == true ? .paid : .unpaid }
+    }
 
     func charge(_ cents: Int, order: String, key: String) async throws -> String {
         try await book(order, key: key)

@@ -32,6 +32,7 @@ import Testing
             $0.steering = [CommandDocument()]
             $0.strikes = [StrikeDocument()]
             $0.owedRollbacks = 3
+            $0.closedBy = "parent"
         }
         let actor = ActorDocument {
             $0.kind = "l"

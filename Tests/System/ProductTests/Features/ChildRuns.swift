@@ -51,6 +51,10 @@ struct ChildRuns: Feature {
         guard actor.hasEnded, child.exists, !child.isParked
         else { return }
         try verify(child.hasEnded, "the end of a parent cancels its child", child.runSummary)
+        guard child.status == "cancelled" else { return }
+        let restart = try await child.sendCommand("restart", #"{"preview":true}"#)
+        try verify(
+            restart.errorCode == "not_recoverable", "only its parent repeats a cancelled child", "\(restart)")
     }
 
     mutating func handle(_ event: ActorEvent, _ actor: TestActor) {

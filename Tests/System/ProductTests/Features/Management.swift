@@ -50,9 +50,7 @@ struct Management: Feature {
             actor.isParked = false
         case .restart where !isChild: try await actor.sendCommand("restart", event: .restarted)
         case .destroy where !isChild: try await actor.destroy()
-        case .cancel(let rollback) where !isChild:
-            try await actor.sendCommand(
-                "cancel", #"{"rollback":\#(rollback)}"#, event: .cancelled(rollback: rollback))
+        case .cancel(let rollback) where !isChild: try await cancel(actor, rollback: rollback)
         case .rewind(let entriesBack) where !isChild: try await rewind(actor, entriesBack)
         case .restart, .destroy, .cancel, .rewind: break
         }
@@ -62,6 +60,15 @@ struct Management: Feature {
         guard try await actor.sendCommand(command).didChange, !actor.isParked else { return }
         let run = try await actor.world.get(actor.path).body["run"]
         try verify(run?["status"]?.string == status, "\(command) changes the status", "\(run ?? .null)")
+    }
+
+    private func cancel(_ actor: TestActor, rollback: Bool) async throws {
+        let response = try await actor.sendCommand(
+            "cancel", #"{"rollback":\#(rollback)}"#, event: .cancelled(rollback: rollback))
+        guard response.didChange, actor.status == "failed" else { return }
+        let description = try await actor.world.get(actor.path).body
+        let reasons: [String] = description["problems"]?.array?.compactMap { $0["reason"]?.string } ?? []
+        try verify(!reasons.contains("failed"), "cancel closes the problem of a failed run", "\(description)")
     }
 
     private func rewind(_ actor: TestActor, _ entriesBack: Int) async throws {

@@ -168,6 +168,13 @@ struct ProblemTests {
         #expect(try await bills(after: ["schedules", "resume", "job/a", "--name", "bill"], world) == 3)
         try await world.runCLI(found[2].remedies[1].arguments + ["--yes"], port: deployment.ports.first)
         #expect(try await problems(world).map(\.reason) == ["failed", "retrying"])
+        let closing: Remedy = try #require(found[0].remedies.last)
+        try await world.runCLI(closing.arguments, port: deployment.ports.first)
+        try await deployment.settle()
+        #expect(try await problems(world).map(\.reason) == ["retrying"])
+        for query in ["status=failed&error=LedgerClosed", "status=failed&failing=false"] {
+            #expect(try await world.get("/actors/count?" + query).body["count"]?.integer == 1)
+        }
     }
 
     private func checkMistakes(_ world: World) async throws {

@@ -3,6 +3,16 @@ import Testing
 
 @Suite("The sagas of the manual")
 struct ManualProgramTests {
+    @Test("The tested payment recipe is that of the guide")
+    func testedRecipeMatchesGuide() throws {
+        let guide = try SourceText(root: Repository.root, path: "docs/workflows/compensation.md")
+        let tested = try SourceText(
+            root: Repository.root, path: "Tests/Actors/ApusRuntimeTests/Sagas/PaymentRecipe.swift")
+        let recipe: String = tested.lines.drop { !$0.hasPrefix("protocol") }.joined()
+        #expect(recipe.contains("rollback:"))
+        #expect(guide.text.filter { !$0.isWhitespace }.contains(recipe.filter { !$0.isWhitespace }))
+    }
+
     @Test(
         "The fault tests run the workflow that the page shows",
         arguments: [

@@ -65,6 +65,8 @@ struct FormatFeatureTests {
         .keyFilter: "the filter `key` in a cluster",
         .exports: "reports and exports",
         .holds: "held copies",
+        .closedProblems: "Closing a failed run",
+        .compensatedChildren: "closed children",
     ]
 
     private var versions: [String] { (1...FormatVersion.current.rawValue).map { String($0) } }

@@ -112,7 +112,7 @@ struct ActorRun {
     func addStrike(_ reason: String) -> Bool { shared.core.addStrike(reason, at: host.now) }
     /// Returns the operations that cancel the run's children, and withdraw its waits for other runs.
     func releaseOtherRuns() -> [TurnOperation] {
-        status.hasEnded ? run.children.cancelAll() : run.releaseOtherRuns()
+        status.hasEnded ? run.cancellations.cancelAll() : run.releaseOtherRuns()
     }
 
     /// Returns the wake time to store for the run, so that it continues after hibernation or a node restart.

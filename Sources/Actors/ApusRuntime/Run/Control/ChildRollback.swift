@@ -18,6 +18,7 @@ struct ChildRollback {
         guard let link = record.parent, request.parent?.isSameOperation(as: link) == true else {
             return .unchanged(detail: "the run was not started by that operation of \(request.steering.by)")
         }
+        RunClosing(commands: commands).closeForParent()
         if record.hasWorkflowEnded { return try reopen() }
         guard record.isRollingBackWholeRun, record.pendingCommand == nil else {
             return try commands.cancel(rollback: true)

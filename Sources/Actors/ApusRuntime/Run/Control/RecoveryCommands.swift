@@ -32,6 +32,14 @@ struct RecoveryCommands {
         if acceptsInputs, plan.awaited.isEmpty || !host.formatVersion.supports(.owedRollbacks) {
             return endStallByInput(resume: resume)
         }
+        if status.hasEnded, shared.core.record.forbidsRepetition(by: request.steering) {
+            if !plan.awaited.isEmpty || isQuarantined {
+                // Only retry the rollbacks, and end the quarantine.
+                plan = RunPlan(retryingRollbacksOf: plan)
+            } else if let result = try request.checkRepetition() {
+                return result
+            }
+        }
         if let refusal = PlanText(plan).refusal(given: rollbacks) { throw refusal }
         let needed: FormatVersion = formatToRetry(isRecovered: plan.recovery != nil)
         if !plan.awaited.isEmpty, host.formatVersion < needed {
@@ -126,6 +134,8 @@ struct RecoveryCommands {
         guard status.hasEnded else { return reset.apply(recovery) }
         let extended: RunRecovery = reset.recallingDeadLetters(for: recovery)
         try reset.resumeStreams(for: extended)
+        // A recovery repeats no start, and its replay registers the children again.
+        shared.core.removeEndingChildren()
         return reset.apply(extended)
     }
 

@@ -10,6 +10,8 @@ enum RunCommandResult {
     case recorded
     /// Nothing was recorded. The caller responds with `detail`.
     case unchanged(detail: String)
+    /// A bulk command does not apply to this run.
+    case skipped(reason: String)
     /// The command would take effect, but only its preview was requested.
     case previewed(detail: String, PlanTotals = PlanTotals())
 }
@@ -24,8 +26,8 @@ struct RunCommands {
         var parent: ParentLink?
         /// Whether another run sent the command.
         var isFromRun = false
-        /// Whether the parent compensates the `start` of this run.
-        var rollsBackChild: Bool = false
+        /// How the parent ends this run, if it does.
+        var childEnding: ChildEnding?
         /// Whether the actor's code is loaded.
         var hasCode = true
         /// Checks that the command can be applied. It throws if the actor is parked, or if `needsCode` is
@@ -33,6 +35,8 @@ struct RunCommands {
         var claimActor: (_ needsCode: Bool) throws -> Void
         /// Adds the command to the run record, and prepares a response that contains `detail`.
         var recordCommand: (_ detail: String) -> RunChange
+        /// Checks that the command may repeat the work of a closed run, and returns nil if it may.
+        var checkRepetition: () throws -> RunCommandResult? = { nil }
     }
 
     let run: RunComponents
@@ -144,7 +148,7 @@ struct RunCommands {
             let confirmation = request.recordCommand("the run was \(outcome)")
             execution.close()
             // The failure shows the parent that this run has no work left in effect.
-            let failure: FailureRecord? = request.rollsBackChild ? .cancellation(cause) : nil
+            let failure: FailureRecord? = request.childEnding == .rollBack ? .cancellation(cause) : nil
             shared.core.end(.cancelled, failure: failure, at: host.now)
             execution.recordEnd(released + confirmation)
         }
@@ -244,6 +248,7 @@ struct RunCommands {
 
     /// Discards the history from `step` onward, and replays the run.
     func rewind(to step: String) throws -> RunCommandResult {
+        if let result = try request.checkRepetition() { return result }
         if let reason = try reasonToSkip(.rewind) { return .unchanged(detail: reason) }
         try execution.loadHistory()
         let plan: RunPlan = try reset.plan(.rewind(to: step, repeatOptions))
@@ -260,6 +265,7 @@ struct RunCommands {
 
     /// Starts the run again with an empty history, and with `input` if it is not nil.
     func restart(input: [UInt8]?) throws -> RunCommandResult {
+        if let result = try request.checkRepetition() { return result }
         if let reason = try reasonToSkip(.restart) { return .unchanged(detail: reason) }
         if let input { try host.turns.validate { try host.kind.validate(input: input) } }
         try execution.loadHistory()

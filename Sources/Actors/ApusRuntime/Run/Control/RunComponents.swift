@@ -24,6 +24,7 @@ struct RunComponents {
     var ledger: RollbackLedger { RollbackLedger(host, shared) }
     var plans: RunPlans { RunPlans(host, shared) }
     var awaitedRuns: AwaitedRuns { AwaitedRuns(host, shared) }
+    var cancellations: ChildCancellations { ChildCancellations(host, shared) }
 
     // MARK: Operations
 
@@ -37,15 +38,17 @@ struct RunComponents {
     var calls: RunCalls {
         RunCalls(
             recorder: recorder, waits: waits, stopGate: stopGate, awaitedRuns: awaitedRuns,
-            compensations: compensations)
+            compensations: compensations, cancellations: cancellations)
     }
     var children: ChildRuns {
-        ChildRuns(shared: shared, recorder: recorder, scheduler: scheduler, calls: calls, ledger: ledger)
+        ChildRuns(
+            shared: shared, recorder: recorder, scheduler: scheduler, calls: calls, ledger: ledger,
+            cancellations: cancellations)
     }
 
     /// Cancels the children that end with the run, and withdraws its waits for other runs.
     /// - Returns: The outbox operations, which the caller must record.
     func releaseOtherRuns() -> [TurnOperation] {
-        awaitedRuns.withdraw(awaitedRuns.calls(under: .root)) + children.cancelAll()
+        awaitedRuns.withdraw(awaitedRuns.calls(under: .root)) + cancellations.cancelAll()
     }
 }

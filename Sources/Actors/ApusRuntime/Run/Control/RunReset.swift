@@ -43,6 +43,7 @@ struct RunReset {
     func apply(_ plan: RunPlan, of command: PendingCommand) throws -> RunChange {
         run.ledger.adoptEarlierFailures()
         run.ledger.abandon(plan.abandoned, because: "the \(command.name) did not wait for the rollback")
+        defer { if command.options.abandons { shared.core.removeEndingChildren() } }
         if case .restart(let input) = command.action {
             let released: RunChange = run.taken.apply(plan.messages)
             return released + RunChange(operations: restart(input: input))

@@ -4,10 +4,16 @@ import Synchronization
 
 /// Collects the descriptions of several child actors and reports which of their runs have ended.
 final class ChildProbe: Sendable {
-    private let progress: Mutex<(waiting: Int, ended: [String])>
-    private let completion: @Sendable ([String]) -> Void
+    struct EndedChild: Sendable {
+        let address: String
+        /// Whether its run has failed or was cancelled.
+        let hasFailed: Bool
+    }
 
-    init(count: Int, done: @escaping @Sendable ([String]) -> Void) {
+    private let progress: Mutex<(waiting: Int, ended: [EndedChild])>
+    private let completion: @Sendable ([EndedChild]) -> Void
+
+    init(count: Int, done: @escaping @Sendable ([EndedChild]) -> Void) {
         progress = Mutex((count, []))
         self.completion = done
     }
@@ -18,17 +24,19 @@ final class ChildProbe: Sendable {
     func record(_ child: String, response result: Result<ActorReply, ActorError>, wasCreated: Bool) {
         switch result {
         case .success(.document(let document)):
-            let status = document["run"]?["status"]?.string
-            record(child, hasEnded: StoredRunStatus.allCases.contains { $0.hasEnded && $0.name == status })
-        case .failure(let error):
-            record(child, hasEnded: wasCreated && error.is(.actorNotFound))
-        case .success: record(child, hasEnded: false)
+            let name: String? = document["run"]?["status"]?.string
+            let end: StoredRunStatus? = StoredRunStatus.allCases.first { $0.hasEnded && $0.name == name }
+            record(end.map { EndedChild(address: child, hasFailed: $0 == .failed || $0 == .cancelled) })
+        case .failure(let error) where wasCreated && error.is(.actorNotFound):
+            record(EndedChild(address: child, hasFailed: false))
+        case .failure, .success: record(nil)
         }
     }
 
-    func record(_ child: String, hasEnded: Bool) {
-        let ended: [String]? = progress.withLock { progress in
-            if hasEnded { progress.ended.append(child) }
+    /// - Parameter child: Nil for a child that is still running.
+    func record(_ child: EndedChild?) {
+        let ended: [EndedChild]? = progress.withLock { progress in
+            if let child { progress.ended.append(child) }
             progress.waiting -= 1
             return progress.waiting == 0 ? progress.ended : nil
         }

@@ -4,7 +4,7 @@ import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
-/// Starts child runs, and cancels those started with `endsWithParent` when the parent run ends.
+/// Starts child runs, and registers those that end with their parent.
 struct ChildRuns {
     /// The recorded state of the call that starts a child.
     private enum Progress { case new, sent, answered }
@@ -12,12 +12,20 @@ struct ChildRuns {
         let call: OutgoingCall
         let progress: Progress
     }
+    private enum Preparation {
+        case ready(Start)
+        /// The run has reached its limit on children.
+        case needsRoom
+        /// A child that an earlier run has cancelled is still reversing its work.
+        case follows(child: String)
+    }
 
     let shared: SharedRunState
     let recorder: RunRecorder
     let scheduler: RunScheduler
     let calls: RunCalls
     let ledger: RollbackLedger
+    let cancellations: ChildCancellations
 
     private var host: any RunHost { recorder.host }
 
@@ -26,7 +34,7 @@ struct ChildRuns {
         _ name: String, in scope: WorkflowCore.Node, call start: OutgoingCall, endsWithParent: Bool
     ) async throws {
         let child = start.target.description
-        let prepared = try await prepareWhenRoomExists(
+        let prepared = try await prepareWhenPossible(
             start, named: name, in: scope, endsWithParent: endsWithParent)
         let isOwn: Bool
         do {
@@ -57,42 +65,54 @@ struct ChildRuns {
         if !isAdopted, progress == .new { recorder.stall(Self.tooManyChildren) }
     }
 
-    /// Builds the call that starts a child, and removes ended children until the run has room for it.
-    @concurrent private func prepareWhenRoomExists(
+    /// Builds the call that starts a child, once the run has room for it and its earlier children have ended.
+    @concurrent private func prepareWhenPossible(
         _ start: OutgoingCall, named name: String, in scope: WorkflowCore.Node, endsWithParent: Bool
     ) async throws -> Start {
         while true {
             let prepared = try await performIfOpen(scope) {
                 try prepare(start, named: name, in: scope, endsWithParent: endsWithParent)
             }
-            if let prepared { return prepared }
-            try await pruneEndedChildren(in: scope)
+            switch prepared {
+            case .ready(let start): return start
+            case .needsRoom: try await pruneEndedChildren(in: scope)
+            case .follows(let child):
+                try await scheduler.performOperation { (call: OpenOperation<Void>) in
+                    try recorder.requireOpen(scope)
+                    cancellations.awaitEnd(of: child, in: scope, resuming: call)
+                }
+            }
         }
     }
 
-    /// Builds the call that starts a child, and registers a new child that ends with its parent. Returns nil
-    /// if the run has reached its limit on children. A replayed call is unchanged, because it is not sent.
+    /// Builds the call that starts a child, and registers a new child that ends with its parent.
+    /// A replayed call is unchanged, because it is not sent.
     private func prepare(
         _ start: OutgoingCall, named name: String, in scope: WorkflowCore.Node, endsWithParent: Bool
-    ) throws -> Start? {
+    ) throws -> Preparation {
         if let node = shared.core.history.node(named: name, in: scope) {
             guard case .call(_, _, .answered)? = shared.core.history.recordedOperation(at: node) else {
-                return Start(call: start, progress: .sent)
+                return .ready(Start(call: start, progress: .sent))
             }
-            return Start(call: start, progress: .answered)
+            return .ready(Start(call: start, progress: .answered))
         }
         // The replay stops at this call, so it must not register a child.
-        if shared.core.history.isReplayOnly(scope) { return Start(call: start, progress: .sent) }
-        guard !endsWithParent || shared.core.hasRoom(for: start.target.description) else { return nil }
+        if shared.core.history.isReplayOnly(scope) { return .ready(Start(call: start, progress: .sent)) }
+        guard !endsWithParent || shared.core.hasRoom(for: start.target.description) else { return .needsRoom }
+        if let child = cancellations.predecessor(of: start.target.description) {
+            return .follows(child: child)
+        }
         let path: HistoryPath = recorder.path(of: name, in: scope)
         let request: ChildCall.Request = try request(for: start, at: path)
         // Older formats cannot link a child to its parent, and use a plain call.
-        guard host.formatVersion.supports(.runLinks) else { return Start(call: start, progress: .new) }
+        guard host.formatVersion.supports(.runLinks) else {
+            return .ready(Start(call: start, progress: .new))
+        }
         if endsWithParent { shared.core.expect(child: start.target.description) }
         var call = start
         call.action = ChildCall.action
         call.input = ChildCall(request, from: recorder.parentLink(at: path, in: scope)).encoded()
-        return Start(call: call, progress: .new)
+        return .ready(Start(call: call, progress: .new))
     }
 
     /// Chooses the request of a new start. Stalls the run if its rollback cannot be recorded.
@@ -104,30 +124,6 @@ struct ChildRuns {
             throw recorder.stall("\"\(path)\" is nested too deeply to record its rollback")
         }
         return .startReversible(input: start.input, abandons: ledger.owesRollback(of: path))
-    }
-
-    /// Unregisters the children that were started with `endsWithParent`, and posts their cancellations.
-    /// - Returns: The outbox operations, which the caller must record.
-    func cancelAll() -> [TurnOperation] {
-        let children = shared.core.takeChildren()
-        if children.unlinked.isEmpty, children.linked.isEmpty { return [] }
-        let steering = Steering(.cancel(rollback: true), by: host.address.description)
-        var operations: [TurnOperation] = []
-        func post(_ content: ActorMessage.Content, to children: [String]) {
-            for child in children {
-                // No actor can have an invalid address, so there is nothing to cancel.
-                guard let target = ActorAddress(path: child) else { continue }
-                let message = host.message(content, to: target, in: recorder.traces.trace(at: .root))
-                operations.append(host.post(message).operation)
-            }
-        }
-        post(.call(action: steering.action, input: steering.document.bytes), to: children.unlinked)
-        // A linked child checks only that the cancellation comes from its own parent, so the link needs no
-        // operation name.
-        let cancellation = ChildCall(
-            .cancel, from: recorder.parentLink(at: HistoryPath([.name("")]), in: .root))
-        post(.call(action: ChildCall.action, input: cancellation.encoded()), to: children.linked)
-        return operations
     }
 
     /// Runs `body` on the shard. Throws `RunClosed` if `scope` is closed.
@@ -158,8 +154,10 @@ struct ChildRuns {
             // Probe the newest children first. Those that outlived earlier probes are probably still running.
             let batch = Array(candidates.suffix(Self.probesMax))
             candidates.removeLast(batch.count)
-            let ended: [String] = try await scheduler.performOperation { findEnded(batch, resuming: $0) }
-            try await performIfOpen(scope) { for child in ended { shared.core.remove(child: child) } }
+            let ended: [ChildProbe.EndedChild] = try await scheduler.performOperation {
+                findEnded(batch, resuming: $0)
+            }
+            try await performIfOpen(scope) { remove(ended) }
             hasFreed = hasFreed || !ended.isEmpty
             // Stop once there is room, unless probing still finds mostly ended children.
             if hasFreed, ended.count < batch.count / 2 { break }
@@ -169,15 +167,22 @@ struct ChildRuns {
         throw closed
     }
 
+    /// Unregisters ended children. The end of this run will not reach them, so it closes the failed ones now.
+    private func remove(_ ended: [ChildProbe.EndedChild]) {
+        for child in ended { shared.core.remove(child: child.address) }
+        let closures: [TurnOperation] = cancellations.close(ended.filter(\.hasFailed).map(\.address))
+        if !closures.isEmpty { host.record(closures) }
+    }
+
     /// Asks each child for its status, and resumes `call` with those that have ended.
-    private func findEnded(_ children: [String], resuming call: OpenOperation<[String]>) {
+    private func findEnded(_ children: [String], resuming call: OpenOperation<[ChildProbe.EndedChild]>) {
         let probe = ChildProbe(count: children.count) { [executor = host.executor] ended in
             executor.perform { call.resume(.success(ended)) }
         }
         for child in children {
             guard let target = ActorAddress(path: child) else {
                 // No actor can have an invalid address, so free its place.
-                probe.record(child, hasEnded: true)
+                probe.record(ChildProbe.EndedChild(address: child, hasFailed: false))
                 continue
             }
             let wasCreated = shared.core.record.children.contains(child)

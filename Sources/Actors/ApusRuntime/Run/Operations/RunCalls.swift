@@ -13,6 +13,7 @@ struct RunCalls {
     let stopGate: StopGate
     let awaitedRuns: AwaitedRuns
     let compensations: CompensationTable
+    let cancellations: ChildCancellations
 
     private var host: any RunHost { recorder.host }
 
@@ -183,19 +184,23 @@ struct RunCalls {
 
     /// Records the response to a call, even if the replay has not reached the call yet or the run has ended.
     /// - Parameter extraOperation: Returns an additional operation to commit together with the response.
-    /// - Returns: false if no call in the history awaits this response. In that case, nothing is recorded.
+    /// - Returns: false if the run does not await this response. In that case, nothing is recorded.
     func receiveResponse(
         to number: UInt64, from source: PartitionID, reply: [UInt8], extraOperation: () -> TurnOperation
     ) -> Bool {
         guard let call = waits.unansweredCall(number, to: source),
             case .call(let sent, let deadline, _) = call.operation
-        else { return false }
+        else {
+            return cancellations.receiveResponse(to: number, from: source, extraOperation: extraOperation)
+        }
         let resume = waits.endWaitForResponse(at: call.node)
         host.touch()
         let entry = recorder.addEntry(.call(sent, deadline: deadline, .answered(reply)), at: call.node)
         // The record must not show the run as waiting, or nothing would wake it after a crash.
         compensations.callEnded(at: call.node)
-        host.record([entry, extraOperation()]) { resume?(reply) }
+        var operations: [TurnOperation] = [entry, extraOperation()]
+        operations += cancellations.closeIfFailed(sent.target, given: reply, at: call.node)
+        host.record(operations) { resume?(reply) }
         return true
     }
 }

@@ -109,6 +109,8 @@ enum RunEvent {
     case ended(RunRecord)
     /// A retry of owed rollbacks has ended, and the run executes no more code.
     case retryEnded
+    /// The children that the run has cancelled have reversed their work.
+    case childrenEnded
     /// A hook needs a newer format, so this activation must be discarded.
     case hookAwaitsUpgrade(ActorError)
     /// Data that the next record depends on cannot be read, so this activation must be discarded.

@@ -229,10 +229,8 @@ struct RunRecorder {
 
     /// Identifies an operation of this run to a child run.
     func parentLink(at path: HistoryPath, in scope: Node) -> ParentLink {
-        // Omit the restarts, so that a child still recognizes its parent after one.
-        var actor = RunLineage()
-        actor.origin = shared.core.record.lineage.origin
-        return ParentLink(actor: host.runName(actor), run: executionName(in: scope), path: path)
+        let actor: [UInt8] = host.runName(shared.core.record.lineage.withoutRestarts)
+        return ParentLink(actor: actor, run: executionName(in: scope), path: path)
     }
 
     /// Returns the operation that stores `entry`, which must already be in the in-memory history. Also

@@ -48,6 +48,10 @@ package struct DeployCheck: Codable, Sendable {
     package var edition: UInt8?
     /// The rules that the deploy changes for all actors. The command sets this member for its report.
     package var editionNote: String?
+    /// A file of saved runs, to which each batch of `files` adds the parents and children that have pending
+    /// rollbacks. A batch without files then checks those children. A program built with release 0.9 omits
+    /// it.
+    package var familyRuns: String?
 
     package init(cluster: String, kinds: [String]) {
         self.cluster = cluster

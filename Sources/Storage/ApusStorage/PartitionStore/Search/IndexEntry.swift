@@ -55,7 +55,9 @@ struct IndexTerms {
             term(.creationTimes(of: kind), IndexRange.value(ofTime: createdAt)),
         ]
         if !run.step.isEmpty { terms.append(term(.step(run.step, of: kind))) }
-        if run.error != nil { terms.append(term(.errors(of: kind))) }
+        if run.error != nil {
+            terms.append(term(run.isFailing ? .errors(of: kind) : .closedErrors(of: kind)))
+        }
         if let parent = run.parent { terms.append(term(.parent(parent, of: kind))) }
         return terms
     }

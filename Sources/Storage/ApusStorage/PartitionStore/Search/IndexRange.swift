@@ -33,6 +33,8 @@ package struct IndexRange: Hashable, Sendable {
         case queued
         /// Actors that need attention. The qualifier is the name of an `AttentionReason`.
         case attention
+        /// Closed runs that have an error. They are not among those of `error`.
+        case closedError
     }
 
     /// An upper bound that sorts after every value and every key.
@@ -62,6 +64,7 @@ package struct IndexRange: Hashable, Sendable {
 
     package static func keys(of kind: String) -> Self { Self(.key, kind) }
     package static func errors(of kind: String) -> Self { Self(.error, kind) }
+    package static func closedErrors(of kind: String) -> Self { Self(.closedError, kind) }
     package static func queued(of kind: String) -> Self { Self(.queued, kind) }
     package static func attention(_ itemID: [UInt8], of kind: String) -> Self {
         Self(.attention, kind, itemID + [0])

@@ -51,7 +51,7 @@ extension RunRecord {
         guard parking == nil, pendingCommand == nil, !wake.isNow, wake != .nextStart else { return false }
         guard status == .waiting else { return Self.expiringStatuses.contains(status) }
         // A run with children never expires, because destroying its actor would cancel them.
-        return wake == .never && children.isEmpty && startingChildren.isEmpty
+        return wake == .never && children.isEmpty && startingChildren.isEmpty && endingChildren.isEmpty
     }
 }
 

@@ -1,0 +1,25 @@
+/// The party that has closed a run (W167).
+///
+/// A closed run is no problem once it has ended, and bulk commands do not repeat its work. It stays closed
+/// until its workflow runs again.
+package enum RunCloser: UInt8, Sendable {
+    /// An operator has cancelled the run after its failure.
+    case `operator` = 1
+    /// The parent has compensated or ended this child run, or has received its failure as part of a saga.
+    /// Only the parent may repeat the child's work.
+    case parent
+
+    package var name: String {
+        switch self {
+        case .operator: "operator"
+        case .parent: "parent"
+        }
+    }
+}
+
+extension RunCore {
+    package mutating func markClosed(by closer: RunCloser) {
+        record.closer = closer
+        isChanged = true
+    }
+}

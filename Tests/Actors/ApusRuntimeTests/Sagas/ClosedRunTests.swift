@@ -1,0 +1,231 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import ApusStorage
+import Foundation
+import Testing
+
+@testable import ApusRuntime
+
+@Suite("Runs that a parent or an operator has closed")
+struct ClosedRunTests {
+    /// How a parent is related to its child.
+    enum Family: CaseIterable {
+        case saga, endsWithParent
+        /// The parent catches the failure of its saga's child, and pays by other means.
+        case fallback
+
+        var parent: Sale.Script {
+            { workflow, provider in
+                try await workflow.turn("open") { _ in }
+                switch self {
+                case .saga: try await workflow.payInChild()
+                case .endsWithParent: try await ClosedRunTests.payInCancelledChild("child", &workflow)
+                case .fallback:
+                    do {
+                        try await workflow.payInChild()
+                    } catch is ActorError {
+                        try await workflow.pay(provider, by: "wallet")
+                    }
+                }
+            }
+        }
+    }
+
+    private static let child: String = "sale/child"
+    private static let repetitions: [ActorCommand] = [
+        .recover, .restart(input: nil), .rewind(step: "screen", isPreview: false),
+    ]
+
+    /// A child that fails during an outage before it has anything to roll back, so that it is recoverable.
+    private static let screenedPayment: Sale.Script = { workflow, provider in
+        try await workflow.step("screen") {
+            if provider.state.health["screen"] == .rejecting { throw Unretryable("the service is down") }
+        }
+        try await workflow.pay(provider)
+    }
+
+    private static let paysAndWaits: Sale.Script = { workflow, provider in
+        try await workflow.pay(provider)
+        try await workflow.idle()
+    }
+
+    private static func payInCancelledChild(_ key: String, _ workflow: inout Workflow<Sale>) async throws {
+        try await workflow.start("pay", \Sales.sale, key, endOfParent: .cancels)
+        try await workflow.awaitRun("paid", \Sales.sale, key)
+    }
+
+    private func shopAfterOutage(
+        format: FormatVersion = .current, _ parent: @escaping Sale.Script
+    ) throws -> SagaShop {
+        let shop = try SagaShop(["screen": .rejecting], format: format, child: Self.screenedPayment, parent)
+        shop.provider.set([:])
+        try #require(try shop.status(Self.child) == "failed")
+        return shop
+    }
+
+    @Test(
+        "W167: only its parent repeats the work of a closed child", arguments: Family.allCases, [false, true])
+    func onlyParentRepeatsChild(family: Family, restartsNode: Bool) throws {
+        let shop = try shopAfterOutage(family.parent)
+        if restartsNode { shop.node.restart() }
+        #expect(try shop.problems(of: Self.child).isEmpty)
+        for command in Self.repetitions {
+            let error = #expect(throws: ActorError.self) { try shop.send(command, to: Self.child) }
+            #expect(error?.is(.notRecoverable) == true && error?.message.contains(SagaShop.sale) == true)
+            #expect(try shop.sendInBulk(command, to: Self.child).hasPrefix("skipped: its parent"))
+        }
+        if family != .fallback { try shop.follow(try #require(try shop.remedies().first)) }
+        #expect(try shop.status() == "completed" && shop.provider.balance == 100)
+        #expect(try shop.closer(of: Self.child) == (family == .fallback ? "parent" : nil))
+    }
+
+    @Test("A child that its parent never awaited is closed when it is compensated")
+    func unawaitedChildIsClosed() throws {
+        let shop = try shopAfterOutage { workflow, _ in
+            try await workflow.start("pay", \Sales.sale, "child", rollback: true)
+            try await workflow.idle()
+        }
+        #expect(try shop.problems(of: Self.child) == ["failed"])
+        try shop.send(.cancel(rollback: true))
+        #expect(try shop.closer(of: Self.child) == "parent")
+    }
+
+    @Test("A closed child can be recovered once its parent is gone", arguments: [false, true])
+    func orphanIsIndependent(isReplaced: Bool) throws {
+        let shop = try shopAfterOutage(Family.saga.parent)
+        try shop.node.perform(.destroy, on: SagaShop.sale)
+        if isReplaced { try shop.node.perform(.create(input: nil), on: SagaShop.sale) }
+        try shop.send(.recover, to: Self.child)
+        #expect(try shop.status(Self.child) == "completed" && shop.closer(of: Self.child) == nil)
+    }
+
+    @Test(
+        "An ordinary child, and any child before format version 10, stays independent",
+        arguments: [false, true])
+    func ordinaryChildIsIndependent(isOlderFormat: Bool) throws {
+        let shop = try shopAfterOutage(format: isOlderFormat ? .v9 : .current) { workflow, _ in
+            try await workflow.start("pay", \Sales.sale, "child", rollback: isOlderFormat)
+            try await workflow.awaitRun("paid", \Sales.sale, "child")
+        }
+        #expect(try shop.remedies(forFailed: Self.child).first?[1] == "recover")
+        try shop.send(.recover, to: Self.child)
+        #expect(try shop.status(Self.child) == "completed")
+    }
+
+    @Test("A closed child is a problem while it owes a rollback, which `recover` retries")
+    func closedChildRetriesOwedRollback() throws {
+        let child: Sale.Script = { workflow, provider in
+            try await workflow.step("hold") {
+            } rollback: {
+                try await provider.reverse(SagaProvider.Request(order: "lamp"), key: "hold")
+            }
+            try await Self.screenedPayment(&workflow, provider)
+        }
+        let shop = try SagaShop(
+            ["screen": .rejecting, "refund": .rejecting], child: child, Family.endsWithParent.parent)
+        #expect(try shop.problems(of: Self.child) == ["owedRollback"])
+        shop.provider.set([:])
+        try shop.send(.recover, to: Self.child)
+        #expect(try shop.status(Self.child) == "failed" && shop.problems(of: Self.child).isEmpty)
+        #expect(shop.provider.state.effects.isEmpty)
+    }
+
+    @Test(
+        "W168: a restart starts no new child while an earlier child or grandchild owes its refund",
+        arguments: ["child", "grandchild", "abandon"], [false, true])
+    func newChildAwaitsEarlierChild(variant: String, restartsNode: Bool) throws {
+        let child: Sale.Script = { workflow, provider in
+            if variant == "grandchild", !workflow.key.description.hasPrefix("leaf") {
+                try await Self.payInCancelledChild("leaf-" + workflow.uuid(), &workflow)
+            } else {
+                try await Self.paysAndWaits(&workflow, provider)
+            }
+        }
+        let shop = try SagaShop(["refund": .rejecting], child: child) { workflow, _ in
+            try await Self.payInCancelledChild(workflow.uuid(), &workflow)
+        }
+        try shop.send(.restart(input: nil), variant == "abandon" ? .abandon : .rollback)
+        if restartsNode { shop.node.restart() }
+        try shop.node.run(for: .minutes(10))
+        guard variant != "abandon" else {
+            #expect(shop.provider.balance == 200)
+            return
+        }
+        #expect(shop.provider.state.effects.count == 1)
+        #expect(try shop.node.describe(SagaShop.sale).text.contains("the rollback of the earlier child run"))
+        shop.provider.set([:])
+        try shop.node.run(for: .minutes(21))
+        #expect(shop.provider.state.effects.count == 2 && shop.provider.balance == 100)
+    }
+
+    @Test("A plan names the children that end with the run", arguments: [false, true], [false, true])
+    func planNamesCancelledChildren(isInSaga: Bool, restarts: Bool) throws {
+        let shop = try SagaShop(child: Self.paysAndWaits) { workflow, _ in
+            try await workflow.start("pay", \Sales.sale, "child", endOfParent: .cancels, rollback: isInSaga)
+            try await workflow.idle()
+        }
+        let plan: String = try shop.send(restarts ? .restart(input: nil) : .cancel(rollback: false), .preview)
+        #expect(plan.contains(#"cancelled and rolled back, unless they have completed: "pay""#))
+        #expect(!plan.contains("not rolled back"))
+    }
+
+    @Test("W167: cancelling a failed run closes its problem, until the run fails again")
+    func cancellationClosesProblem() throws {
+        let shop = try SagaShop(["ship": .rejecting]) { workflow, provider in
+            try await workflow.pay(provider)
+            try await workflow.use("ship", of: provider)
+        }
+        let failure: String? = try shop.node.json("run", "error", of: SagaShop.sale)
+        #expect(try shop.remedies().map { $0[1] } == ["restart", "cancel"])
+        _ = try shop.sendInBulk(.cancel(rollback: false), statuses: [], to: SagaShop.sale)
+        try shop.send(.cancel(rollback: false), .preview)
+        #expect(try shop.problems() == ["failed"])
+
+        _ = try shop.sendInBulk(.cancel(rollback: false), to: SagaShop.sale)
+        shop.node.restart()
+        #expect(try shop.problems().isEmpty && shop.status() == "failed")
+        #expect(try shop.node.json("run", "error", of: SagaShop.sale) == failure)
+        #expect(try shop.sendInBulk(.restart(input: nil), to: SagaShop.sale).hasPrefix("skipped"))
+        try shop.send(.restart(input: nil), .rollback)
+        #expect(try shop.problems() == ["failed"])
+    }
+
+    @Test(
+        "A deploy check replays a completed child or grandchild only while a parent can roll it back",
+        arguments: [false, true], ["child", "middle"])
+    func deployCheckReplaysChild(parentWaits: Bool, key: String) async throws {
+        let child: Sale.Script = { workflow, provider in
+            guard workflow.key.description == "child" else { return try await workflow.payInChild() }
+            if provider.state.isDeployed { try await workflow.step("added") {} }
+            try await workflow.pay(provider)
+        }
+        let parent: Sale.Script = { workflow, _ in
+            try await workflow.payInChild(key)
+            if parentWaits { try await workflow.idle() }
+        }
+        let file = URL(filePath: NSTemporaryDirectory() + "apus-\(UUID())")
+        defer { try? FileManager.default.removeItem(at: file) }
+        try savedRuns(of: [Self.child, "sale/\(key)", SagaShop.sale], in: SagaShop(child: child, parent))
+            .write(to: file)
+        for isDeployed in [false, true] {
+            let provider = SagaProvider()
+            provider.change { $0.isDeployed = isDeployed }
+            var check = DeployCheck(cluster: "", kinds: [])
+            check.familyRuns = file.path
+            try await check.run(with: Sales(sale: Sale(provider: provider, parent: parent, child: child)))
+            #expect(check.problems.flatMap(\.examples) == (parentWaits && isDeployed ? [Self.child] : []))
+        }
+    }
+
+    private func savedRuns(of actors: [String], in shop: SagaShop) throws -> Data {
+        var lines: String = ""
+        for actor in actors {
+            guard case .document(let run) = try shop.node.perform(.read(ReadSavedRun()), on: actor) else {
+                continue
+            }
+            lines += run.text + "\n"
+        }
+        return Data(lines.utf8)
+    }
+}

@@ -1,0 +1,52 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import Testing
+
+extension SagaShop {
+    /// Returns the reasons of an actor's problems.
+    func problems(of actor: String = sale) throws -> [String] {
+        try node.describe(actor)["problems"]?.elements?.compactMap { $0["reason"]?.string } ?? []
+    }
+
+    func closer(of actor: String) throws -> String? { try node.describe(actor)["run"]?["closedBy"]?.string }
+
+    /// Returns the arguments of the commands that a node advises for a failed run, except those that only
+    /// read.
+    func remedies(forFailed actor: String = sale) throws -> [[String]] {
+        guard try problems(of: actor).contains(ProblemReason.failed.rawValue) else { return [] }
+        var example = ProblemExample(try #require(ActorAddress(path: actor)), status: .failed)
+        guard case .document(let json) = try node.perform(.read(ReadAdvice()), on: actor) else { return [] }
+        var advice = try PayloadCoding.decode(ReadAdvice.Output.self, from: json.bytes)
+        if let child = try advice.awaitedChildren?.first(where: { try closer(of: $0.address) == "parent" }) {
+            advice.excludeRecovery(awaiting: child)
+        }
+        example.advice = advice
+        return example.remedies(for: .failed).map(\.arguments).filter { $0[1] != "show" }
+    }
+
+    /// Gives an advised command, and returns its detail.
+    @discardableResult
+    func follow(_ arguments: [String], for actor: String = sale) throws -> String {
+        let options: Steering.Options = arguments.contains("--rollback") ? .rollback : []
+        switch arguments[1] {
+        case "recover": return try send(.recover, to: actor)
+        case "restart": return try send(.restart(input: nil), options, to: actor)
+        case "rewind":
+            return try send(.rewind(step: arguments.last ?? "", isPreview: false), options, to: actor)
+        case "cancel": return try send(.cancel(rollback: false), to: actor)
+        default: throw ActorError("unknown_remedy", "\(arguments)")
+        }
+    }
+
+    /// Gives a command as a filter with these statuses would, and returns its detail.
+    func sendInBulk(
+        _ command: ActorCommand, statuses: Set<String> = ["failed"], to actor: String
+    ) throws -> String {
+        var filter = ActorFilter()
+        filter.statuses = statuses
+        let steering: Steering = Steering(performing: command, options: []).limited(to: filter, run: nil)
+        guard case .output(let outcome) = try node.perform(.steer(steering), on: actor) else { return "" }
+        return outcome["detail"]?.string ?? ""
+    }
+}

@@ -1,0 +1,26 @@
+import Testing
+
+@testable import ApusWorkflowCore
+
+@Suite("The encodings of closed runs and their parents")
+struct ClosedRunGoldenTests {
+    @Test("A run record of version 17 has its golden bytes", arguments: [RunCloser.operator, .parent])
+    func runRecordEncodingIsStable(closer: RunCloser) throws {
+        var run = RunRecord(status: .failed, since: 9, startedAt: 8)
+        run.closer = closer
+        run.endingChildren = [SentMessage(target: "c", partition: 3, number: 7)]
+        let version16: [UInt8] = [10, 9, 0, 0, 0, 8, 0, 0, 0, 0, 1] + repeatElement(0, count: 26)
+        let version17: [UInt8] = [1, closer == .operator ? 1 : 2, 1, 1, 99, 3, 0, 0, 0, 7]
+        let golden: [UInt8] = [17] + version16 + version17 + [0, 0]
+        #expect(run.encoded() == golden)
+        #expect(try RunRecord.decode(golden) == run)
+    }
+
+    @Test("The request that closes a child has its golden bytes")
+    func closingCallEncodingIsStable() throws {
+        let golden: [UInt8] = [1] + repeatElement(0, count: 24) + [4]
+        let call = try ChildCall.decode(golden)
+        #expect(call.request == .close)
+        #expect(call.encoded() == golden)
+    }
+}
