@@ -109,7 +109,7 @@ extension RunDocument {
             ]
             let detail: JSONMembers =
                 switch operation.detail {
-                case .branches(let count): ["branchCount": count]
+                case .branches(let count, let completed): ["branchCount": count, "completedCount": completed]
                 case .attempt(let number, let start): ["attempts": number, "attemptStartedAt": start.instant]
                 case .terms, nil: [:]
                 }
@@ -205,6 +205,7 @@ extension EntryDocument {
             }
         }
         if to != nil { input = entry.operation.recordedInput.map(JSONValue.encoded) }
+        startsChild = entry.operation.startsChild.nilIfFalse
         markIfCancelled(entry, cancelled: cancelled, runStatus: runStatus)
     }
 

@@ -18,6 +18,7 @@ package struct Fork: Sendable {
     private let limit: Int
     private var startedCount = 0
     private var finishedCount = 0
+    private(set) var completedCount: Int = 0
     /// The outcome of each branch, or nil if it is running or has not started.
     package private(set) var outcomes: [BranchOutcome?]
 
@@ -37,6 +38,7 @@ package struct Fork: Sendable {
     package mutating func finishBranch(_ branch: Int, _ outcome: BranchOutcome) -> [Effect] {
         outcomes[branch] = outcome
         finishedCount += 1
+        if case .completed = outcome { completedCount += 1 }
         switch (rule, outcome) {
         case (.first, .completed), (.all(failFast: true), .failed): return [.end]
         default: return advance()

@@ -8,6 +8,9 @@ struct ActorView {
     var actorID: UInt64 = 0
     var run: RunRecord?
     var lastCommandTime: UInt64 { run?.recentCommands.last?.time ?? 0 }
+    var rollbackPhase: RollbackPhase { RollbackPhase(run) }
+    /// Nil if the actor does not exist.
+    var owedRollbacks: OwedItems?
     /// The time of the snapshot, in partition time.
     var now: UInt64 = 0
     /// Whether the actor has pending operations, which cannot be reported until they are recorded.
@@ -52,6 +55,7 @@ struct ChangeReport {
     /// The cursor that the observer has after it receives the whole report.
     private var endCursor: ChangeCursor {
         var cursor = ChangeCursor(actorID: view.actorID, lastCommandTime: view.lastCommandTime)
+        cursor.rollbackPhase = view.rollbackPhase
         // Keep the cursor at `newest` while more entries can still get that timestamp. This may resend
         // entries, but never skips one.
         let newest = changes.newestTime
@@ -63,7 +67,12 @@ struct ChangeReport {
         let ranges = Payload(
             encoding: changes.retainedSequences.ranges.map { [$0.lowerBound, $0.upperBound - 1] })
         let room = max(Self.bytesMax - view.document.count - ranges.bytes.count - 200, Self.entryBytesMin)
-        let page = changes.shown.lazy.map { encode($0.entry) }.prefix(encodedWithin: room)
+        let rollbacks: RollbackStates? = view.owedRollbacks.map { owed in
+            RollbackStates(
+                of: view.run, owed: owed, unstarted: changes.unstartedRollbacks,
+                cancelledBranches: changes.cancelledBranches)
+        }
+        let page = changes.shown.lazy.map { encode($0.entry, rollbacks) }.prefix(encodedWithin: room)
         let isPartial = page.count < changes.shown.count
         var place = endCursor
         if isPartial, let last = changes.shown.prefix(page.count).last {
@@ -79,10 +88,11 @@ struct ChangeReport {
             isPartial: isPartial)
     }
 
-    private func encode(_ entry: HistoryEntry) -> Payload.Verbatim {
+    private func encode(_ entry: HistoryEntry, _ rollbacks: RollbackStates?) -> Payload.Verbatim {
         let name = view.lineage.stepKeySeed(runName: view.runName, sequence: entry.sequence)
-        let shown = EntryDocument(
+        var shown = EntryDocument(
             entry, run: name, cancelled: changes.cancelledBranches, runStatus: view.runStatus)
+        shown.rollbackState = rollbacks?.state(of: entry)?.rawValue
         return Payload(encoding: shown, depth: 2).verbatim
     }
 }

@@ -32,6 +32,9 @@ struct ChangeCursor: Hashable, LosslessStringConvertible {
     /// The modification time up to which the observer has received entries. `sequence` breaks ties.
     var time: UInt64 = 0
     var sequence: UInt64 = 0
+    /// A new phase changes the states of rollbacks without rewriting their entries, so an observer that missed
+    /// it also receives the full history.
+    var rollbackPhase: RollbackPhase = .proceeding
 
     init(actorID: UInt64 = 0, lastCommandTime: UInt64 = 0) {
         self.actorID = actorID
@@ -39,14 +42,20 @@ struct ChangeCursor: Hashable, LosslessStringConvertible {
     }
 
     init?(_ text: String) {
-        guard let numbers = text.dottedNumbers(4) else { return nil }
+        guard let numbers = text.dottedNumbers(4) ?? text.dottedNumbers(5),
+            let phase = RollbackPhase(rawValue: numbers.dropFirst(4).first ?? 0)
+        else { return nil }
+        rollbackPhase = phase
         actorID = numbers[0]
         lastCommandTime = numbers[1]
         time = numbers[2]
         sequence = numbers[3]
     }
 
-    var description: String { "\(actorID).\(lastCommandTime).\(time).\(sequence)" }
+    var description: String {
+        let suffix: String = rollbackPhase == .proceeding ? "" : ".\(rollbackPhase.rawValue)"
+        return "\(actorID).\(lastCommandTime).\(time).\(sequence)" + suffix
+    }
 
     func isBefore(_ change: HistoryChanges.Change) -> Bool {
         (time, sequence) < (change.time, change.entry.sequence)
@@ -55,6 +64,7 @@ struct ChangeCursor: Hashable, LosslessStringConvertible {
     /// Whether both cursors refer to the same history, so that an incremental update is enough.
     func hasSameHistory(as other: ChangeCursor) -> Bool {
         actorID == other.actorID && lastCommandTime == other.lastCommandTime
+            && rollbackPhase == other.rollbackPhase
     }
 }
 

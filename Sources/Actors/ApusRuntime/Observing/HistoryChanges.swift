@@ -4,6 +4,7 @@ import ApusWorkflowCore
 /// History entries in the order of their last changes, which is the order of an observer's cursor.
 ///
 /// The cancellation of a branch counts as a change of its open entries, although it does not rewrite them.
+/// Likewise, an unstarted rollback changes with the entries that decide its state.
 struct HistoryChanges {
     struct Change {
         let time: UInt64
@@ -14,6 +15,7 @@ struct HistoryChanges {
     /// The entries that observers do not receive, such as loop iterations.
     private var hidden: ArraySlice<Change>
     let cancelledBranches: Set<[PathComponent]>
+    let unstartedRollbacks: UnstartedRollbacks
     /// The sequence numbers that are still in the history.
     private(set) var retainedSequences: RangeSet<UInt64>
     /// The time of the history's last change.
@@ -24,23 +26,25 @@ struct HistoryChanges {
         var retained = RangeSet<UInt64>()
         for entry in history { retained.insert(contentsOf: entry.sequence..<entry.sequence + 1) }
         self.init(
-            history, cancelled: BranchCancellation.cancelledBranches(history), retained: retained,
+            history, cancelled: BranchCancellation.cancelledBranches(history),
+            unstarted: UnstartedRollbacks(in: history), retained: retained,
             newestTime: history.lazy.map(\.recordedAt).max() ?? 0)
     }
 
     /// Orders some entries of a history. The other arguments describe the whole history.
     init(
-        _ entries: [HistoryEntry], cancelled: Set<[PathComponent]>, retained: RangeSet<UInt64>,
-        newestTime: UInt64
+        _ entries: [HistoryEntry], cancelled: Set<[PathComponent]>, unstarted: UnstartedRollbacks,
+        retained: RangeSet<UInt64>, newestTime: UInt64
     ) {
         var cancellationTimes: [ArraySlice<PathComponent>: UInt64] = [:]
         for entry in entries {
             for scope in entry.cancelledScopes { cancellationTimes[scope[...]] = entry.recordedAt }
         }
         let times: [UInt64] = entries.map { entry in
-            guard !cancellationTimes.isEmpty, entry.operation.isOpen else { return entry.recordedAt }
+            let time: UInt64 = unstarted.changeTime(of: entry)
+            guard !cancellationTimes.isEmpty, entry.operation.isOpen else { return time }
             let path = entry.path.components
-            return path.indices.compactMap { cancellationTimes[path[..<$0]] }.reduce(entry.recordedAt, max)
+            return path.indices.compactMap { cancellationTimes[path[..<$0]] }.reduce(time, max)
         }
         let order = entries.indices.sorted {
             (times[$0], entries[$0].sequence) < (times[$1], entries[$1].sequence)
@@ -49,6 +53,7 @@ struct HistoryChanges {
         shown = changes.filter { !$0.entry.operation.kind.isHidden }[...]
         hidden = changes.filter { $0.entry.operation.kind.isHidden }[...]
         cancelledBranches = cancelled
+        unstartedRollbacks = unstarted
         retainedSequences = retained
         self.newestTime = newestTime
     }

@@ -18,12 +18,15 @@ final class ObservedActor {
     var phase = Phase.idle
     /// The time of the last management command, as of the last notification.
     var lastCommandTime: UInt64 = 0
+    /// The run's phase as of the last notification.
+    var rollbackPhase: RollbackPhase = .proceeding
     /// The actor's JSON description, as sent in the last notification.
     var document: [UInt8] = []
     /// The sequence numbers that are still in the history.
     private var retainedSequences = RangeSet<UInt64>()
     /// The paths of the cancelled branches.
     private var cancelledBranches: Set<[PathComponent]> = []
+    private var unstartedRollbacks: UnstartedRollbacks = UnstartedRollbacks(in: [])
     /// The entries recorded since the last notification, by sequence number.
     private var changedEntries: [UInt64: HistoryEntry] = [:]
     /// Whether entries were deleted since the last notification.
@@ -45,6 +48,7 @@ final class ObservedActor {
         needsReload = false
         retainedSequences = history.retainedSequences
         cancelledBranches = history.cancelledBranches
+        unstartedRollbacks = history.unstartedRollbacks
         newestEntryTime = history.newestTime
     }
 
@@ -65,6 +69,7 @@ final class ObservedActor {
 
     func removeEntry(_ sequence: UInt64) {
         changedEntries[sequence] = nil
+        unstartedRollbacks.remove(sequence)
         retainedSequences.remove(contentsOf: sequence..<sequence + 1)
         hasDeletions = true
     }
@@ -72,8 +77,12 @@ final class ObservedActor {
     /// Returns and clears the changes since the last notification.
     func takeChanges() -> HistoryChanges {
         hasDeletions = false
+        for rollback in unstartedRollbacks.update(with: changedEntries.values) {
+            changedEntries[rollback.sequence] = rollback
+        }
         let entries = Array(exchange(&changedEntries, with: [:]).values)
         return HistoryChanges(
-            entries, cancelled: cancelledBranches, retained: retainedSequences, newestTime: newestEntryTime)
+            entries, cancelled: cancelledBranches, unstarted: unstartedRollbacks, retained: retainedSequences,
+            newestTime: newestEntryTime)
     }
 }

@@ -58,6 +58,7 @@ final class Observers {
         actor.reset(history)
         actor.document = view.document
         actor.lastCommandTime = view.lastCommandTime
+        actor.rollbackPhase = view.rollbackPhase
         observedActors[address] = actor
         if view.actorID > 0 { addresses[ActorID(rawValue: view.actorID)] = address }
     }
@@ -169,8 +170,10 @@ final class Observers {
     private func sendChanges(of actor: ObservedActor, at address: ActorAddress) throws -> Bool {
         let view = try view(of: address)
         let report: ChangeReport
-        if view.actorID != actor.actorID || view.lastCommandTime != actor.lastCommandTime || actor.needsReload
-        {
+        let hasSameHistory: Bool =
+            view.actorID == actor.actorID && view.lastCommandTime == actor.lastCommandTime
+            && view.rollbackPhase == actor.rollbackPhase
+        if !hasSameHistory || actor.needsReload {
             let history = try view.history()
             report = ChangeReport(view, history: history, after: nil)
             track(view, history, at: address)
@@ -212,6 +215,7 @@ final class Observers {
             view.actorID = actor.id.rawValue
             view.hasPendingOperations = !actor.commit.isEmpty
             view.run = actor.run.record
+            view.owedRollbacks = actor.run.ledger.items
             view.document = Payload(encoding: ActorDocument(withProblemsOf: actor)).bytes
         } else {
             guard let stored = try shard.store.actor(at: address, in: partition.id), !stored.isTombstone
@@ -220,8 +224,9 @@ final class Observers {
             }
             view.run = try stored.runRecord()
             view.actorID = stored.id.rawValue
-            view.document =
-                Payload(encoding: try DescribedActor.stored(stored, partition).description()).bytes
+            let described: DescribedActor = .stored(stored, partition)
+            view.owedRollbacks = try described.owedItems()
+            view.document = Payload(encoding: try described.description()).bytes
         }
         let id = ActorID(rawValue: view.actorID)
         let lineage = view.lineage

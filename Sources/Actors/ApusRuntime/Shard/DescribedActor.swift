@@ -143,9 +143,15 @@ enum DescribedActor {
         var status: StoredRunStatus = run?.statusOfEntries ?? .pending
         if isPrevious, let last = current.previous?.status { status = last.hasEnded ? last : .cancelled }
         let shown = entries.filter { !$0.operation.kind.isHidden }
+        let rollbacks = RollbackStates(
+            of: run, isPrevious: isPrevious, owed: try owedItems(),
+            unstarted: UnstartedRollbacks(in: entries), cancelledBranches: cancelled)
+        // Later pages are encoded when the owed rollbacks may have changed.
+        let states: [RollbackState?] = shown.map(rollbacks.state)
         let list = HistorySnapshot.Member.list(count: shown.count) { index in
             let seed = lineage.stepKeySeed(runName: name, sequence: shown[index].sequence)
-            let entry = EntryDocument(shown[index], run: seed, cancelled: cancelled, runStatus: status)
+            var entry = EntryDocument(shown[index], run: seed, cancelled: cancelled, runStatus: status)
+            entry.rollbackState = states[index]?.rawValue
             return Payload(encoding: entry, depth: 2)
         }
         return HistorySnapshot(members: [

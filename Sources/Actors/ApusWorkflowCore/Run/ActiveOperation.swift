@@ -13,8 +13,9 @@ package struct ActiveOperation: Hashable, Sendable {
 
     /// The facts that depend on the kind of operation.
     package enum Detail: Hashable, Sendable {
-        /// The size of a join or race.
-        case branches(count: UInt64)
+        /// The size of a join or race. If it has too many branches to list, `completed` counts those that have
+        /// completed. It is nil if there are none, or if an earlier release wrote the record.
+        case branches(count: UInt64, completed: UInt64? = nil)
         /// The running attempt of a step or compensation, and its start in microseconds since 1970.
         case attempt(number: UInt64, startedAt: UInt64)
         /// The conditions under which a wait began.
@@ -55,7 +56,9 @@ package struct ActiveOperation: Hashable, Sendable {
         var number: UInt64 = 0
         var time: UInt64 = 0
         switch detail {
-        case .branches(let count): number = count
+        case .branches(let count, let completed):
+            number = count
+            time = completed ?? 0
         case .attempt(let attempt, let startedAt):
             number = attempt
             time = startedAt
@@ -72,7 +75,7 @@ package struct ActiveOperation: Hashable, Sendable {
         let number = try reader.varint()
         let time = try reader.varint()
         switch kind {
-        case .join, .race: return .branches(count: number)
+        case .join, .race: return .branches(count: number, completed: time == 0 ? nil : time)
         case .step, .rollback: return .attempt(number: number, startedAt: time)
         case .next, .wait: return number == 0 ? nil : .terms(Terms(digest: number))
         case .branch: return nil
@@ -136,8 +139,8 @@ extension RunCore {
         guard !open.isEmpty else { return [] }
         var operations = open.map { node, fork in
             ActiveOperation(
-                fork.rule == .first ? .race : .join, at: history.path(of: node), .running,
-                detail: .branches(count: UInt64(fork.outcomes.count)))
+                fork.rule == .first ? .race : .join, at: history.path(of: node), .running, detail: fork.detail
+            )
         }
         for (node, fork) in open where fork.outcomes.count <= ActiveOperation.countMax {
             operations += zip(history.enteredBranches(of: node), fork.outcomes).map { branch, outcome in
@@ -190,6 +193,13 @@ extension RunCore {
             let terms = ActiveOperation.Terms(retries: step?.retry.retries)
             return ActiveOperation(.wait, at: history.path(of: node), .waiting, detail: .terms(terms))
         }
+    }
+}
+
+extension Fork {
+    fileprivate var detail: ActiveOperation.Detail {
+        let isCounted: Bool = outcomes.count > ActiveOperation.countMax && completedCount > 0
+        return .branches(count: UInt64(outcomes.count), completed: isCounted ? UInt64(completedCount) : nil)
     }
 }
 

@@ -26,7 +26,11 @@ package struct EntryDocument: WireDocument {
     package var worker: String?
     /// The target actor of a send or call.
     package var to: String?
+    /// Set if a call starts a child run at `to`.
+    package var startsChild: Bool?
     package var status: String = ""
+    /// On a rollback, the `RollbackState` of the operation that it reverses. Later releases can add states.
+    package var rollbackState: String?
     package var iteration: UInt64?
     /// The recorded input of a local step, or of a remote step that has not succeeded.
     package var input: JSONValue?

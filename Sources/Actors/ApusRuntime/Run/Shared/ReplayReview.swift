@@ -132,9 +132,10 @@ struct ReplayReview {
     }
 
     func fork(_ request: ForkRequest, isRace: Bool) {
-        guard let old = listing(request.name, in: request.scope),
-            old.detail != .branches(count: UInt64(request.branches.count)) || isRace != (old.kind == .race)
-        else { return }
+        guard let old = listing(request.name, in: request.scope) else { return }
+        if case .branches(UInt64(request.branches.count), _)? = old.detail, isRace == (old.kind == .race) {
+            return
+        }
         doubt(request.name, "is in progress, and changes its branches or kind when its actor next wakes")
     }
 
