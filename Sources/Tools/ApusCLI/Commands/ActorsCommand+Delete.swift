@@ -123,8 +123,9 @@ extension ActorsCommand {
             abstract: "Exempt actors from retention and from `apus actors delete`.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var unconfirmed: UnconfirmedCommand
 
-        func run() async throws { try await target.sendCommand(.keep) }
+        func run() async throws { try await unconfirmed.send(.keep, to: target) }
     }
 
     struct Unkeep: AsyncParsableCommand {
@@ -132,7 +133,8 @@ extension ActorsCommand {
             abstract: "End the exemption that `apus actors keep` has set.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var unconfirmed: UnconfirmedCommand
 
-        func run() async throws { try await target.sendCommand(.unkeep) }
+        func run() async throws { try await unconfirmed.send(.unkeep, to: target) }
     }
 }

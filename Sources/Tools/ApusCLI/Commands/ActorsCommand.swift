@@ -129,9 +129,10 @@ struct ActorsCommand: AsyncParsableCommand {
             abstract: "Stop running an actor's code until you release it.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var unconfirmed: UnconfirmedCommand
 
         func run() async throws {
-            try await target.sendCommand(.park(reason: target.attribution.reason))
+            try await unconfirmed.send(.park(reason: target.attribution.reason), to: target)
         }
     }
 
@@ -140,9 +141,10 @@ struct ActorsCommand: AsyncParsableCommand {
             abstract: "Allow a parked or quarantined actor to run again.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var unconfirmed: UnconfirmedCommand
 
         func run() async throws {
-            try await target.sendCommand(.release)
+            try await unconfirmed.send(.release, to: target)
         }
     }
 }

@@ -15,10 +15,6 @@ struct ManagementArguments: ParsableArguments {
         named ?? ProcessInfo.processInfo.environment["USER"] ?? ""
     }
 
-    func sendCommand(_ command: Steering.Command, options: Steering.Options = []) async throws {
-        try await send(Steering(command, options: options))
-    }
-
     /// Sends the command to each selected actor in turn, and prints the results. If `previewed` is given, the
     /// command applies only to those runs.
     func send(_ command: Steering, previewed: [ActorSelection.Target]? = nil) async throws {

@@ -189,8 +189,9 @@ struct QueuesCommand: AsyncParsableCommand {
             discussion: "Name the sender, or select all senders with --attention undelivered.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var unconfirmed: UnconfirmedCommand
 
-        func run() async throws { try await target.sendCommand(.resendUndelivered) }
+        func run() async throws { try await unconfirmed.send(.resendUndelivered, to: target) }
     }
 
     struct Discard: AsyncParsableCommand {

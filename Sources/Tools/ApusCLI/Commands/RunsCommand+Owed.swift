@@ -63,7 +63,7 @@ extension RunsCommand {
 
     struct Resolve: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
-            abstract: "Record owed rollbacks as done by hand.",
+            abstract: "Clear owed rollbacks without running any code.",
             discussion: """
                 The operation then counts as reversed, and a run that waits for the rollback continues. The \
                 rollback's code, including `rollbackCommit:`, does not run, so correct the actor's state \

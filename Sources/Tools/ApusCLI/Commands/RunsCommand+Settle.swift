@@ -20,7 +20,7 @@ extension RunsCommand {
 
     struct Complete: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
-            abstract: "Complete a retrying step, or a rollback that you have performed by hand.",
+            abstract: "Record that you have performed a step or a rollback by hand, and run its commit.",
             discussion: """
                 The step's body does not run again, but its commit and any later rollback do. A result of \
                 the wrong type is rejected before anything changes. A paused run stays paused. For a \

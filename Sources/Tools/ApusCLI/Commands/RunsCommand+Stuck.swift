@@ -38,7 +38,7 @@ extension RunsCommand {
                 return
             }
             var table = ProblemTable(now: .now, connectionArguments: common.connectionArguments)
-            for problem in report.problems {
+            for problem in try await distinctProblems(of: report, node) {
                 let total = report.totals.first { $0.reason == problem.reason }
                 try table.add(
                     problem, titled: total?.title ?? problem.reason, await firstActors(of: problem, node))
@@ -67,6 +67,18 @@ extension RunsCommand {
             }
             if report.more { Console.printError("warning: there are more problems; narrow the filter") }
             return report
+        }
+
+        private func distinctProblems(
+            of report: ProblemsDocument, _ node: NodeConnection
+        ) async throws -> [ProblemsDocument.Problem] {
+            let owed: String = ProblemReason.owedRollback.rawValue
+            guard report.problems.contains(where: { $0.reason == owed }) else { return report.problems }
+            var search = ActorSearch(try selection.filter, limit: ActorSearch.limitMax)
+            search.filter.attention = AttentionReason.owedRollback.rawValue
+            let owing: ProblemsDocument = try node.decode(
+                from: await node.sendWithRetries(.GET, "/v2/problems?" + search.query))
+            return RepeatedProblems.removed(from: report, owing: owing)
         }
 
         private func firstActors(

@@ -56,18 +56,15 @@ struct RunsCommand: AsyncParsableCommand {
                 """)
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var unconfirmed: UnconfirmedCommand
 
         @Flag(
             help: "Use the recorded step inputs to end a stall for a changed input, or to retry rollbacks.")
         var acceptInputs: Bool = false
 
-        @Flag(help: "Show what the command would do, and change nothing.")
-        var preview: Bool = false
-
         func run() async throws {
-            var options: Steering.Options = acceptInputs ? .acceptInputs : []
-            if preview { options.insert(.preview) }
-            try await target.sendCommand(.recover, options: options)
+            let options: Steering.Options = acceptInputs ? .acceptInputs : []
+            try await unconfirmed.send(.recover, options: options, to: target)
         }
     }
 
@@ -77,8 +74,9 @@ struct RunsCommand: AsyncParsableCommand {
             discussion: "The attempt counts against the step's retries, as it would after the delay.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var unconfirmed: UnconfirmedCommand
 
-        func run() async throws { try await target.sendCommand(.retryNow) }
+        func run() async throws { try await unconfirmed.send(.retryNow, to: target) }
     }
 
     struct Pause: AsyncParsableCommand {
@@ -90,9 +88,10 @@ struct RunsCommand: AsyncParsableCommand {
                 """)
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var unconfirmed: UnconfirmedCommand
 
         func run() async throws {
-            try await target.sendCommand(.pause(reason: target.attribution.reason))
+            try await unconfirmed.send(.pause(reason: target.attribution.reason), to: target)
         }
     }
 
@@ -101,8 +100,9 @@ struct RunsCommand: AsyncParsableCommand {
             abstract: "Resume paused runs. Timers that expired during the pause fire immediately.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var unconfirmed: UnconfirmedCommand
 
-        func run() async throws { try await target.sendCommand(.resume) }
+        func run() async throws { try await unconfirmed.send(.resume, to: target) }
     }
 
     struct Cancel: AsyncParsableCommand {

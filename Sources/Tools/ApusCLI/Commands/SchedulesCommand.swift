@@ -70,9 +70,12 @@ struct SchedulesCommand: AsyncParsableCommand {
             discussion: "It stays paused if the code declares it again. A running firing continues.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var unconfirmed: UnconfirmedCommand
         @OptionGroup var schedule: ScheduleName
 
-        func run() async throws { try await target.send(.pauseSchedule(name: schedule.name)) }
+        func run() async throws {
+            try await unconfirmed.send(request: .pauseSchedule(name: schedule.name), to: target)
+        }
     }
 
     struct Resume: AsyncParsableCommand {
@@ -81,9 +84,12 @@ struct SchedulesCommand: AsyncParsableCommand {
             discussion: "A recurring schedule skips the times of its pause, unless it has `missed: .all`.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var unconfirmed: UnconfirmedCommand
         @OptionGroup var schedule: ScheduleName
 
-        func run() async throws { try await target.send(.resumeSchedule(name: schedule.name)) }
+        func run() async throws {
+            try await unconfirmed.send(request: .resumeSchedule(name: schedule.name), to: target)
+        }
     }
 
     struct Run: AsyncParsableCommand {
@@ -92,9 +98,12 @@ struct SchedulesCommand: AsyncParsableCommand {
             discussion: "The schedule keeps its due time, and a paused schedule stays paused.")
 
         @OptionGroup var target: ManagementArguments
+        @OptionGroup var unconfirmed: UnconfirmedCommand
         @OptionGroup var schedule: ScheduleName
 
-        func run() async throws { try await target.send(.runSchedule(name: schedule.name)) }
+        func run() async throws {
+            try await unconfirmed.send(request: .runSchedule(name: schedule.name), to: target)
+        }
     }
 
     struct Cancel: AsyncParsableCommand {

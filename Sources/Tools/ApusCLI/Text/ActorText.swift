@@ -38,7 +38,7 @@ package enum ActorText {
     }
 
     package static func detailLines(_ actor: ActorDocument, now: Instant, _ style: Style) -> [String] {
-        var lines = [style(.bold, name(actor))] + problemLines(actor, style)
+        var lines = [style(.bold, name(actor))] + problemLines(actor, shownBy: "actors", style)
         if let run = actor.run {
             let since = status(of: run, in: actor, style) + " for \(Phrases.duration(now - run.since))"
             lines.append(line("run", since, style))
@@ -53,13 +53,16 @@ package enum ActorText {
     }
 
     /// Returns each problem, followed by its remedies.
-    static func problemLines(_ actor: ActorDocument, _ style: Style) -> [String] {
+    /// - Parameter group: The group of the `show` command that prints the lines, and must not advise itself.
+    static func problemLines(_ actor: ActorDocument, shownBy group: String, _ style: Style) -> [String] {
         var lines: [String] = []
-        for problem in actor.problems ?? [] {
+        for problem in RepeatedProblems.removed(from: actor.problems ?? []) {
             lines.append(line("problem", style(color(of: problem), Phrases.oneLine(problem.summary)), style))
             for remedy in problem.remedies ?? [] {
-                lines.append(line("", style(.faint, Phrases.oneLine(remedy.purpose) + ":"), style))
-                lines.append(line("", "  " + remedy.command, style))
+                let isThisCommand: Bool = remedy.arguments.starts(with: [group, "show"])
+                let purpose: String = Phrases.oneLine(remedy.purpose) + (isThisCommand ? "." : ":")
+                lines.append(line("", style(.faint, purpose), style))
+                if !isThisCommand { lines.append(line("", "  " + remedy.command, style)) }
             }
         }
         return lines
@@ -81,7 +84,7 @@ package enum ActorText {
 
     /// Returns the actor's most urgent problem or, if it has none, the event that its run waits for.
     private static func detailCell(_ actor: ActorDocument) -> TextTable.Cell {
-        let problems: [ActorProblem] = actor.problems ?? []
+        let problems: [ActorProblem] = RepeatedProblems.removed(from: actor.problems ?? [])
         let run: RunDocument? = actor.run
         let failure = run?.reason == nil ? run?.error ?? run?.failure : run?.failure
         let rollbackProblem: String? = run?.status == .cancelled ? run?.reason : nil

@@ -8,6 +8,15 @@ struct HistoryTree {
         /// The history entry, or `nil` for a scope without its own entry, such as an iteration.
         var entry: EntryDocument?
         var children: [Branch] = []
+
+        /// The name to display. Only numbers identify a rollback and its calls in a path.
+        var title: String {
+            switch entry?.kind {
+            case "rollback": "rollback"
+            case "call" where name.hasPrefix("#") && UInt64(name.dropFirst()) != nil: "call"
+            default: name
+            }
+        }
     }
 
     private(set) var branches: [Branch] = []

@@ -30,8 +30,8 @@ package struct ProblemTable {
         for actor in first {
             guard let run = actor.run else { continue }
             let isRunError: Bool = problem.status != nil
-            let explanation: String? = isRunError ? run.explanation : nil
-            add(try actor.address, run, reason: explanation ?? title, showsAge: isRunError)
+            let reason: String = isRunError ? Self.cause(of: run) ?? title : title
+            add(try actor.address, run, reason: reason, showsAge: isRunError)
         }
         if let task = problem.task { table.add(["task \(Phrases.oneLine(task))", "", "", title]) }
         if problem.filter != nil, problem.count > first.count {
@@ -46,6 +46,13 @@ package struct ProblemTable {
             table.addNote("    \(remedy.adding(options: connectionArguments).command)")
         }
         table.addNote("")
+    }
+
+    /// Returns a run's error or, if it has none, the explanation of its status.
+    static func cause(of run: RunDocument) -> String? {
+        guard let error = run.error else { return run.explanation }
+        let step: String = run.step.map { "at \"\($0)\": " } ?? ""
+        return step + "\(error.type): \(error.message)"
     }
 
     package func lines(_ style: Style) -> [String] { table.isEmpty ? ["no stuck runs"] : table.lines(style) }

@@ -7,22 +7,29 @@ package struct RunText: Sendable {
     var filter: HistoryFilter = HistoryFilter()
 
     package func lines(now: Instant, _ style: Style) -> [String] {
-        let problems: [String] = ActorText.problemLines(actor, style)
+        let problems: [String] = ActorText.problemLines(actor, shownBy: "runs", style)
         guard let run = actor.run else { return [ActorText.name(actor) + "  has no run"] + problems }
         var lines = [
             style(.bold, ActorText.name(actor)) + "  " + ActorText.status(of: run, in: actor, style)
                 + " for \(Phrases.duration(now - run.since))"
         ]
         lines += problems
-        lines += details(run, now).map { ActorText.line($0, $1, style) }
+        let rollbacks: RollbackText = RollbackText(history.entries)
+        lines += (rollbacks.summary + details(run, now)).map { ActorText.line($0, $1, style) }
         lines.append("")
         guard !history.entries.isEmpty else { return lines + ["  nothing recorded yet"] }
-        let shown: [EntryDocument] = history.entries.filter(filter.matches)
-        if !shown.isEmpty { lines += table(of: shown, now).lines(style, indent: "  ") }
+        let shown: [EntryDocument] = history.entries.filter(isShown)
+        if !shown.isEmpty { lines += table(of: shown, rollbacks, now).lines(style, indent: "  ") }
         if !filter.selectsAll {
             lines.append(style(.faint, "  matching operations: \(shown.count) of \(history.entries.count)"))
         }
         return lines
+    }
+
+    /// A rollback that has not started needs no row, because the row of its operation has its state.
+    private func isShown(_ entry: EntryDocument) -> Bool {
+        guard filter.selectsAll else { return filter.matches(entry) }
+        return entry.rollbackState == nil || entry.status != "due"
     }
 
     private func details(_ run: RunDocument, _ now: Instant) -> [(String, String)] {
@@ -87,7 +94,7 @@ package struct RunText: Sendable {
         return parts.map { Phrases.truncated(Phrases.oneLine($0), 160) }.joined(separator: ": ")
     }
 
-    private func table(of entries: [EntryDocument], _ now: Instant) -> TextTable {
+    private func table(of entries: [EntryDocument], _ rollbacks: RollbackText, _ now: Instant) -> TextTable {
         var table = TextTable(
             "OPERATION", "KIND", "STATUS", "TOOK", "TRIES", "AT", "RESULT", right: ["TOOK", "TRIES"])
         for (depth, branch) in HistoryTree(entries).flattened {
@@ -96,12 +103,9 @@ package struct RunText: Sendable {
                 table.addNote(indent + Phrases.oneLine(branch.name), .faint)
                 continue
             }
-            // Label a compensation "undo", because it has no name.
-            let isUndo = entry.kind == "rollback"
-            let status: String = entry.displayedStatus
             table.add([
-                .init(indent + (isUndo ? "undo" : Phrases.oneLine(branch.name))), .init(entry.kind, .faint),
-                .init(status, Style.color(ofStatus: status)), .init(Self.durationText(entry)),
+                .init(indent + Phrases.oneLine(branch.title)), .init(entry.kind, .faint),
+                rollbacks.statusCell(of: entry), .init(Self.durationText(entry)),
                 .init(entry.attempts.map(String.init) ?? "", (entry.attempts ?? 1) > 1 ? .yellow : nil),
                 .init(Phrases.timeOfDay(entry.at), .faint), .init(Self.result(entry, now)),
             ])

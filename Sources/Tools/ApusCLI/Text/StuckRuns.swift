@@ -65,7 +65,7 @@ package struct StuckRuns {
             if let cycle = awaitGraph.explanation(of: actor, among: deadlocked) {
                 table.add(actor, run, reason: cycle)
             } else if !table.actors.contains(actor) {
-                table.add(actor, run, reason: run.explanation ?? "")
+                table.add(actor, run, reason: ProblemTable.cause(of: run) ?? "")
             }
         }
     }
