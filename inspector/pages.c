@@ -162,6 +162,9 @@ static const unsigned char apus_worker_js[] = {
 static const unsigned char bulk_js[] = {
 #embed "pages/inspector/bulk.js"
 };
+static const unsigned char child_runs_js[] = {
+#embed "pages/inspector/child-runs.js"
+};
 static const unsigned char clipboard_js[] = {
 #embed "pages/inspector/clipboard.js"
 };
@@ -201,8 +204,23 @@ static const unsigned char filter_js[] = {
 static const unsigned char folding_js[] = {
 #embed "pages/inspector/folding.js"
 };
+static const unsigned char graph_boxes_js[] = {
+#embed "pages/inspector/graph-boxes.js"
+};
+static const unsigned char graph_content_js[] = {
+#embed "pages/inspector/graph-content.js"
+};
 static const unsigned char graph_layout_js[] = {
 #embed "pages/inspector/graph-layout.js"
+};
+static const unsigned char graph_viewport_js[] = {
+#embed "pages/inspector/graph-viewport.js"
+};
+static const unsigned char graph_visibility_js[] = {
+#embed "pages/inspector/graph-visibility.js"
+};
+static const unsigned char graph_css[] = {
+#embed "pages/inspector/graph.css"
 };
 static const unsigned char graph_js[] = {
 #embed "pages/inspector/graph.js"
@@ -246,6 +264,9 @@ static const unsigned char notices_js[] = {
 static const unsigned char operation_details_js[] = {
 #embed "pages/inspector/operation-details.js"
 };
+static const unsigned char operation_result_js[] = {
+#embed "pages/inspector/operation-result.js"
+};
 static const unsigned char overview_cards_js[] = {
 #embed "pages/inspector/overview-cards.js"
 };
@@ -266,6 +287,12 @@ static const unsigned char remedies_js[] = {
 };
 static const unsigned char remedy_buttons_js[] = {
 #embed "pages/inspector/remedy-buttons.js"
+};
+static const unsigned char repeated_problems_js[] = {
+#embed "pages/inspector/repeated-problems.js"
+};
+static const unsigned char rollback_states_js[] = {
+#embed "pages/inspector/rollback-states.js"
 };
 static const unsigned char route_js[] = {
 #embed "pages/inspector/route.js"
@@ -383,6 +410,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/apus/ui-message.js", SCRIPT, apus_ui_message_js),
     PAGE("/inspector/apus/worker.js", SCRIPT, apus_worker_js),
     PAGE("/inspector/bulk.js", SCRIPT, bulk_js),
+    PAGE("/inspector/child-runs.js", SCRIPT, child_runs_js),
     PAGE("/inspector/clipboard.js", SCRIPT, clipboard_js),
     PAGE("/inspector/cluster-changes.js", SCRIPT, cluster_changes_js),
     PAGE("/inspector/cluster-node.js", SCRIPT, cluster_node_js),
@@ -396,7 +424,12 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/dom.js", SCRIPT, dom_js),
     PAGE("/inspector/filter.js", SCRIPT, filter_js),
     PAGE("/inspector/folding.js", SCRIPT, folding_js),
+    PAGE("/inspector/graph-boxes.js", SCRIPT, graph_boxes_js),
+    PAGE("/inspector/graph-content.js", SCRIPT, graph_content_js),
     PAGE("/inspector/graph-layout.js", SCRIPT, graph_layout_js),
+    PAGE("/inspector/graph-viewport.js", SCRIPT, graph_viewport_js),
+    PAGE("/inspector/graph-visibility.js", SCRIPT, graph_visibility_js),
+    PAGE("/inspector/graph.css", STYLE, graph_css),
     PAGE("/inspector/graph.js", SCRIPT, graph_js),
     PAGE("/inspector/history-filter.js", SCRIPT, history_filter_js),
     PAGE("/inspector/home-page.js", SCRIPT, home_page_js),
@@ -411,6 +444,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/node.js", SCRIPT, node_js),
     PAGE("/inspector/notices.js", SCRIPT, notices_js),
     PAGE("/inspector/operation-details.js", SCRIPT, operation_details_js),
+    PAGE("/inspector/operation-result.js", SCRIPT, operation_result_js),
     PAGE("/inspector/overview-cards.js", SCRIPT, overview_cards_js),
     PAGE("/inspector/parts.js", SCRIPT, parts_js),
     PAGE("/inspector/poll.js", SCRIPT, poll_js),
@@ -418,6 +452,8 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/problems.js", SCRIPT, problems_js),
     PAGE("/inspector/remedies.js", SCRIPT, remedies_js),
     PAGE("/inspector/remedy-buttons.js", SCRIPT, remedy_buttons_js),
+    PAGE("/inspector/repeated-problems.js", SCRIPT, repeated_problems_js),
+    PAGE("/inspector/rollback-states.js", SCRIPT, rollback_states_js),
     PAGE("/inspector/route.js", SCRIPT, route_js),
     PAGE("/inspector/run-fields.js", SCRIPT, run_fields_js),
     PAGE("/inspector/schedule-list.js", SCRIPT, schedule_list_js),

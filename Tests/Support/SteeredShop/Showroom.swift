@@ -10,6 +10,9 @@ struct Showroom: Registry {
     let subscription = Subscription()
     let ledger = Ledger()
     let signup = Signup()
+    let purchase = Purchase()
+    let parcel = Parcel()
+    let newsletter = ReaderMailing()
 }
 
 private struct ServiceUnavailable: Error, CustomStringConvertible {
@@ -17,7 +20,7 @@ private struct ServiceUnavailable: Error, CustomStringConvertible {
 }
 
 /// Calls a mock service, and reports its failure in the words of a real service.
-private func call(_ path: String, failure: String) async throws {
+func callService(_ path: String, failure: String) async throws {
     do {
         _ = try await HTTP.post("\(services)\(path)", json: path)
     } catch let error as HTTPStatusError {
@@ -53,11 +56,11 @@ struct CustomerOrder: DurableActor {
         let id = workflow.key.description
         let slowly = RetryPolicy(retries: 8, initial: .minutes(10), cap: .hours(1))
         try await workflow.step("reserve-stock", retry: slowly) { attempt in
-            try await call("/stock/\(id)", failure: "the warehouse is not accepting reservations")
+            try await callService("/stock/\(id)", failure: "the warehouse is not accepting reservations")
             try await attempt.emit("reserved", to: Self.progress)
         }
         try await workflow.step("charge-card", retry: .upTo(2)) { attempt in
-            try await call("/charges/\(id)", failure: "the payment provider did not respond")
+            try await callService("/charges/\(id)", failure: "the payment provider did not respond")
             try await attempt.emit("charged", to: Self.progress)
         }
         try await workflow.start("start-shipment", \Showroom.shipment, id, input: 2, endOfParent: .cancels)
@@ -104,7 +107,7 @@ struct Mailer: DurableActor {
                 _ = try await mails.loop("mail", state: 0) { mail, _ in
                     let order = try await mail.next("receipt", from: \.outgoing).body
                     try await mail.step("send", retry: .never) {
-                        try await call("/mail/\(order)", failure: "the mailbox does not exist")
+                        try await callService("/mail/\(order)", failure: "the mailbox does not exist")
                     }
                     return LoopStep<Int>.done(0)
                 }
@@ -128,7 +131,7 @@ struct Subscription: DurableActor {
         try await workflow.step("charge-year", input: 11_900, retry: .never) { cents in
             "ch_3Nq\(cents)"
         } rollback: { charge in
-            try await call("/refunds/\(charge)", failure: "the card has expired")
+            try await callService("/refunds/\(charge)", failure: "the card has expired")
         }
         try await workflow.sleep("renewal", for: .days(365))
     }
@@ -137,7 +140,7 @@ struct Subscription: DurableActor {
 struct Ledger: DurableActor {
     struct Actions: Declarations {
         let closeDay = AsyncAction<NoInput, NoOutput> { _ in
-            try await call("/accounting", failure: "the accounting system refused the connection")
+            try await callService("/accounting", failure: "the accounting system refused the connection")
         }
     }
 
@@ -149,7 +152,9 @@ struct Ledger: DurableActor {
 /// Has three parallel branches, for the picture of a run's graph.
 struct Signup: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
-        try await workflow.step("create-account") { try await call("/accounts", failure: "no account") }
+        try await workflow.step("create-account") {
+            try await callService("/accounts", failure: "no account")
+        }
         try await workflow.join(
             "set-up", branch("billing", step: "start-trial"), branch("domain", step: "issue-certificate"),
             branch("contacts", step: "import-contacts"))
@@ -158,7 +163,7 @@ struct Signup: DurableActor {
     private func branch(_ name: String, step: String) -> Branch<Self, NoOutput> {
         Branch(name) { branch in
             try await branch.step(step, timeout: nil) {
-                try await call("/\(name)", failure: "the DNS record is not visible yet")
+                try await callService("/\(name)", failure: "the DNS record is not visible yet")
             }
         }
     }

@@ -8,12 +8,16 @@ import { menu } from "./menu.js"
 import { actorLink, attributeLinks, badge, problemBadge } from "./parts.js"
 import { severityColors } from "./problems.js"
 import { controlOf } from "./remedies.js"
-import { remedyButtons } from "./remedy-buttons.js"
-import { addressOf, link } from "./route.js"
+import { remedyButtons, viewOf } from "./remedy-buttons.js"
+import { operationsByState, stateBadge } from "./rollback-states.js"
+import { addressOf, link, toActor } from "./route.js"
 import { explain } from "./sentence.js"
 import { may } from "./session.js"
 import { settlements } from "./settlements.js"
-import { keyText } from "./words.js"
+import { count, keyText } from "./words.js"
+
+/** The number of operations that the header names for each rollback state. */
+const namesMax = 4
 
 /**
  * @typedef {object} HeaderFacts
@@ -49,9 +53,27 @@ export function actorHeader(facts) {
     hasWorkflow && h("p.lead", h("b", said.text), " ", said.end, said.to && [" ", actorLink(said.to)]),
     waitsForLimit(actor.run) && h("actor-limits", { ".actor": actor }),
     said.detail && !explained && h("p.error", said.detail),
+    effects(actor, entries, view),
     (actor.attributes || actor.parent) && h("p.attributes", attributeLinks(actor.attributes, 8),
       actor.parent && h("span.attribute", h("small", "child of"), " ", actorLink(actor.parent))),
     notice)
+}
+
+/**
+ * Names the operations in each rollback state.
+ * @param {any} actor
+ * @param {readonly any[]} entries
+ * @param {string} view
+ */
+function effects(actor, entries, view) {
+  const states = operationsByState(entries)
+  /** @param {string} at @param {number} index */
+  const name = (at, index) => [index > 0 ? ", " : " ",
+    h("a", { href: toActor(actor, { view: view === "graph" ? view : "timeline", at }) }, at)]
+  return states.length > 0 && h("ul.effects", { "aria-label": "Operations with a rollback" },
+    states.map(({ state, paths }) => h("li", { key: state },
+      stateBadge(state), paths.slice(0, namesMax).map(name),
+      paths.length > namesMax && ` and ${count(paths.length - namesMax)} more`)))
 }
 
 /**
@@ -61,14 +83,15 @@ export function actorHeader(facts) {
  * @param {string} view
  */
 function callout({ reason, title, severity, remedies: all = [] }, message, actor, view) {
-  // A link to the open tab would do nothing. It still comes before a command that cannot be undone.
-  const [first, second] = all.map(controlOf)
-  const isRedundant = first?.view === view && second?.command && !commands[second.command].isGrave
-  const remedies = isRedundant ? all.slice(1) : all
+  // A link to the open tab would do nothing. A command that cannot be undone does not take its place.
+  const remedies = all.filter(remedy => viewOf(remedy, reason) !== view)
+  const command = remedies[0] && controlOf(remedies[0])?.command
+  const recommends = remedies[0] === all[0] || Boolean(command && !commands[command].isGrave)
+  const advice = recommends ? remedies[0] : all[0]
   return h("li.callout", { key: reason, class: severityColors[severity] },
-    h("div", h("p", h("b", title), remedies.length > 0 && h("span.quiet", ` ${remedies[0].purpose}.`)),
+    h("div", h("p", h("b", title), advice && h("span.quiet", ` ${advice.purpose}.`)),
       message && h("p.message", { tabindex: 0 }, message)),
-    remedyButtons(remedies, { reason, actor }))
+    remedyButtons(remedies, { reason, actor }, { recommends }))
 }
 
 /**
@@ -80,11 +103,15 @@ function callout({ reason, title, severity, remedies: all = [] }, message, actor
 function controls({ actor, entries, problems, hasWorkflow, actions, begin }, offers) {
   const advised = problems.flatMap(({ remedies = [] }) => remedies.map(remedy => controlOf(remedy)?.command))
   /** @param {string} name */
-  const isAllowed = name => may(commands[name].isCall ? "call" : "operate") && !advised.includes(name)
+  const isAllowed = name => may(commands[name].scope ?? "operate") && !advised.includes(name)
   const shown = offers.map(offer => offer.split(/:(.*)/s))
     .filter(([name]) => isAllowed(name) && (problems.length === 0 || name === "send"))
   const settling = settlements(actor.run, entries)
+  // If the node advises any command for a failed run, it also advises `recover` unless the run rejects it.
+  const isUnrecoverable = problems.some(({ reason, remedies = [] }) =>
+    reason === "failed" && remedies.some(remedy => controlOf(remedy)?.command))
   const general = Object.keys(commands).filter(name => fits(name, actor.run?.status))
+    .filter(name => name !== "recover" || !isUnrecoverable)
     .filter(name => ![...shown.map(([offered]) => offered), ...settling.map(one => one.name)].includes(name))
   const others = [...settling, ...general.map(name => ({ name, values: {} }))]
     .filter(({ name }) => isAllowed(name))

@@ -6,6 +6,7 @@ import { menu } from "./menu.js"
 import { load } from "./node.js"
 import { attributeLinks, badge, problemBadge } from "./parts.js"
 import { omissionIn, remedyViews } from "./problems.js"
+import { distinctProblems } from "./repeated-problems.js"
 import { addressOf, link, parse, toActor, typedAddress } from "./route.js"
 import { glance } from "./sentence.js"
 import { may } from "./session.js"
@@ -205,7 +206,7 @@ function table(actors, view = "") {
 
 /** The actor's most urgent problem or, if it has none, its run's status. @param {any} actor */
 function statusCells({ run, problems = [] }) {
-  const [first, ...others] = problems
+  const [first, ...others] = distinctProblems(problems)
   if (!first) return [h("td", badge(run?.status)), h("td.glance", glance(run))]
   const isStatus = first.reason === run?.status
   const cause = isStatus || !first.message ? glance(run) : brief(first.message, 200)

@@ -8,12 +8,13 @@ import { h } from "./dom.js"
 import { ask, askTypes, client } from "./node.js"
 import { details, isRewindable } from "./operation-details.js"
 import { actorProblemsPath } from "./problems.js"
+import { distinctProblems } from "./repeated-problems.js"
 import { addressOf, link, requestPath, toActor, typedAddress } from "./route.js"
 import { typesOf } from "./schema-form.js"
 import { may } from "./session.js"
 import { heldMessages } from "./settlements.js"
 import { buildTree } from "./tree.js"
-import { View } from "./view.js"
+import { View, guarded } from "./view.js"
 import { count, isInternal, keyText } from "./words.js"
 import "./actor-blobs.js"
 import "./actor-chat.js"
@@ -132,12 +133,12 @@ export class ActorPage extends View {
     const tabs = Object.entries(views).filter(([name]) =>
       name === "chat" ? this.#hasChat : this.#hasWorkflow || name !== "graph")
     return [
-      this.#head(actor, view || "timeline", error),
+      guarded("the actor's status", () => this.#head(actor, view || "timeline", error)),
       h("nav.tabs", { "aria-label": "Views of the actor" }, tabs.map(([name, text]) => h("a", {
         href: toActor(this, { ...this.query, view: name || this.#timelineView(), run: "" }),
         "aria-current": name === view && "page",
       }, text, name === "queues" && waiting(actor)))),
-      this.#part(view, actor),
+      guarded("this tab", () => this.#part(view, actor)),
     ]
   }
 
@@ -173,7 +174,7 @@ export class ActorPage extends View {
   /** @param {any} actor @param {string} view @param {any} error of the live updates */
   #head(actor, view, error) {
     return actorHeader({
-      actor, entries: this.#sight.entries ?? [], problems: this.#problems(actor),
+      actor, entries: this.#sight.entries ?? [], problems: distinctProblems(this.#problems(actor)),
       hasWorkflow: this.#hasWorkflow, actions: this.#actions, view,
       begin: (name, values) => this.#begin(name, values),
       notice: error && client.online && error.code !== "state_unreadable"
@@ -225,13 +226,14 @@ export class ActorPage extends View {
     if (view === "events") return h("actor-events", { ".actor": this.actor })
     if (view === "database") return h("actor-database", { ".actor": this.actor })
     if (view === "blobs") return h("actor-blobs", { tabindex: 0, ".actor": actor })
+    if (!may("read")) return h("p.empty", "Your token cannot read the run's history.")
     const select = at =>
       location.replace(toActor(this, { ...this.query, view: view || this.#timelineView(), at }))
     const props = { ".tree": this.tree, ".selected": this.query.at ?? "", ".select": select }
     const chosen = this.query.at && this.tree?.byPath.get(this.query.at)
     return h("div.work", { class: chosen && "chosen" },
       h("div.operations", actor.run && this.#otherRun(actor.run), this.#internalsLink(),
-        view === "graph" ? h("div.graph", h("run-graph", props))
+        view === "graph" ? h("run-graph", { ...props, key: this.query.run ?? "" })
           : h("run-timeline",
             { ...props, ".marks": this.#activity(actor), ".download": () => this.#download() })),
       chosen && h("aside", { "aria-label": "Operation" },
@@ -277,7 +279,8 @@ export class ActorPage extends View {
     const recent = [...this.#tree?.byPath.values() ?? []].filter(isRewindable).slice(-stepChoicesMax)
     const steps = [...new Set([values.step, ...recent.map(({ path }) => path)])].filter(Boolean)
     const { input, run } = this.#sight.actor ?? {}
-    openCommand(this.actor, name, { ...values, ifRun: run?.id }, { bodies, input, steps })
+    openCommand(this.actor, name, { ...values, ifRun: run?.id },
+      { bodies, input, steps, run, entries: this.#sight.entries })
   }
 }
 

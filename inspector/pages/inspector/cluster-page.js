@@ -63,7 +63,8 @@ export class ClusterPage extends View {
       && h("p.notice", "This page is not updating: ", this.#error.message)
     const problem = this.#problem
       && h("header.head", { class: "failed" }, title, h("p.status", this.#problem), notice)
-    if (!sight) return problem || h("header.head", title, h("p.status", "Loading…"), notice)
+    const absence = this.#error ? `Cannot show the cluster: ${this.#error.message}` : "Loading…"
+    if (!sight) return problem || h("header.head", title, h("p.status", absence))
     if (!sight.nodes) return problem || this.#alone(sight, notice)
     const { nodes, partitions } = sight
     const now = Date.now()

@@ -16,8 +16,9 @@ import { brief, isInternal } from "./words.js"
  * @param {any} actor of the client
  * @param {string} name of the command
  * @param {Record<string, any>} values to begin with
- * @param {{ bodies: Record<string, any>, input?: any, steps: string[] }} known the last message of each
- *   queue, the run's input, and the paths to which the run can be rewound
+ * @param {{ bodies: Record<string, any>, input?: any, steps: string[], run?: any, entries?: readonly any[] }}
+ *   known the last message of each queue, the run's input, the paths to which the run can be rewound, and the
+ *   run with its history
  */
 export async function openCommand(actor, name, values, known) {
   const command = commands[name]
@@ -30,7 +31,8 @@ export async function openCommand(actor, name, values, known) {
   if (document.querySelector("dialog[open]") || location.hash !== hash) return
   /** What was typed. */
   const typed = /** @type {Record<string, any>} */ (
-    { by: userName() ?? person.name, ...command.defaults, ...values })
+    { by: userName() ?? person.name, ...command.defaults,
+      ...command.valuesFor?.(values, known.run, known.entries ?? []), ...values })
   /** @type {{ answer?: { value: any }, error?: string, isBusy?: boolean }} */
   let outcome = {}
   let names = /** @type {string[]} */ ([])
@@ -46,7 +48,8 @@ export async function openCommand(actor, name, values, known) {
     outcome.answer = undefined
     dialog.draw()
   }
-  const given = () => part && { [part]: draft && valueOf(draft) }
+  // A restart without an input keeps the current one.
+  const given = () => part && (name !== "restart" || isEdited) && { [part]: draft && valueOf(draft) }
   let plan = askPlan(command, actor, typed, () => dialog.draw())
   const set = (field, value) => {
     typed[field] = value
@@ -81,6 +84,18 @@ export async function openCommand(actor, name, values, known) {
       outcome = { error: complaint(name, error) }
       if (!dialog.isOpen()) keepNotice(`${label} failed: ${outcome.error}`)
     }
+    dialog.draw()
+  }
+
+  const pause = async () => {
+    outcome = { isBusy: true }
+    dialog.draw()
+    try {
+      await whilePending(`Pause of ${actor}`, () => commands.pause.perform(actor, typed))
+      Object.assign(typed, { canPause: false, resume: true })
+      plan = askPlan(command, actor, typed, dialog.draw)
+      outcome = {}
+    } catch (error) { outcome = { error: failureOf(error) } }
     dialog.draw()
   }
 
@@ -124,6 +139,11 @@ export async function openCommand(actor, name, values, known) {
         typed.contents && ` with ${typed.contents}`,
         typed.message !== undefined && `, message ${typed.message}`),
       h("p", command.says),
+      typed.canPause && h("p.preview.first-step",
+        "The rollback is still being retried. Stop that first, so that the operation is not reversed twice.",
+        confirmButton("Pause the run", { disabled: isBusy, onclick: pause })),
+      typed.resume !== undefined
+        && h("p.preview", "The run is paused, so you can reverse the operation now."),
       !part && typed.body !== undefined && [h("h3", "Message"), json(typed.body)],
       fieldsOf(command, typed, set, names, draft && { ...draft, hidden: decision }, edit),
       plan.text && !error && h("p.preview.plan", { role: "status" }, plan.text),

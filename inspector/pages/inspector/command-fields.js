@@ -11,7 +11,8 @@ const labels = {
   priority: "Priority (0 to 9)", queue: "Queue", reason: "Reason (stored with the run)", schedule: "Schedule",
   step: "Step", to: "Original queue",
   rollback: "Roll back completed steps first, in reverse order",
-  result: "Result", withoutRollback: "Do not run the rollbacks, and leave them owed",
+  resume: "Resume the run afterward", result: "Result",
+  withoutRollback: "Do not run the rollbacks, and leave them owed",
   abandon: "Repeat work even if its rollback is owed",
 }
 const limits = { delay: { type: "number", min: 0 }, priority: { type: "number", min: 0, max: 9 } }
@@ -27,6 +28,8 @@ const limits = { delay: { type: "number", min: 0 }, priority: { type: "number", 
  */
 export function fieldsOf({ fields }, typed, set, names, draft, change) {
   const wanted = fields.filter(name => name !== "by" || !userName())
+    .filter(name => name !== "resume" || typed.resume !== undefined)
+    .filter(name => name !== "rollback" || !typed.closesProblem)
   return wanted.map(name => {
     if (["body", "input", "result"].includes(name)) {
       // Another queue or action has fields of its own.
@@ -34,7 +37,7 @@ export function fieldsOf({ fields }, typed, set, names, draft, change) {
       return draft && h("fieldset", { key }, valueFields(draft, labels[name], change))
     }
     const value = typed[name] ?? ""
-    if (["rollback", "abandon", "withoutRollback"].includes(name)) {
+    if (["rollback", "abandon", "withoutRollback", "resume"].includes(name)) {
       return check(Boolean(value), checked => set(name, checked), labels[name])
     }
     const onchange = event => set(name, event.target.value)

@@ -2,18 +2,20 @@
 
 import { ask } from "./node.js"
 import { requestPath } from "./route.js"
-import { groups } from "./statuses.js"
+import { groups, isOpen } from "./statuses.js"
 
 /**
  * @typedef {object} Command
  * @property {string} title
  * @property {string} says what it will do, before it does it
  * @property {string[]} fields that the dialog asks for
- * @property {boolean} [isCall] a token needs only the `call` scope
+ * @property {"call" | "cancel"} [scope] suffices instead of `operate`
  * @property {boolean} [isGrave] something ends or may happen twice
  * @property {string[]} [fits] the statuses of runs to which it does something; all if absent
  * @property {boolean} [hasPlan] `perform` changes nothing and returns the plan if `values.preview` is set
  * @property {Record<string, any>} [defaults] the initial values of fields
+ * @property {(values: Record<string, any>, run: any, entries: readonly any[]) => object} [valuesFor]
+ *   returns the initial values that depend on the run. `canPause` makes the dialog offer a pause first.
  * @property {(actor: any, values: Record<string, any>) => Promise<any>} perform
  */
 
@@ -32,25 +34,39 @@ async function deletionPlan(actor) {
   return { detail: ["the actor would be deleted", ...consequences].join("; ") }
 }
 
+/**
+ * A paused run applies the completion of a rollback only when it is resumed.
+ * @param {any} actor
+ * @param {Record<string, any>} values
+ * @returns {Promise<{ changed: boolean, detail: string }>}
+ */
+async function completeRollback(actor, { step, resume, ...values }) {
+  const outcome = await actor.call("apus:complete-step", { ...who(values), step })
+  if (!resume || values.preview || !outcome.changed) return outcome
+  const resumption = await actor.resume(who(values)).catch(error =>
+    ({ detail: `the run could not be resumed: ${error.message}` }))
+  return { changed: true, detail: `the rollback was completed, and ${resumption.detail}` }
+}
+
 /** @type {Record<string, Command>} */
 export const commands = {
   create: {
     title: "Create",
     says: "Creates the actor and starts its run, if its kind has one.",
-    fields: ["input"], isCall: true,
+    fields: ["input"], scope: "call",
     perform: (actor, { input }) => actor.create(input),
   },
   send: {
     title: "Send a message",
     says: "Adds a message to one of the actor's queues.",
-    fields: ["queue", "body", "delay", "priority"], isCall: true,
+    fields: ["queue", "body", "delay", "priority"], scope: "call",
     perform: (actor, { queue, body, delay, priority }) =>
       actor.send(queue, body, { delayMs: Number(delay || 0) * 1_000, priority: Number(priority || 0) }),
   },
   call: {
     title: "Call an action",
     says: "Calls an action or a query and shows the result. An action can change the actor.",
-    fields: ["action", "input"], isCall: true,
+    fields: ["action", "input"], scope: "call",
     perform: (actor, { action, input }) => actor.call(action, input),
   },
   pause: {
@@ -97,9 +113,14 @@ export const commands = {
   completeRollback: {
     title: "Complete rollback",
     says: "Records that you have reversed the operation by hand. The rollback's commit then updates the "
-      + "actor's state. If the rollback is still being retried, pause the run before you reverse anything.",
-    fields: ["reason", "by"], fits: [], isGrave: true, hasPlan: true,
-    perform: (actor, { step, ...values }) => actor.call("apus:complete-step", { ...who(values), step }),
+      + "actor's state.",
+    fields: ["resume", "reason", "by"], fits: [], isGrave: true, hasPlan: true,
+    valuesFor: ({ step }, run, entries) => ({
+      canPause: going.includes(run?.status)
+        && entries.some(({ path, status }) => path === step && isOpen(status)),
+      resume: run?.status === "paused" ? true : undefined,
+    }),
+    perform: completeRollback,
   },
   skip: {
     title: "Skip message",
@@ -121,6 +142,7 @@ export const commands = {
     says: "Ends the run permanently, or closes the problem of a failed run. The actor and its state are kept.",
     fields: ["rollback", "reason", "by"], isGrave: true, hasPlan: true,
     fits: [...going, "paused", "stalled", "quarantined"],
+    scope: "cancel", valuesFor: (_, run) => ({ closesProblem: run?.status === "failed" }),
     perform: (actor, values) => actor.cancel({ ...who(values), rollback: Boolean(values.rollback) }),
   },
   rewind: {

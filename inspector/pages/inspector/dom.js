@@ -83,7 +83,8 @@ function find(description, keyed, free) {
 
 function make(description, parent) {
   if (typeof description === "string") return document.createTextNode(description)
-  const isDrawn = description.tag === "svg" || parent.namespaceURI === svg
+  const isInDrawing = parent.namespaceURI === svg && parent.localName !== "foreignObject"
+  const isDrawn = description.tag === "svg" || isInDrawing
   const element = isDrawn ? document.createElementNS(svg, description.tag)
     : document.createElement(description.tag)
   element[told] = { tag: description.tag, props: {}, children: [] }

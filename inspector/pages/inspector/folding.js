@@ -1,6 +1,6 @@
 // The rows of a timeline: the operations of a run without those that nobody needs to see.
 
-import { wordOf } from "./statuses.js"
+import { addCounts } from "./rollback-states.js"
 import { isFork } from "./tree-statuses.js"
 import { count, several } from "./words.js"
 
@@ -14,7 +14,7 @@ import { count, several } from "./words.js"
  * @property {Operation} [operation] absent for a group
  * @property {Operation[]} [group] operations that are folded into one row
  * @property {{ start?: number, end?: number }} [period] the time that a group covers
- * @property {string} [groupStatus] empty if the history lacks the outcomes of some iterations of the group
+ * @property {string} [groupStatus] empty if the history lacks the outcomes of some members of the group
  * @property {boolean} [isOpen] absent if there is nothing to open
  */
 
@@ -34,15 +34,17 @@ export function fold(root, chosen, selected = "") {
   const rows = []
   /** @param {Operation} scope @param {number} depth */
   const walk = (scope, depth) => {
-    for (const item of itemsOf(scope, chosen, selected)) {
+    const isShown = chosen.get(`${scope.path}/\0${firstKey}`)
+    for (const item of itemsOf(scope, ({ path }) => !isShown && isWithin(selected, path))) {
       if (!Array.isArray(item)) {
         add(item, depth)
         continue
       }
       const key = `${scope.path}/\0${firstOf(scope, item)}`
       const isOpen = chosen.get(key) ?? false
+      const isCompleted = !hasForgotten(scope, item) && item.every(({ status }) => status === "completed")
       rows.push({ key, depth, label: groupLabel(scope, item), group: item, period: periodOf(scope, item),
-        isOpen, groupStatus: hasForgotten(scope, item) ? "" : "completed" })
+        isOpen, groupStatus: isCompleted ? "completed" : "" })
       if (isOpen) for (const operation of item) add(operation, depth + 1)
     }
   }
@@ -57,9 +59,12 @@ export function fold(root, chosen, selected = "") {
   return rows
 }
 
-/** Where something failed or goes on, and what is short. @param {Operation} operation */
-const opensItself = ({ kind, failures, isLive, size }) =>
-  kind !== "iteration" && kind !== "branch" || failures > 0 || isLive || size < 12
+/** Whether a row is expanded until the user collapses it. @param {Operation} operation */
+function opensItself({ kind, failures, isLive, size, children }) {
+  // The operation's own row has the state of a rollback that has not started.
+  if (children.every(child => child.kind === "rollback" && child.status === "ready")) return false
+  return kind !== "iteration" && kind !== "branch" || failures > 0 || isLive || size < 12
+}
 
 /** Whether children of a scope are so many that those without news are folded. @param {Operation} scope */
 const isCrowd = scope => scope.kind === "loop"
@@ -70,22 +75,30 @@ const firstKept = children => children.length > 0 ? numberOf(children[0]) : 0
 const numberOf = operation => Number(operation.name.slice(1))
 
 /**
- * What is in a scope, in which siblings that are fine, side by side, may be one item.
- * @param {Operation} scope
- * @param {ReadonlyMap<string, boolean>} [chosen]
- * @param {string} [selected]
- * @returns {(Operation | Operation[])[]}
+ * Whether an operation may be folded into a group. The node reports no status for the branches of a large
+ * join that is in progress.
+ * @param {Operation} operation
  */
-export const itemsOf = (scope, chosen = new Map(), selected = "") =>
-  isCrowd(scope) ? grouped(scope, chosen, selected) : scope.children
+export const isUneventful = ({ kind, status, failures, isLive, isWinner, isPinned, rollbacks }) =>
+  (status === "completed" || status === "" && kind === "branch")
+  && failures === 0 && !isLive && !isWinner && !isPinned && !rollbacks?.owed
+
+/** Whether a path names an operation or one inside it. @param {string} path @param {string} scope */
+export const isWithin = (path, scope) => path === scope || path.startsWith(`${scope}/`)
+
+/** @param {Operation[]} operations @returns {import("./rollback-states.js").RollbackCounts} */
+export const rollbacksIn = operations =>
+  operations.reduce((sum, { rollbacks }) => addCounts(sum, rollbacks), {})
 
 /**
+ * The children of a scope. In a large loop or fork, adjacent uneventful ones form a group.
  * @param {Operation} scope
- * @param {ReadonlyMap<string, boolean>} chosen
- * @param {string} selected
+ * @param {(operation: Operation) => boolean} isRevealed whether a child must stay outside the groups
  * @returns {(Operation | Operation[])[]}
  */
-function grouped({ children, kind, path }, chosen, selected) {
+export function itemsOf(scope, isRevealed) {
+  const { children, kind } = scope
+  if (!isCrowd(scope)) return children
   /** @type {(Operation | Operation[])[]} */
   const items = []
   /** @type {Operation[]} */
@@ -96,11 +109,8 @@ function grouped({ children, kind, path }, chosen, selected) {
     else items.push(...fine)
     fine = []
   }
-  const isShown = chosen.get(`${path}/\0${firstKey}`)
   for (const child of children) {
-    const isLookedAt = !isShown && (selected === child.path || selected.startsWith(`${child.path}/`))
-    const isPlain = child.status === "completed" && child.failures === 0 && !child.isLive && !child.isWinner
-    if (isPlain && !isLookedAt && !child.isPinned) fine.push(child)
+    if (isUneventful(child) && !isRevealed(child)) fine.push(child)
     else {
       end()
       items.push(child)
@@ -143,7 +153,7 @@ export function groupLabel(scope, group) {
  * The display name of an operation. Its number is that of its path, which commands and logs use.
  * @param {Operation} operation
  */
-export function labelOf({ kind, name, label, children }) {
+export function labelOf({ kind, name, label, children, entry }) {
   if (label) return label
   if (kind === "iteration") return `iteration ${name}`
   if (kind === "branch" && /^\d+$/.test(name)) {
@@ -152,7 +162,10 @@ export function labelOf({ kind, name, label, children }) {
     return target ? `item ${name} → ${target}` : `item ${name}`
   }
   if (kind === "rollback") return "rollback"
-  if (kind === "completion") return "reply to the sender"
+  // Only a number identifies a call that a rollback makes.
+  if (kind === "call" && /^#\d+$/.test(name)) return `call to ${entry.to}`
+  // The history does not say whether the message was answered, redelivered or made a dead letter.
+  if (kind === "completion") return `message ${entry.message} left the run`
   return name
 }
 
@@ -167,14 +180,17 @@ const kindLabels = {
 export function captionOf({ kind, status, children, entry, open, isWinner, caption }) {
   if (caption !== undefined) return caption
   if (kind === "branch") return isWinner ? "★ winner" : status === "cancelled" ? "cancelled branch" : "branch"
-  if (kind === "rollback" && ["ready", "unused"].includes(status)) return wordOf(status)
+  if (kind === "rollback" && status === "ready") return "not started"
+  if (entry?.startsChild) return "child run"
   const winner = kind === "race" && children.find(child => child.isWinner)
   if (winner) return `race, won by ${winner.name}`
   if (kind === "race" || kind === "join") {
     const total = open?.branchCount ?? children.length
-    if (kind === "race" || children.some(child => !child.status)) return `${kind} of ${count(total)}`
-    const completed = children.filter(child => child.status === "completed")
-    return `join, ${count(completed.length)} of ${count(total)} done`
+    const isKnown = open?.completedCount !== undefined || children.every(child => child.status)
+    if (kind === "race" || !isKnown) return `${kind} of ${count(total)}`
+    const completed = open?.completedCount
+      ?? children.filter(child => child.status === "completed").length
+    return `join, ${count(completed)} of ${count(total)} done`
   }
   if (kind === "loop" && children.length > 0) {
     return `loop, ${several(numberOf(children[children.length - 1]) + 1, "iteration")}`

@@ -1,132 +1,93 @@
 // Positions the operations of a run: sequences from top to bottom, branches side by side, and scopes as
 // frames around their contents. Branches wrap into rows if they do not fit the available width.
 
-import { groupLabel, itemsOf, labelOf } from "./folding.js"
+import { groupLabel, isUneventful, itemsOf, labelOf, rollbacksIn } from "./folding.js"
+import { contentOf, groupContent, headingOf, heights } from "./graph-content.js"
 import { isFork } from "./tree-statuses.js"
+import { several } from "./words.js"
 
 /** @typedef {import("./tree.js").Operation} Operation */
+/** @typedef {import("./tree.js").Tree} Tree */
+/** @typedef {Operation | Operation[]} Item */
 
 /**
- * @typedef {object} Box
- * @property {number} x
- * @property {number} y
- * @property {number} width
- * @property {number} height
- * @property {string} label
- * @property {Operation} [operation] absent for a group of operations
+ * @typedef {object} Subject
+ * @property {string} key the operation's path, after those of the starts of the child runs around it
+ * @property {Operation} [operation]
+ * @property {Operation} [ending] the outcome of a run
+ * @property {Group} [group]
  * @property {boolean} [isScope] whether the box contains other boxes
- */
-
-/** @typedef {{ from: [number, number], to: [number, number] }} Edge */
-/**
+ * @property {string} [owner] the address of the child run that has the operation
+ *
+ * @typedef {object} Group operations that are folded into one box
+ * @property {Operation[]} members
+ * @property {string[]} keys those of the members
+ * @property {import("./rollback-states.js").RollbackCounts} rollbacks
+ *
+ * @typedef {import("./graph-visibility.js").Area & import("./graph-content.js").Content & Subject} Box
+ * @typedef {{ from: [number, number], to: [number, number], hasArrow?: boolean }} Edge
+ *
  * @typedef {object} Layout
  * @property {number} width
  * @property {number} height
  * @property {number} spine the x position at which edges enter and leave
  * @property {Box[]} boxes
  * @property {Edge[]} edges
+ *
+ * @typedef {object} Choices the parts of the graph that the user has opened
+ * @property {(key: string) => boolean} isRevealed whether an operation must not be folded into a group
+ * @property {(key: string) => Tree | undefined} childTree the run of an opened child
+ *
+ * @typedef {object} Room
+ * @property {number} width available to a part
+ * @property {Choices} choices
+ * @property {string} prefix of the keys
+ * @property {string} [owner]
  */
-/** @typedef {{ width: number }} Room the width available to a part */
-/** @typedef {{ x: number, y: number, width: number, height: number }} Area */
 
-const box = { width: 216, widthMin: 140, height: 40 }
-const gap = { x: 20, y: 24, margin: 12 }
-const frame = { side: 10, top: 44, bottom: 10 }
+const box = { width: 264, widthMin: 140 }
+/** Branches become narrower down to this width before they wrap. */
+const branchWidthMin = 210
+const gap = { x: 20, y: 22, rollback: 28, attached: 4, margin: 14 }
+const frame = { side: 10, bottom: 10 }
 /** The successful middle of a longer sequence is collapsed. */
 const sequenceMax = 24
-/** A graph with more boxes is drawn only near the visible area. */
-const smallGraphBoxesMax = 500
-/** Pixels drawn around the visible area, so that fast scrolling shows no gaps. */
-const overscan = 400
+/** The operations whose children are only attachments, such as a rollback or a reply. */
+const leafKinds = ["step", "turn", "call", "send", "next", "pruned"]
 
-/** @param {Operation} root @param {number} [width] available, in pixels @returns {Layout} */
-export function layout(root, width = Infinity) {
+/** @type {Choices} */
+const noChoices = { isRevealed: () => false, childTree: () => undefined }
+
+/**
+ * @param {Tree} root
+ * @param {number} [width] available, in pixels
+ * @param {Choices} [choices]
+ * @returns {Layout}
+ */
+export function layout(root, width = Infinity, choices = noChoices) {
   const { margin } = gap
-  const inner = sequence(root, { width: width - 2 * margin })
+  const inner = sequence(root, { width: width - 2 * margin, choices, prefix: "" }, root.ending)
   return shifted(inner, margin, margin,
     { width: inner.width + 2 * margin, height: inner.height + 2 * margin })
 }
 
-/** @param {Layout} graph @returns {boolean} */
-export const isLarge = graph => graph.boxes.length > smallGraphBoxesMax
+/** @param {Operation} operation @param {Room} room @returns {string} */
+const keyOf = (operation, room) => room.prefix + operation.path
 
-/**
- * Selects the boxes and edges to draw: all of a small graph, or the part of a large graph near an area.
- * @param {Layout} graph
- * @param {Area} visible
- * @param {string[]} pinnedPaths operations to draw wherever they are. The previous and the next operation
- *   are also drawn, so that the Tab key can reach them.
- * @returns {{ boxIndices: number[], edges: Edge[] }} in the order of the layout
- */
-export function partToDraw(graph, visible, pinnedPaths) {
-  const { boxes, edges } = graph
-  const indices = [...boxes.keys()]
-  if (!isLarge(graph)) return { boxIndices: indices, edges }
-  const area = {
-    x: visible.x - overscan,
-    y: visible.y - overscan,
-    width: visible.width + 2 * overscan,
-    height: visible.height + 2 * overscan,
-  }
-  const pinned = new Set(pinnedPaths.flatMap(path => indicesAround(boxes, path)))
-  return {
-    boxIndices: indices.filter(index => pinned.has(index) || intersects(boxes[index], area)),
-    edges: edges.filter(edge => intersects(boundsOf(edge), area)),
-  }
-}
+/** @param {Room} room @returns {(operation: Operation) => boolean} */
+const revealedIn = room => operation => room.choices.isRevealed(keyOf(operation, room))
 
-/**
- * Chooses the operation to keep in view when a new width moves the boxes.
- * @param {Layout} graph
- * @param {Area} visible
- * @param {string[]} preferredPaths the first visible one is chosen, or else an operation in the middle
- * @returns {string | undefined} a path
- */
-export function anchorOf({ boxes }, visible, preferredPaths) {
-  const visibleBoxes = boxes.filter(box => intersects(box, visible))
-  // A scope that starts above the area can be far taller than the area.
-  const candidates = visibleBoxes.filter(box => box.y >= visible.y)
-  const paths = candidates.flatMap(box => box.operation?.path ?? [])
-  const middle = paths[Math.floor(paths.length / 2)]
-  return preferredPaths.find(path => paths.includes(path)) ?? middle
-}
-
-/** @param {Box[]} boxes @param {string} path @returns {number[]} an operation and its neighbors */
-function indicesAround(boxes, path) {
-  const index = boxes.findIndex(box => box.operation?.path === path)
-  if (index < 0) return []
-  const previous = boxes.findLastIndex((box, other) => other < index && box.operation)
-  const next = boxes.findIndex((box, other) => other > index && box.operation)
-  return [previous, index, next].filter(found => found >= 0)
-}
-
-/** @param {Area} a @param {Area} b @returns {boolean} */
-function intersects(a, b) {
-  const overlapsInX = a.x <= b.x + b.width && b.x <= a.x + a.width
-  const overlapsInY = a.y <= b.y + b.height && b.y <= a.y + a.height
-  return overlapsInX && overlapsInY
-}
-
-/** @param {Edge} edge @returns {Area} */
-const boundsOf = ({ from, to }) => ({
-  x: Math.min(from[0], to[0]),
-  y: Math.min(from[1], to[1]),
-  width: Math.abs(to[0] - from[0]),
-  height: Math.abs(to[1] - from[1]),
-})
-
-/** @param {Operation} parent @param {Room} room @returns {Layout} */
-function sequence(parent, room) {
-  const all = itemsOf(parent)
-  const items = collapse(all)
-  const parts = items.map(item => Array.isArray(item)
-    ? leaf(all.includes(item) ? groupLabel(parent, item) : `${item.length} operations`, room)
-    : place(item, room))
+/** @param {Operation} parent @param {Room} room @param {Operation} [ending] @returns {Layout} */
+function sequence(parent, room, ending) {
+  const all = itemsOf(parent, revealedIn(room))
+  const items = collapse(all, revealedIn(room))
+  const parts = items.map(item => !Array.isArray(item) ? place(item, room)
+    : folded(item, all.includes(item) ? groupLabel(parent, item) : several(item.length, "operation"), room))
+  if (ending) parts.push(leaf(contentOf(ending, widthIn(room)), { key: `${room.prefix}\0end`, ending }, room))
   let spine = parts.reduce((most, part) => Math.max(most, part.spine), 0)
   let width = spine + parts.reduce((most, part) => Math.max(most, part.width - part.spine), 0)
   // Aligning the spines of asymmetric parts takes more width than the widest part needs.
-  const isCentered = width > room.width
-  if (isCentered) {
+  if (width > room.width) {
     width = parts.reduce((most, part) => Math.max(most, part.width), 0)
     spine = width / 2
   }
@@ -134,12 +95,13 @@ function sequence(parent, room) {
   const whole = { width, height: 0, spine, boxes: [], edges: [] }
   let previous = spine
   parts.forEach((part, index) => {
-    const x = isCentered ? (width - part.width) / 2 : spine - part.spine
+    const x = Math.max(0, Math.min(spine - part.spine, width - part.width))
     const item = items[index]
     if (index > 0) {
-      const follows = Array.isArray(item) || !item.open?.isDetached
+      const follows = Array.isArray(item) || !item?.open?.isDetached
       if (follows) {
-        whole.edges.push({ from: [previous, whole.height], to: [x + part.spine, whole.height + gap.y] })
+        whole.edges.push(
+          { from: [previous, whole.height], to: [x + part.spine, whole.height + gap.y], hasArrow: true })
       }
       whole.height += gap.y
     }
@@ -150,49 +112,101 @@ function sequence(parent, room) {
   return whole
 }
 
-/** Groups the uneventful operations in the middle of a long sequence. */
-function collapse(items) {
+/**
+ * Groups the uneventful operations in the middle of a long sequence. If too many items remain, it also groups
+ * the oldest ones, except for owed rollbacks.
+ * @param {Item[]} items
+ * @param {(operation: Operation) => boolean} isRevealed
+ * @returns {Item[]}
+ */
+function collapse(items, isRevealed) {
   if (items.length <= sequenceMax) return items
+  const kept = groupAdjacent(items, (item, index) => index > 2 && index < items.length - 5
+    && !Array.isArray(item) && isUneventful(item) && !isRevealed(item))
+  const surplus = kept.length - 10 * sequenceMax
+  return groupAdjacent(kept, (item, index) =>
+    index < surplus && (Array.isArray(item) || !isRevealed(item) && !item.rollbacks?.owed))
+}
+
+/** @param {Item[]} items @param {(item: Item, index: number) => boolean} mayFold @returns {Item[]} */
+function groupAdjacent(items, mayFold) {
+  /** @type {Item[]} */
   const kept = []
+  /** @type {Item[]} */
   let group = []
   const endGroup = () => {
-    if (group.length > 2) kept.push(group)
+    if (group.length > 2) kept.push(group.flat())
     else kept.push(...group)
     group = []
   }
   items.forEach((item, index) => {
-    const isPlain = !Array.isArray(item) && item.failures === 0 && item.status === "completed" && !item.isLive
-    if (isPlain && index > 2 && index < items.length - 5) group.push(item)
+    if (mayFold(item, index)) group.push(item)
     else {
       endGroup()
       kept.push(item)
     }
   })
   endGroup()
-  const surplus = kept.length - 10 * sequenceMax
-  return surplus > 0 ? [kept.slice(0, surplus).flat(), ...kept.slice(surplus)] : kept
+  return kept
 }
 
 /** @param {Operation} operation @param {Room} room @returns {Layout} */
 function place(operation, room) {
-  const isLeaf = operation.children.length === 0 || operation.kind === "next"
-  if (isLeaf) return leaf(labelOf(operation), room, operation)
-  if (operation.kind === "step") return compensated(operation, room)
-  const inside = { width: room.width - 2 * frame.side }
-  const inner = isFork(operation) ? branches(operation, inside) : sequence(operation, inside)
-  const size = { width: inner.width + 2 * frame.side, height: inner.height + frame.top + frame.bottom }
-  const whole = shifted(inner, frame.side, frame.top, size)
-  whole.boxes.unshift({ x: 0, y: 0, ...size, label: labelOf(operation), operation, isScope: true })
+  const subject = { key: keyOf(operation, room), operation, owner: room.owner }
+  if (operation.children.length > 0 && !leafKinds.includes(operation.kind)) {
+    const inside = { ...room, width: room.width - 2 * frame.side }
+    const inner = isFork(operation) ? branches(operation, inside) : sequence(operation, inside)
+    return framed(inner, headingOf(operation, inner.width + 2 * frame.side), subject)
+  }
+  const part = operation.entry?.startsChild ? childRun(operation, subject, room)
+    : leaf(contentOf(operation, widthIn(room)), subject, room)
+  const rollback = operation.children.find(({ kind, status }) => kind === "rollback" && status !== "ready")
+  return rollback ? withRollback(part, operation, rollback, room) : part
+}
+
+/** @param {Operation} start @param {Subject} subject @param {Room} room @returns {Layout} */
+function childRun(start, subject, room) {
+  const content = contentOf(start, widthIn(room))
+  const heading = { ...content, height: content.height + heights.child }
+  const tree = room.choices.childTree(subject.key)
+  if (!tree || tree.children.length === 0 && !tree.ending) return leaf(heading, subject, room)
+  const width = room.width - 2 * frame.side
+  const inside = { ...room, width, prefix: `${subject.key}\0`, owner: start.entry.to }
+  const inner = sequence(tree, inside, tree.ending)
+  return framed(inner, { ...heading, height: heading.height + frame.side }, subject)
+}
+
+/**
+ * @param {Layout} inner
+ * @param {import("./graph-content.js").Content} heading
+ * @param {Subject} subject
+ * @returns {Layout}
+ */
+function framed(inner, heading, subject) {
+  const size = { width: inner.width + 2 * frame.side, height: heading.height + inner.height + frame.bottom }
+  const whole = shifted(inner, frame.side, heading.height, size)
+  whole.boxes.unshift({ ...heading, ...subject, x: 0, y: 0, ...size, isScope: true })
   return whole
+}
+
+/** @param {Operation} fork @param {Room} room @returns {Layout[]} */
+function branchParts(fork, room) {
+  const items = itemsOf(fork, revealedIn(room))
+  /** @param {Room} own */
+  const placeAll = own => items.map(item =>
+    Array.isArray(item) ? folded(item, groupLabel(fork, item), own) : place(item, own))
+  const parts = placeAll(room)
+  const width = parts.reduce((sum, part) => sum + part.width + gap.x, -gap.x)
+  const share = (room.width + gap.x) / items.length - gap.x
+  const isNarrowed = width > room.width && share >= branchWidthMin
+  return isNarrowed ? placeAll({ ...room, width: Math.floor(share) }) : parts
 }
 
 /** @param {Operation} fork @param {Room} room @returns {Layout} */
 function branches(fork, room) {
-  const parts = itemsOf(fork).map(item => Array.isArray(item)
-    ? leaf(groupLabel(fork, item), room) : place(item, room))
   /** @type {{ parts: Layout[], width: number, height: number }[]} */
   const rows = []
-  for (const part of parts) {
+  for (const part of branchParts(fork, room)) {
     let row = rows[rows.length - 1]
     if (!row || row.width + gap.x + part.width > room.width) {
       rows.push(row = { parts: [], width: -gap.x, height: 0 })
@@ -213,9 +227,11 @@ function branches(fork, room) {
     for (const part of row.parts) {
       append(whole, shifted(part, x, y))
       const middle = x + part.spine
+      // An edge turns only below the tallest branch, so that it crosses no box.
       if (padding > 0) {
-        whole.edges.push({ from: [width / 2, 0], to: [middle, y] },
-          { from: [middle, y + part.height], to: [width / 2, height] })
+        whole.edges.push({ from: [width / 2, 0], to: [middle, y], hasArrow: true },
+          { from: [middle, y + part.height], to: [middle, y + row.height] },
+          { from: [middle, y + row.height], to: [width / 2, height + frame.bottom] })
       }
       x += part.width + gap.x
     }
@@ -224,37 +240,62 @@ function branches(fork, room) {
   return whole
 }
 
-/** A step with its compensation beside it, or attached below it. @returns {Layout} */
-function compensated(step, room) {
-  const whole = leaf(labelOf(step), room, step)
-  const { width } = whole
-  for (const child of step.children) {
-    if (whole.width + gap.x + width <= room.width) {
-      const x = whole.width + gap.x
-      whole.edges.push({ from: [whole.width, box.height / 2], to: [x, box.height / 2] })
-      append(whole, shifted(leaf(labelOf(child), room, child), x, 0))
-      whole.width = x + width
-    } else {
-      const part = leaf(labelOf(child), room, child)
-      part.boxes[0].width -= gap.x
-      append(whole, shifted(part, gap.x, whole.height + 3))
-      whole.height += box.height + 3
-    }
+/**
+ * Adds an operation's rollback beside it or, if there is no room, attaches it below.
+ * @param {Layout} part
+ * @param {Operation} operation
+ * @param {Operation} rollback
+ * @param {Room} room
+ * @returns {Layout}
+ */
+function withRollback(part, operation, rollback, room) {
+  const isBeside = part.width + gap.rollback + box.width <= room.width
+  const own = isBeside ? room : { ...room, width: Math.min(part.width, room.width) - gap.x }
+  const content = contentOf(rollback, widthIn(own), `rollback of ${labelOf(operation)}`)
+  const added = leaf(content, { key: keyOf(rollback, room), operation: rollback, owner: room.owner }, own)
+  if (!isBeside) {
+    const y = part.height + gap.attached
+    append(part, shifted(added, part.width - added.width, y))
+    return { ...part, height: y + added.height }
   }
-  return whole
+  const x = part.width + gap.rollback
+  const y = heights.padding + heights.label / 2
+  const height = Math.max(part.height, added.height)
+  append(part, shifted(added, x, 0))
+  part.edges.push({ from: [part.width, y], to: [x, y], hasArrow: true },
+    { from: [part.spine, part.height], to: [part.spine, height] })
+  return { ...part, width: x + added.width, height }
 }
 
-/** @param {string} label @param {Room} room @param {Operation} [operation] @returns {Layout} */
-function leaf(label, room, operation) {
-  const size = { width: Math.max(box.widthMin, Math.min(box.width, room.width)), height: box.height }
-  return { ...size, spine: size.width / 2, boxes: [{ x: 0, y: 0, ...size, label, operation }], edges: [] }
+/** @param {Operation[]} members @param {string} label @param {Room} room @returns {Layout} */
+function folded(members, label, room) {
+  const keys = members.map(member => keyOf(member, room))
+  const group = { members, keys, rollbacks: rollbacksIn(members) }
+  const content = groupContent(label, Object.keys(group.rollbacks).length)
+  return leaf(content, { key: `${keys[0]}\0group`, group }, room)
+}
+
+/** @param {Room} room @returns {number} the width of a box */
+const widthIn = room => Math.max(box.widthMin, Math.min(box.width, room.width))
+
+/**
+ * @param {import("./graph-content.js").Content} content
+ * @param {Subject} subject
+ * @param {Room} room
+ * @returns {Layout}
+ */
+function leaf(content, subject, room) {
+  const width = widthIn(room)
+  const boxes = [{ ...content, ...subject, x: 0, y: 0, width }]
+  return { width, height: content.height, spine: width / 2, boxes, edges: [] }
 }
 
 /** @param {Layout} layout @returns {Layout} */
 const shifted = ({ width, height, spine, boxes, edges }, x, y, size = { width, height }) => ({
   ...size, spine: spine + x,
   boxes: boxes.map(box => ({ ...box, x: box.x + x, y: box.y + y })),
-  edges: edges.map(({ from, to }) => ({ from: [from[0] + x, from[1] + y], to: [to[0] + x, to[1] + y] })),
+  edges: edges.map(({ from, to, hasArrow }) =>
+    ({ from: [from[0] + x, from[1] + y], to: [to[0] + x, to[1] + y], hasArrow })),
 })
 
 /** @param {Layout} whole @param {Layout} part */

@@ -1,159 +1,189 @@
+import { ChildRuns } from "./child-runs.js"
 import { h } from "./dom.js"
-import { captionOf, isFocusOf } from "./folding.js"
-import { anchorOf, isLarge, layout, partToDraw } from "./graph-layout.js"
-import { groupOf, iconOf, wordOf } from "./statuses.js"
-import { durationOf } from "./tree-times.js"
+import { isFocusOf, isWithin } from "./folding.js"
+import { drawBox, drawChildRow, drawEdges } from "./graph-boxes.js"
+import { layout } from "./graph-layout.js"
+import { GraphViewport } from "./graph-viewport.js"
+import { anchorOf, intersects, isLarge, partToDraw } from "./graph-visibility.js"
+import { link, typedAddress } from "./route.js"
 import { View } from "./view.js"
-import { brief, short } from "./words.js"
 
-/** @typedef {import("./graph-layout.js").Area} Area */
+/** @typedef {import("./graph-layout.js").Box} Box */
 /** @typedef {import("./graph-layout.js").Layout} Layout */
 
-/** Approximate character widths of a box's two lines, in pixels. */
-const characterWidth = { label: 7.4, caption: 6 }
+/** The number of operations that one click takes out of a group. */
+const revealedAtOnce = 50
+/** The number of visible child runs whose statuses are requested. */
+const polledChildrenMax = 24
+const scrollbarWidth = 16
 
 /**
  * The operations of a run as a graph. Properties: `tree`, the run; `selected`, the path of an operation;
  * `select(path)`, which is called when the user selects an operation.
  */
 export class RunGraph extends View {
-  /** @type {import("./tree.js").Operation | undefined} */
+  /** @type {import("./tree.js").Tree | undefined} */
   tree
   selected = ""
   /** @type {(path: string) => void} */
   select = () => {}
-  /** @type {{ tree?: any, width?: number, layout?: Layout }} */
-  #cache = {}
-  #hasScrolled = false
-  /** The path of the operation that the graph last scrolled to. @type {string} */
+  #viewport = new GraphViewport(this)
+  #children = new ChildRuns(() => this.update())
+  /** The keys of the operations that the user has taken out of their groups. @type {Set<string>} */
+  #revealed = new Set()
+  /**
+   * The layout, and the values from which it was computed.
+   * @type {{ inputs: any[], graph?: Layout }}
+   */
+  #cache = { inputs: [] }
+  #width = 0
+  /** The key of the box that the graph last scrolled to. @type {string} */
   #anchor = ""
-  /** @type {boolean} */
-  #isScrollDue = false
-  /** Recorded after each drawing, because a resize can reset the scroll position. @type {Area} */
-  #lastVisibleArea = { x: 0, y: 0, width: 0, height: 0 }
+  /** The key of a box that receives the focus after the next drawing. @type {string | undefined} */
+  #nextFocus
+  /** Recorded after each drawing, because a resize can reset the scroll position. */
+  #lastArea = { x: 0, y: 0, width: 0, height: 0 }
 
   begin() {
     this.tick()
     const observer = new ResizeObserver(() => this.update())
     observer.observe(this)
     this.tie(() => observer.disconnect())
-    /** @type {() => void} */
-    const updateIfLarge = () => {
-      const graph = this.#cache.layout
-      if (graph && isLarge(graph)) this.update()
-    }
-    // Any ancestor may scroll, and scroll events do not bubble.
-    for (const type of ["scroll", "resize", "focusin"]) {
-      addEventListener(type, updateIfLarge, { capture: true })
-      this.tie(() => removeEventListener(type, updateIfLarge, { capture: true }))
-    }
+    this.tie(() => this.#children.retain(() => false))
   }
 
   render() {
     if (!this.tree) return
+    if (this.tree.children.length === 0) return h("p.empty", "The run has no recorded operations yet.")
+    const viewport = this.#viewport
+    viewport.noticeScrolling()
     const graph = this.#layOut(this.tree)
-    const { width, height, boxes } = graph
-    if (boxes.length === 0) return h("p.empty", "The run has no recorded operations yet.")
-    if (!this.#hasScrolled) {
-      this.#hasScrolled = true
-      // Start at the selected operation, or at the latest failure or operation in progress.
-      const first = boxes.findLast(({ operation }) => isFocusOf(operation, this.selected))
-      this.#scrollTo(first?.operation?.path)
-    }
     const focused = this.querySelector(".node:focus")?.getAttribute("data-path") ?? ""
-    const pinnedPaths = [this.#anchor, this.selected, focused].filter(Boolean)
-    const { boxIndices, edges } = partToDraw(graph, this.#visibleArea(graph), pinnedPaths)
-    const now = Date.now()
-    const viewBox = `0 0 ${width} ${height}`
-    const size = { width, height, viewBox, class: isLarge(graph) && "large" }
-    return h("svg", { ...size, role: "group", "aria-label": "Graph of the run" },
-      h("g.edges", edges.map(({ from, to }) => h("path", { d: curve(from, to) }))),
-      boxIndices.map(index => this.#draw(boxes[index], index, now)))
+    const pinned = [this.#anchor, this.selected, focused, this.#nextFocus ?? ""].filter(Boolean)
+    const { boxIndices, edges } = partToDraw(graph, viewport.area, pinned)
+    const { width, height } = graph
+    return [
+      this.#tools(this.tree),
+      viewport.draw(h("svg", {
+        width: width * viewport.zoom, height: height * viewport.zoom, viewBox: `0 0 ${width} ${height}`,
+        class: isLarge(graph) && "large",
+      }, drawEdges(edges), this.#draw(boxIndices.map(index => graph.boxes[index])))),
+    ]
   }
 
   drawn() {
-    if (this.#isScrollDue) {
-      this.#isScrollDue = false
-      const nodes = [...this.querySelectorAll(".node")]
-      const anchor = nodes.find(node => node.getAttribute("data-path") === this.#anchor)
-      // On a phone, centering also scrolls the actor's header away. Restore the header, unless the
-      // details of a selected operation would then cover the anchor.
-      const page = this.closest(".page")
-      const top = page?.scrollTop
-      anchor?.scrollIntoView({ block: "center", inline: "center" })
-      if (!this.selected) page?.scrollTo({ top })
-      anchor?.scrollIntoView({ block: "nearest", inline: "nearest" })
-    }
-    const graph = this.#cache.layout
-    if (graph) this.#lastVisibleArea = this.#visibleArea(graph)
+    this.#viewport.drawn()
+    this.#lastArea = this.#viewport.area
+    const nodes = this.#nextFocus === undefined ? [] : [...this.querySelectorAll("g.node")]
+    const node = /** @type {SVGElement | undefined} */ (
+      nodes.find(other => other.getAttribute("data-path") === this.#nextFocus))
+    node?.focus({ preventScroll: true })
+    this.#nextFocus = undefined
   }
 
-  /** Scrolls to an operation after the graph is drawn. @param {string | undefined} path */
-  #scrollTo(path) {
-    if (!path) return
-    this.#anchor = path
-    this.#isScrollDue = true
-  }
-
-  /** @param {import("./tree.js").Operation} tree @returns {Layout} */
+  /** @param {import("./tree.js").Tree} tree @returns {Layout} */
   #layOut(tree) {
-    const { clientWidth } = this
-    const previous = this.#cache.layout
-    const isResized = this.#cache.width !== clientWidth
-    if (previous && !isResized && this.#cache.tree === tree) return previous
-    // Opening the details panel wraps the branches differently, which can move a box by many screens.
-    if (previous && isResized && isLarge(previous)) {
-      this.#scrollTo(anchorOf(previous, this.#lastVisibleArea, [this.selected, this.#anchor]))
-    }
-    const graph = layout(tree, clientWidth)
-    this.#cache = { tree, width: clientWidth, layout: graph }
+    const width = this.clientWidth - scrollbarWidth
+    const inputs = [tree, width, this.selected, this.#revealed, this.#children.version]
+    const previous = this.#cache.graph
+    if (previous && inputs.every((input, index) => input === this.#cache.inputs[index])) return previous
+    const graph = layout(tree, width, {
+      isRevealed: key => this.#revealed.has(key) || isWithin(this.selected, key),
+      childTree: key => this.#children.treeOf(key),
+    })
+    this.#cache = { inputs, graph }
+    this.#viewport.size = graph
+    this.#children.retain(key => graph.boxes.some(box => box.key === key))
+    if (!previous) this.#open(graph)
+    else if (this.#viewport.isFollowing) this.#follow(graph)
+    else if (width !== this.#width) this.#keepInView(graph, previous)
+    this.#width = width
     return graph
   }
 
+  /** Starts at the selected operation, or else at a failure or one in progress. @param {Layout} graph */
+  #open(graph) {
+    this.#viewport.fitIfLegible()
+    this.#viewport.isFollowing = !this.selected && !this.tree?.ending
+    this.#scrollTo(graph.boxes.findLast(({ operation }) => isFocusOf(operation, this.selected)), "center")
+  }
+
+  /** Shows the last operation in progress or, if there is none, the last box. @param {Layout} graph */
+  #follow({ boxes }) {
+    const current = boxes.findLast(({ operation, isScope }) => operation?.isLive && !isScope)
+    this.#scrollTo(current ?? boxes.at(-1), "nearest")
+  }
+
   /**
-   * The browser's viewport in the coordinates of the graph, which is centered in this element.
+   * Opening the details wraps the branches differently, which can move a box by many screens.
    * @param {Layout} graph
-   * @returns {Area}
+   * @param {Layout} previous
    */
-  #visibleArea(graph) {
-    const { left, top, width } = this.getBoundingClientRect()
-    const indent = Math.max(0, (width - graph.width) / 2)
-    return { x: -left - indent, y: -top, width: innerWidth, height: innerHeight }
+  #keepInView(graph, previous) {
+    const key = anchorOf(previous, this.#lastArea, [this.selected, this.#anchor])
+    this.#scrollTo(graph.boxes.find(box => box.key === key), "nearest")
   }
 
-  /** @param {import("./graph-layout.js").Box} box @param {number} index @param {number} now */
-  #draw({ x, y, width, height, label, operation, isScope }, index, now) {
-    const { status = "", path = `group ${index}`, isWinner } = operation ?? {}
-    const time = operation && durationOf(operation, now)
-    const caption = operation
-      && [captionOf(operation), time !== undefined && short(time)].filter(Boolean).join(" · ")
-    const classes = [groupOf(status), isScope && "scope", !operation && "group", isWinner && "winner",
-      path === this.selected && "selected"]
-    const onkeydown = event => {
-      if (event.key !== "Enter" && event.key !== " ") return
-      event.preventDefault()
-      this.select(path)
+  /** @param {Box | undefined} box @param {"center" | "nearest"} alignment */
+  #scrollTo(box, alignment) {
+    if (!box) return
+    this.#anchor = box.key
+    this.#viewport.reveal(box, alignment)
+  }
+
+  /** @param {import("./tree.js").Tree} tree */
+  #tools(tree) {
+    const viewport = this.#viewport
+    const toggleFollowing = () => {
+      viewport.drawn()
+      viewport.isFollowing = !viewport.isFollowing
+      if (viewport.isFollowing && this.#cache.graph) this.#follow(this.#cache.graph)
+      this.update()
     }
-    const description = operation ? `${label}, ${caption}, ${wordOf(status)}` : label
-    const control = operation
-      && { onclick: () => this.select(path), onkeydown, tabindex: 0, role: "button",
-        "aria-label": description, "data-path": path }
-    const fit = (text, character) => brief(text, Math.floor((width - 34) / character))
-    return h("g.node", {
-      key: path, class: classes.filter(Boolean).join(" "), transform: `translate(${x} ${y})`, ...control,
-    },
-    h("title", description), h("rect", { width, height, rx: 7 }),
-    h("text.icon", { x: 10, y: 24 }, operation ? iconOf(status) : "⋯"),
-    h("text", { x: 28, y: caption ? 18 : 24 }, fit(label, characterWidth.label)),
-    caption && h("text.time", { x: 28, y: 32 }, fit(caption, characterWidth.caption)))
+    const fold = () => {
+      this.#revealed = new Set()
+      this.update()
+    }
+    return h("div.graph-tools", { key: "tools", role: "group", "aria-label": "View of the graph" },
+      this.#revealed.size > 0 && h("button", { key: "fold", onclick: fold }, "Fold groups"),
+      !tree.ending && h("button",
+        { key: "follow", "aria-pressed": String(viewport.isFollowing), onclick: toggleFollowing }, "Follow"),
+      viewport.tools())
   }
-}
 
-/** @param {number[]} from @param {number[]} to @returns {string} an SVG path */
-function curve([x1, y1], [x2, y2]) {
-  const middle = (y1 + y2) / 2
-  const command = x1 === x2 || y1 === y2 ? "L" : `C${x1} ${middle} ${x2} ${middle} `
-  return `M${x1} ${y1}${command}${x2} ${y2}`
+  /** @param {Box[]} boxes */
+  #draw(boxes) {
+    const now = Date.now()
+    const { area } = this.#viewport
+    const starts = boxes.filter(box => box.operation?.entry?.startsChild && intersects(box, area))
+    const polled = new Set(starts.slice(0, polledChildrenMax))
+    return boxes.map(box => {
+      const { key, operation } = box
+      const choose = () => this.#choose(box)
+      const drawing = drawBox(box, { isSelected: key === this.selected, now, choose })
+      if (!operation?.entry?.startsChild) return drawing
+      const { to } = operation.entry
+      const child = this.#children.summaryOf(key, to, polled.has(box) ? this.polls : undefined)
+      return [drawing, drawChildRow(box, child, () => {
+        this.#viewport.isFollowing = false
+        this.#children.toggle(key, to)
+      })]
+    })
+  }
+
+  /** @param {Box} box */
+  #choose({ operation, group, owner }) {
+    if (this.#viewport.wasDragged) return
+    this.#viewport.isFollowing = false
+    if (group) {
+      this.#revealed = new Set([...this.#revealed, ...group.keys.slice(0, revealedAtOnce)])
+      this.#nextFocus = group.keys[0]
+      this.update()
+    } else if (operation && owner) {
+      // The details have commands, which must appear under the name of the actor that receives them.
+      location.hash = link({ ...typedAddress(owner), query: { view: "graph", at: operation.path } })
+    } else if (operation) this.select(operation.path)
+  }
 }
 
 customElements.define("run-graph", RunGraph)

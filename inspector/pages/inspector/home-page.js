@@ -4,10 +4,11 @@ import { filterOf } from "./filter.js"
 import { ask, follow, followHealth, load } from "./node.js"
 import { clusterCard, statusTiles } from "./overview-cards.js"
 import { problemList, undeliveredList } from "./problem-list.js"
-import { omissionIn, problemsPath, severityColors, undeliveredPath } from "./problems.js"
+import { omissionIn, owingProblemsPath, problemsPath, severityColors, undeliveredPath } from "./problems.js"
+import { distinctReport } from "./repeated-problems.js"
 import { may, permittedKinds } from "./session.js"
 import { taskList, tasksPath } from "./task-list.js"
-import { View } from "./view.js"
+import { View, guarded } from "./view.js"
 import { count, several, short, staleAfterMs } from "./words.js"
 import "./actor-list.js"
 import "./node-activity.js"
@@ -51,11 +52,14 @@ export class HomePage extends View {
     const census = this.polls.get("actors/count?group=kind,status&limit=1000", { bytesPerSecond: 1_500 })
     const problems = this.polls.get(problemsPath, { intervalMs: 3_000, bytesPerSecond: 6_000 })
     const totals = /** @type {import("./problems.js").Total[]} */ (problems.value?.totals ?? [])
+    const owes = totals.some(({ reason, count }) => reason === "owedRollback" && count > 0)
+    const owing = owes ? this.polls.get(owingProblemsPath, { intervalMs: 3_000 }) : undefined
+    const report = problems.value && distinctReport(problems.value, owing?.value)
     // Search results must be visible without scrolling.
     const isSearching = String(filterOf(this.query)) !== ""
     const senders = totals.find(({ reason }) => reason === "undelivered")?.count ?? 0
     const tasks = this.polls.get(tasksPath, { intervalMs: 5_000 }).value
-    const [color, headline] = this.#headline(problems, totals, census.value?.count)
+    const [color, headline] = this.#headline(problems, report?.totals ?? [], census)
     const kinds = permittedKinds(this.#kinds)
     return [
       h("header.head", { class: color },
@@ -64,12 +68,14 @@ export class HomePage extends View {
         h("p.status", headline)),
       h("div.overview",
         h("div.cards.primary",
-          !isSearching && statusTiles(census.value?.groups),
-          problemList(this.#shownProblems(problems.value?.problems ?? [], isSearching), problems.value),
+          !isSearching && guarded("the runs by status", () => statusTiles(census.value?.groups)),
+          guarded("the problems",
+            () => problemList(this.#shownProblems(report?.problems ?? [], isSearching), report)),
           h("actor-list", { key: "actors", ".query": this.query, ".reasons": totals, ".kinds": kinds }),
-          !isSearching && senders > 0 && undeliveredList(this.#targets, () => this.#countTargets()),
-          !isSearching && taskList(tasks)),
-        clusterCard(this.#cluster, this.#outage),
+          !isSearching && senders > 0 && guarded("the undelivered messages",
+            () => undeliveredList(this.#targets, () => this.#countTargets())),
+          !isSearching && guarded("the remote tasks", () => taskList(tasks))),
+        guarded("the cluster's health", () => clusterCard(this.#cluster, this.#outage)),
         h("node-activity", { key: "activity", ".census": census.value?.groups })),
     ]
   }
@@ -89,10 +95,11 @@ export class HomePage extends View {
   /**
    * @param {import("./poll.js").Poll} problems
    * @param {import("./problems.js").Total[]} totals
-   * @param {number | undefined} actors
+   * @param {import("./poll.js").Poll} census
    * @returns {[string, string]} a color and a sentence
    */
-  #headline({ value, asOf = Infinity, error }, totals, actors) {
+  #headline({ value, asOf = Infinity, error }, totals, census) {
+    const actors = census.value?.count
     if (this.#outage) return ["failed", this.#outage]
     if (error) return ["failed", `Cannot check for problems: ${error.message}`]
     const found = totals.filter(total => total.count > 0)
@@ -108,8 +115,8 @@ export class HomePage extends View {
       this.#cluster?.hold && "The deployment is on hold."]
     const caveat = caveats.filter(Boolean).map(sentence => ` ${sentence}`).join("")
     if (facts.length > 0) return [color, `${facts.join(", ")}${age}.${caveat}`]
-    if (!value || actors === undefined) return ["", "Checking for problems…"]
-    if (caveat) return ["", `No problem was found${age}.${caveat}`]
+    if (!value || actors === undefined && !census.error) return ["", "Checking for problems…"]
+    if (caveat || actors === undefined) return ["", `No problem was found${age}.${caveat}`]
     if (actors === 0) return ["", "There are no actors yet."]
     return ["ended", `All is well with ${several(actors, "actor")}${age}.`]
   }

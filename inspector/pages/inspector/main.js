@@ -15,6 +15,7 @@ import "./schedules-page.js"
 const keys = [
   ["/", "Search"], ["g then h", "Go to the overview"], ["g then c", "Go to the cluster"],
   ["↑ ↓ or j k", "Select a row of the timeline"], ["← →", "Collapse or expand a row"],
+  ["+ − 0", "Zoom the graph, or fit it to the window"],
   ["Escape", "Close the dialog, menu or details"], ["?", "Show this list"],
 ]
 

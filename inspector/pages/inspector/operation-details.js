@@ -3,6 +3,7 @@ import { h } from "./dom.js"
 import { captionOf, labelOf } from "./folding.js"
 import { json } from "./json-view.js"
 import { actorLink, factList, icon } from "./parts.js"
+import { rollbackStates, stateBadge } from "./rollback-states.js"
 import { isOpen, wordOf } from "./statuses.js"
 import { durationOf } from "./tree-times.js"
 import { clock, duration, instant, messageOf, several } from "./words.js"
@@ -22,13 +23,15 @@ export const isRewindable = ({ entry }) => rewindableKinds.includes(entry?.kind)
  * @param {(command: string, values: Record<string, any>) => void} [begin] opens the dialog of a command
  */
 export function details(operation, now, begin) {
-  const { entry = {}, status, kind, start, end, path, size, failures } = operation
+  const { entry = {}, status, kind, start, end, path, size, failures, rollbackState } = operation
   const { messages = [], branches = [], failure } = entry
   const time = durationOf(operation, now)
   const isLive = isOpen(status)
   return [
-    h("h2", icon(status), " ", labelOf(operation)),
+    h("h2", icon(status, rollbackState), " ", labelOf(operation)),
     h("p.quiet", `${captionOf(operation) || kind}: ${wordOf(status)}`),
+    rollbackState
+      && h("p.notice", stateBadge(rollbackState), ` ${rollbackStates[rollbackState].meaning}`),
     failure && h("p.error", h("b", failure.type), `: ${messageOf(failure)}`),
     entry.outcome === "unknown"
       && h("p.notice", "The step was interrupted, so its effect may have happened."),
@@ -41,7 +44,7 @@ export function details(operation, now, begin) {
       ["Contains", size > 1 && `${several(size - 1, "operation")}, ${several(failures, "failure")}`],
       ["Task", entry.task && h("code", entry.task)],
       ["Worker", entry.worker && h("code", entry.worker)],
-      ["Target", entry.to && actorLink(entry.to)],
+      [entry.startsChild ? "Child run" : "Target", entry.to && actorLink(entry.to)],
       ["Idempotency key", entry.idempotencyKey && copyable("idempotency key", entry.idempotencyKey)],
       ["Path", kind !== "wait" && copyable("path", path)],
     ]),
@@ -53,13 +56,26 @@ export function details(operation, now, begin) {
       h("li", icon(status), ` ${name}`, failure && `: ${messageOf(failure)}`)))],
     failedAttempts(entry, now),
     logLines(entry, now),
-    begin && isLive && entry.attempts > 0 && h("p.buttons",
-      h("button", { onclick: () => begin("fail", { step: path }) }, "Fail step…"),
-      h("button", { onclick: () => begin("complete", { step: path }) }, "Complete step…")),
+    begin && settlementButtons(operation, begin),
     begin && isRewindable(operation) && h("p.buttons",
       status === "retrying" && h("button", { onclick: () => begin("retry", {}) }, "Retry now…"),
       h("button", { onclick: () => begin("rewind", { step: path }) }, "Rewind to here…")),
   ]
+}
+
+/**
+ * @param {import("./tree.js").Operation} operation
+ * @param {(command: string, values: Record<string, any>) => void} begin
+ */
+function settlementButtons({ entry, kind, status, path }, begin) {
+  const isRetrying = isOpen(status) && entry?.attempts > 0
+  const isOwed = entry?.rollbackState === "owed"
+  /** @param {string} command @param {string} title */
+  const button = (command, title) => h("button", { onclick: () => begin(command, { step: path }) }, title)
+  return (isRetrying || isOwed) && h("p.buttons",
+    isRetrying && button("fail", "Fail step…"),
+    kind === "rollback" ? button("completeRollback", "Complete rollback…")
+      : button("complete", "Complete step…"))
 }
 
 /** @param {string} name @param {string} text */

@@ -21,10 +21,11 @@ export function statusTiles(census) {
 }
 
 /**
- * @param {any} cluster the response to `GET /cluster`, if the token may read it
+ * @param {any} response that of `GET /cluster`. Without the `cluster` scope, a member reports no facts.
  * @param {string | undefined} outage why the node cannot serve requests
  */
-export function clusterCard(cluster, outage) {
+export function clusterCard(response, outage) {
+  const cluster = response?.member && response.nodes === undefined ? undefined : response
   if (!cluster && !outage) return undefined
   const [color, health] = healthOf(cluster, outage)
   const facts = !cluster?.member ? [["Nodes", "Single node"]] : [

@@ -2,14 +2,15 @@
 
 import { h } from "./dom.js"
 import { severityColors } from "./problems.js"
+import { colorOf, symbolOf } from "./rollback-states.js"
 import { link, typedAddress } from "./route.js"
 import { groupOf, iconOf, wordOf } from "./statuses.js"
 import { brief } from "./words.js"
 
-/** How a run or an operation stands, as a letter. @param {string | undefined} status */
-export const icon = status =>
-  h("span.icon", { class: groupOf(status), title: wordOf(status), role: "img", "aria-label": wordOf(status) },
-    iconOf(status))
+/** A status as a symbol. @param {string | undefined} status @param {string} [rollbackState] */
+export const icon = (status, rollbackState) => h("span.icon",
+  { class: colorOf(status, rollbackState), title: wordOf(status), role: "img", "aria-label": wordOf(status) },
+  symbolOf(status, rollbackState))
 
 /** A status with its icon and color. @param {string | undefined} status */
 export const badge = status =>

@@ -37,6 +37,7 @@
 
 export const problemsMax = 20
 export const problemsPath = `v2/problems?limit=${problemsMax}`
+export const owingProblemsPath = `${problemsPath}&attention=owedRollback`
 export const undeliveredPath = `actors/count?attention=undelivered&group=target&limit=${problemsMax}`
 
 /** @type {Record<string, string>} */

@@ -29,16 +29,33 @@ const viewTitles = {
   timeline: "Show history", state: "Show details", queues: "Show queues", chat: "Show conversation",
 }
 
-/** @param {import("./problems.js").Remedy[]} remedies @param {Subject} subject */
-export function remedyButtons(remedies, subject) {
+/**
+ * The tab that a remedy opens, if it only reads.
+ * @param {import("./problems.js").Remedy} remedy
+ * @param {string} reason
+ * @returns {string | undefined}
+ */
+export function viewOf(remedy, reason) {
+  const view = controlOf(remedy)?.view
+  return view && remedyViews[reason] === "chat" ? "chat" : view
+}
+
+/**
+ * @param {import("./problems.js").Remedy[]} remedies
+ * @param {Subject} subject
+ * @param {{ recommends?: boolean }} options without a recommendation, all remedies are in the menu
+ */
+export function remedyButtons(remedies, subject, { recommends = true } = {}) {
   if (remedies.length === 0) return undefined
-  const [first, ...others] = remedies.map(remedy =>
+  const all = remedies.map(remedy =>
     ({ remedy, offer: offerOf(remedy, remedies, subject), line: commandFor(remedy, document.baseURI) }))
   /** @type {import("./menu.js").Item[]} */
-  const items = others.map(({ remedy, offer, line }) => ({
+  const items = all.slice(recommends ? 1 : 0).map(({ remedy, offer, line }) => ({
     title: offer?.title ?? "Copy command", choose: offer?.choose ?? (() => copy(line)), note: remedy.purpose,
     extra: offer && copyButton(`Copy command: ${line}`, () => line),
   }))
+  if (!recommends) return h("div.remedies", menu("Remedies", items))
+  const [first] = all
   items.push({ title: "Copy command", choose: () => copy(first.line), startsGroup: items.length > 0,
     note: [`${first.remedy.purpose}: `, h("code", first.line)] })
   const { offer } = first
@@ -60,7 +77,7 @@ function offerOf(remedy, all, { reason, actor, group }) {
   if (!control || !actor) return undefined
   const { command, values } = control
   if (!command) {
-    const view = remedyViews[reason] === "chat" ? "chat" : control.view ?? ""
+    const view = viewOf(remedy, reason) ?? ""
     const choose = () => { location.hash = toActor(actor, { view }) }
     return { title: viewTitles[view], choose, isCommand: false }
   }
@@ -87,13 +104,13 @@ async function openRemedy(address, command, values) {
   const hash = location.hash
   try {
     const { run, input } = await ask(requestPath(address))
-    const needsHistory = ["skip", "fail", "complete"].includes(command)
+    const needsHistory = ["skip", "fail", "complete", "completeRollback"].includes(command)
     const entries = needsHistory ? await actor.history() : []
     const current = settlements(run, entries).find(({ name }) => name === command)?.values ?? {}
     const agrees = Object.keys(values).every(name => !(name in current) || current[name] === values[name])
     if (location.hash !== hash) return
     await openCommand(actor, command, { ...agrees && current, ...values, ifRun: run?.id },
-      { bodies: {}, steps: [], input })
+      { bodies: {}, steps: [], input, run, entries })
   } catch (error) {
     announce(`Cannot read ${actor}: ${error.message}`)
   }

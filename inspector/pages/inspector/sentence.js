@@ -35,7 +35,8 @@ export function explain({ run }, entries, now) {
   const retrying = inCodeOrder(entries.filter(entry => entry.status === "retrying" && entry.retryAt))
   const errors = [
     ...(run.failedBranches ?? []).map(branch => `Branch “${branch.path}” failed: ${failureText(branch)}`),
-    ...retrying.map(entry =>
+    // The problem of an owed rollback has its error.
+    ...retrying.filter(entry => entry.rollbackState !== "owed").map(entry =>
       `${subjectOf(entry)} is retrying: ${failureText(entry.failures?.at(-1)) ?? ""}`),
   ]
   return { ...said, end: `${said.end} ${retryCount(retrying)}`.trim(),
@@ -68,6 +69,9 @@ const earliest = times => times.reduce((first, time) => Math.min(first, instant(
  * @property {any[]} open entries that are at what the run is at
  * @property {string} [detail]
  */
+
+/** Why a failed run is no longer a problem. @type {Record<string, string>} */
+const closings = { operator: "An operator has closed the problem.", parent: "Its parent has closed the run." }
 
 /** @type {Record<string, (facts: Facts) => Explanation>} */
 const sayings = {
@@ -139,7 +143,8 @@ const sayings = {
   completed: ({ run, ago }) => say(`Completed ${ago} ago, after ${took(run)}.`, "", ["restart"]),
   cancelled: ({ run, ago }) => say(`Cancelled ${ago} ago, after ${took(run)}.`,
     run.failure ? `Reason: ${messageOf(run.failure)}.` : "", ["restart"]),
-  failed: ({ run, ago, detail }) => say(`Failed ${ago} ago, after ${took(run)}.`, "", [], { detail }),
+  failed: ({ run, ago, detail }) => say(`Failed ${ago} ago, after ${took(run)}.`,
+    closings[run.closedBy] ?? "", [], { detail }),
 }
 
 /**

@@ -13,7 +13,10 @@ export const identified = new Promise(resolve => load("whoami", resolve))
 /** @returns {string | undefined} undefined if the node requires no tokens */
 export const userName = () => user.subject ?? user.name
 
-/** False only if the node would reject the request. @param {"call" | "operate"} scope */
+/**
+ * False only if the node would reject the request.
+ * @param {"read" | "call" | "cancel" | "operate"} scope
+ */
 export const may = scope =>
   !user.authentication || [scope, "operate"].some(name => user.may?.includes(name))
 
@@ -23,7 +26,8 @@ export function userBadge() {
   const kinds = user.kinds?.length ? `; kinds: ${user.kinds.join(", ")}` : ""
   return h("span.user-badge",
     h("span", { title: `Scopes: ${user.may?.join(", ")}${kinds}` },
-      "Signed in as ", h("b", userName() ?? "an unnamed token"), !may("call") && " (read-only)"),
+      "Signed in as ", h("b", userName() ?? "an unnamed token"),
+      !may("call") && !may("cancel") && " (read-only)"),
     h("button.quiet", { onclick: signOut }, "Sign out"))
 }
 

@@ -43,7 +43,9 @@ export function settlements(run, entries) {
     found.push({ name: "skip", values: { from: first.queue, ...message } })
   }
   if (retrying.length === 1 && !isStuck && !["paused", "parked"].includes(run?.status)) {
-    for (const name of ["fail", "complete"]) found.push({ name, values: { step: retrying[0].path } })
+    const [{ kind, path }] = retrying
+    const completion = kind === "rollback" ? "completeRollback" : "complete"
+    for (const name of ["fail", completion]) found.push({ name, values: { step: path } })
   }
   return found
 }

@@ -6,7 +6,7 @@
  */
 export const groups = {
   failed: { title: "failed", icon: "✕", statuses: ["failed"] },
-  stuck: { title: "stuck", icon: "!", statuses: ["stalled", "quarantined"] },
+  stuck: { title: "blocked", icon: "!", statuses: ["stalled", "quarantined"] },
   retrying: { title: "retrying", icon: "↻", statuses: ["retrying"] },
   held: { title: "paused", icon: "‖", statuses: ["paused", "parked"] },
   running: { title: "running", icon: "▸", statuses: ["running", "pending", "rollingBack"] },
@@ -37,8 +37,7 @@ export function titleInCensus(group, counts) {
 export const iconOf = status => status === "timedOut" ? "◔" : groups[groupOf(status)]?.icon ?? "·"
 
 const labels = {
-  rollingBack: "rolling back", timedOut: "timed out", unused: "not needed",
-  "": "status unknown",
+  rollingBack: "rolling back", timedOut: "timed out", "": "status unknown",
 }
 /** @param {string | undefined} status */
 export const wordOf = status => status === undefined ? "no run" : labels[status] ?? status

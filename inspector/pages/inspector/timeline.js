@@ -1,14 +1,15 @@
-import { format } from "./apus/json.js"
 import { h } from "./dom.js"
-import { captionOf, fold, isFocusOf } from "./folding.js"
+import { captionOf, fold, isFocusOf, rollbacksIn } from "./folding.js"
 import { failuresIn, filterRows, operationStatuses } from "./history-filter.js"
 import { glyph } from "./icons.js"
+import { resultOf } from "./operation-result.js"
 import { icon } from "./parts.js"
-import { groupOf, isOpen as isInProgress, wordOf } from "./statuses.js"
+import { colorOf, countBadges, stateBadge } from "./rollback-states.js"
+import { isOpen as isInProgress, wordOf } from "./statuses.js"
 import { makeScale } from "./timescale.js"
 import { durationOf, hasAttempts, segmentsOf } from "./tree-times.js"
 import { View } from "./view.js"
-import { brief, clock, count, duration, messageOf, several, short } from "./words.js"
+import { clock, count, duration, several, short } from "./words.js"
 import { isIdleDuring, moment, workOf } from "./work-periods.js"
 import "./virtual-rows.js"
 
@@ -210,8 +211,8 @@ const segmentTitles = { failed: "Failed attempt", attempt: "Attempt", retry: "Ba
  * @param {Mark[]} marks
  * @param {number} now
  */
-function drawRow({ depth, label, operation, period, isOpen, groupStatus }, scale, marks, now) {
-  const { status = groupStatus, kind, children = [], entry, note } = operation ?? {}
+function drawRow({ depth, label, operation, group = [], period, isOpen, groupStatus }, scale, marks, now) {
+  const { status = groupStatus, kind, children = [], entry, rollbackState } = operation ?? {}
   const { start = 0, end } = operation ?? period ?? {}
   const time = durationOf(operation ?? /** @type {any} */ ({ ...period, status: "completed" }), now)
   const bar = (classes, from, to, title) => h("span.bar", {
@@ -219,34 +220,29 @@ function drawRow({ depth, label, operation, period, isOpen, groupStatus }, scale
     title: `${title}${duration((to ?? now) - from)}`,
   })
   const isScope = !operation || kind === "branch" || children.length > 0 && kind !== "next"
-  const hasError = entry?.failure || entry?.retryAt
+  const result = operation && resultOf(operation)
+  const hidden = isOpen === false && !rollbackState ? rollbacksIn(operation ? [operation] : group) : undefined
+  const color = colorOf(status, rollbackState)
   const shape = hasAttempts(kind) ? "backoff" : isScope ? "scope" : kind
   return [
     h("span.name", { style: { "padding-left": `${Math.min(depth, 12) * 14 + 4}px` } },
-      h("span.fold", { "aria-hidden": "true" }, isOpen === undefined ? "" : isOpen ? "▾" : "▸"), icon(status),
+      h("span.fold", { "aria-hidden": "true" }, isOpen === undefined ? "" : isOpen ? "▾" : "▸"),
+      kind === "completion" ? h("span.icon") : icon(status, rollbackState),
       h("span.label", { class: !operation && "group", title: label }, label),
-      operation && h("span.caption", { class: operation.isWinner && "winner" }, captionOf(operation))),
+      operation && h("span.caption", { class: operation.isWinner && "winner" }, captionOf(operation)),
+      stateBadge(rollbackState), countBadges(hidden)),
     h("span.line",
       scale.folds.map(({ from, to }) => h("span.folded", { style: extent(from, to) })),
       marks.filter(mark => mark.time >= (scale.begin ?? 0) && mark.time <= (scale.end ?? 0)).map(mark =>
         h("span.mark", { title: mark.label, style: { "--at": percent(scale.at(mark.time)) } })),
-      time !== undefined && bar([groupOf(status), shape, isInProgress(status) && "open"], start, end, ""),
+      time !== undefined && bar([color, shape, isInProgress(status) && "open"], start, end, ""),
       operation && hasAttempts(kind) && segmentsOf(operation).map(({ type, ...segment }) =>
-        bar([type === "failed" ? "failed" : groupOf(status), type], segment.start, segment.end,
+        bar([type === "failed" ? "failed" : color, type], segment.start, segment.end,
           `${segmentTitles[type]}: `))),
     h("span.time", time === undefined ? "" : short(time)),
-    h("span.result", { class: (hasError || note && status === "failed") && "failed" },
-      note && !hasError ? brief(note) : entry && result(entry, status)),
+    h("span.result", { class: result?.type === "error" && "failed" },
+      result?.text ?? entry?.to ?? (kind === "wait" && !entry && label)),
   ]
-}
-
-/** What came out of an operation, or into it, as far as a row has room. @param {any} entry */
-function result({ failure, failures, retryAt, messages, until, value, branches, to }, status) {
-  const error = failure ?? (retryAt && failures?.at(-1))
-  if (error) return brief(messageOf(error))
-  if (messages?.length > 0) return brief(messages.map(({ body }) => format(body)).join(", "))
-  if (status === "sleeping") return `until ${clock(until, Date.now())}`
-  return value === undefined || value === null || branches ? to : brief(format(value))
 }
 
 customElements.define("run-timeline", RunTimeline)

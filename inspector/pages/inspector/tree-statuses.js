@@ -1,6 +1,7 @@
 // Derives the status of each operation. An entry stays "running" or "sleeping" in the history after its scope
 // has ended, and scopes have no entry until they end, so the status depends on the surrounding scopes.
 
+import { addCounts, stateOf } from "./rollback-states.js"
 import { hasEnded, isOpen } from "./statuses.js"
 
 /** @typedef {import("./tree.js").Operation} Operation */
@@ -37,6 +38,8 @@ function resolveChildren(scope, context, run) {
     scope.failures += child.failures
     scope.retries += child.retries
     scope.isLive ||= child.isLive
+    if (child.rollbacks) scope.rollbacks = addCounts(scope.rollbacks ?? {}, child.rollbacks)
+    if (child.kind === "rollback") scope.rollbackState = stateOf(child.entry ?? {})
   }
 }
 
@@ -57,6 +60,7 @@ function resolve(operation, context, run) {
   }
   operation.retries += Math.max(0, (open?.attempts ?? entry?.attempts ?? 1) - 1)
   operation.isLive ||= isOpen(operation.status)
+  if (operation.rollbackState) operation.rollbacks = { [operation.rollbackState]: 1 }
 }
 
 /** @param {Operation} operation @param {Context} context @param {any} run @returns {string} */
@@ -65,7 +69,7 @@ function statusOf({ kind, status, children }, context, run) {
   if (kind === "iteration" && children.some(endsInFailure)) return "failed"
   if (kind === "rollback") {
     // A compensation runs after the scopes around it have ended.
-    if (status === "due") return hasEnded(run.status) ? "unused" : "ready"
+    if (status === "due") return "ready"
     return isOpen(status) && hasEnded(run.status) ? "cancelled" : status
   }
   if (status === "due") return context === "running" ? "retrying" : "cancelled"

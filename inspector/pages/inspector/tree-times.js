@@ -81,7 +81,7 @@ const latest = (a, b) => a === undefined ? b : b === undefined ? a : Math.max(a,
  */
 function measure(operation, from, cutAt, rewinds) {
   const { kind, status, entry, open } = operation
-  if (status === "ready" || status === "unused") return
+  if (status === "ready") return
   const { at, startedAt } = timesOf(entry)
   // The time of an entry without an outcome is not the operation's end.
   const hasOutcome = at !== undefined && entry.status === status && !isOpen(status) && status !== "cancelled"

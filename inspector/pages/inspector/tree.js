@@ -20,14 +20,19 @@ import { hasEnded, isOpen } from "./statuses.js"
  * @property {number} failures the number of failures that originate in the subtree
  * @property {number} retries the number of retries in the subtree
  * @property {boolean} isLive whether any operation in the subtree is in progress
+ * @property {string} [rollbackState] as the node reports it, for an operation with a rollback
+ * @property {import("./rollback-states.js").RollbackCounts} [rollbacks] the states in the subtree
  * @property {boolean} [isWinner] whether it is the branch that won a race
  * @property {boolean} [isPinned] whether it is never folded into a group
  * @property {string} [label] replaces the name in views
  * @property {string} [caption] replaces the description of the kind in views
- * @property {string} [note] replaces the result in the timeline
+ * @property {string} [note] replaces the result in views
  */
 
-/** @typedef {Operation & { byPath: Map<string, Operation> }} Tree */
+/**
+ * `ending` is the outcome of a run that has ended.
+ * @typedef {Operation & { byPath: Map<string, Operation>, ending?: Operation }} Tree
+ */
 
 /**
  * @param {any} run the `run` member of an actor's description
@@ -37,7 +42,8 @@ import { hasEnded, isOpen } from "./statuses.js"
 export function buildTree(run, entries) {
   /** @type {Tree} */
   const root = { ...createOperation("", "", "run"), byPath: new Map() }
-  for (const entry of entries) addEntry(root, entry)
+  for (const entry of entries) if (!isMark(entry)) addEntry(root, entry)
+  for (const operation of root.byPath.values()) if (isPrunedWork(operation)) moveBeforeLoop(root, operation)
   if (run && !hasEnded(run.status)) {
     if (run.open) for (const open of run.open) addOpen(root, open)
     else addCurrent(root, run)
@@ -45,7 +51,16 @@ export function buildTree(run, entries) {
   for (const operation of root.byPath.values()) operation.kind ||= inferKind(operation)
   resolveStatuses(root, run ?? {})
   resolveTimes(root, run ?? {})
+  if (hasEnded(run?.status)) root.ending = endingOf(run, root)
   return root
+}
+
+/** @param {any} run @param {Tree} root @returns {Operation} */
+function endingOf({ status, output, failure }, { start, end }) {
+  const isCancelled = status === "cancelled"
+  const entry = { value: output, failure: isCancelled ? undefined : failure }
+  const note = isCancelled ? failure?.message : undefined
+  return { ...createOperation(`Run ${status}`, "", "run"), status, entry, note, start, end, caption: "" }
 }
 
 /** @param {string} name @param {string} path @param {string} kind @returns {Operation} */
@@ -79,8 +94,33 @@ function addEntry(root, entry) {
   operation.children = entry.branches.map(branch => Object.assign(childOf(root, operation, branch.name), {
     entry: branch, kind: "branch", status: branch.status,
     isWinner: entry.kind === "race" && branch.status === "completed",
+    caption: entry.kind === "race" && entry.status === "completed" && branch.status === "cancelled"
+      ? "lost the race" : undefined,
   }))
 }
+
+/**
+ * Whether an entry only records that a rollback is due, which the rollback's state already shows.
+ * @param {any} entry
+ */
+export const isMark = ({ kind, failure }) => kind === "attempt" && failure?.type === "(no result)"
+
+/** One rollback represents those of all iterations that a loop has dropped. @param {Operation} operation */
+const isPrunedWork = operation =>
+  operation.name === "(pruned)" && !operation.entry && operation.children[0]?.kind === "rollback"
+
+/** A loop's children must all be iterations. @param {Tree} root @param {Operation} pruned */
+function moveBeforeLoop(root, pruned) {
+  const loop = parentOf(root, pruned)
+  const { children } = parentOf(root, loop)
+  loop.children.splice(loop.children.indexOf(pruned), 1)
+  children.splice(children.indexOf(loop), 0, pruned)
+  Object.assign(pruned, { kind: "pruned", status: "completed", label: `earlier iterations of ${loop.name}`,
+    caption: "no longer in the history" })
+}
+
+/** @param {Tree} root @param {Operation} operation @returns {Operation} */
+const parentOf = (root, { path, name }) => root.byPath.get(path.slice(0, -name.length - 1)) ?? root
 
 /** Adds an operation in progress. A history entry with an outcome is newer. @param {Tree} root */
 function addOpen(root, open) {
@@ -89,7 +129,7 @@ function addOpen(root, open) {
   Object.assign(operation, { open, kind: operation.entry?.kind ?? open.kind, status: open.status })
   if (open.kind !== "branch") return
   // The node lists branches in the order of the code, which can differ from the order of the history.
-  const { children } = root.byPath.get(open.path.slice(0, -operation.name.length - 1)) ?? root
+  const { children } = parentOf(root, operation)
   children.push(...children.splice(children.indexOf(operation), 1))
 }
 

@@ -1,5 +1,25 @@
-import { restoreFocus, show } from "./dom.js"
+import { h, restoreFocus, show } from "./dom.js"
 import { Polls } from "./poll.js"
+
+/** The errors that the console already has. A view renders again every second. @type {Set<string>} */
+const reported = new Set()
+
+/** @param {string} subject @param {any} error */
+function renderFailure(subject, error) {
+  if (!reported.has(String(error))) reportError(error)
+  reported.add(String(error))
+  return h("p.card.error.unrendered", { key: `failure of ${subject}`, role: "alert" },
+    `The inspector cannot show ${subject}: ${error}`)
+}
+
+/**
+ * Describes a card or, if that fails, its error, so that the rest of the page continues.
+ * @param {string} subject as in "cannot show the problems"
+ * @param {() => any} describe
+ */
+export function guarded(subject, describe) {
+  try { return describe() } catch (error) { return renderFailure(subject, error) }
+}
 
 /**
  * A part of a page: a custom element that describes its content in `render`, which is brought onto the page
@@ -55,10 +75,14 @@ export class View extends HTMLElement {
   /** Brings the content onto the page at once. */
   showNow() {
     const hadFocus = this.contains(document.activeElement)
-    show(this, this.render())
+    try {
+      show(this, this.render())
+      this.drawn()
+    } catch (error) {
+      show(this, renderFailure("this part of the page", error))
+    }
     if (hadFocus) restoreFocus()
     this.polls.sweep()
-    this.drawn()
   }
 
   /** Draws again each second, for what tells how long ago something was. */

@@ -10,7 +10,7 @@ import { promisify } from "node:util"
 import { programs } from "../support/nodes.js"
 
 const pages = "../../../../inspector/pages/inspector"
-const { buildTree } = await import(`${pages}/tree.js`)
+const { buildTree, isMark } = await import(`${pages}/tree.js`)
 const { durationOf, segmentsOf } = await import(`${pages}/tree-times.js`)
 const { fold } = await import(`${pages}/folding.js`)
 const { layout } = await import(`${pages}/graph-layout.js`)
@@ -56,8 +56,9 @@ before(async () => {
   for (const line of (await exportSamples()).split("\n")) {
     const { seed, program, samples } = JSON.parse(line)
     const source = parseProgram(program)
-    samples.forEach(({ now, actor: { run }, history: { entries } }, index) => {
-      const tree = buildTree(run, entries)
+    samples.forEach(({ now, actor: { run }, history }, index) => {
+      const tree = buildTree(run, history.entries)
+      const entries = history.entries.filter(entry => !isMark(entry))
       const rows = fold(tree, expandAll)
       const operations = rows.flatMap(row => row.operation ?? [])
       const sourceOf = ({ path }) => source.get(path.replaceAll(/\/#\d+/g, ""))
@@ -181,6 +182,27 @@ checkAll("each attempt of a step or compensation has a segment", 300, ({ operati
     const { failures, status } = operation.entry
     assert.equal(segmentsOf(operation).length, failures.length + (status === "completed" ? 1 : 0),
       operation.path)
+    count()
+  }
+})
+
+checkAll("no edge of the graph crosses a box", 1_000, ({ tree, index }, count) => {
+  if (index % 3 !== 1) return
+  for (const available of [400, 1_400]) {
+    const { boxes, edges } = layout(tree, available)
+    for (const { from, to } of edges) {
+      const [left, right] = [from[0], to[0]].sort((a, b) => a - b)
+      const crossed = boxes.find(({ isScope, x, y, width, height }) => !isScope
+        && x < right && left < x + width && y < to[1] && from[1] < y + height)
+      assert.equal(crossed?.key, undefined)
+      count()
+    }
+  }
+})
+
+checkAll("the node reports a known state for each rollback", 100, ({ operations }, count) => {
+  for (const { path, rollbackState } of operations.filter(operation => operation.rollbackState)) {
+    assert.notEqual(rollbackState, "unknown", path)
     count()
   }
 })

@@ -371,7 +371,7 @@ test("an open race shows both branches, and its winner afterwards", async () => 
   await ask(`${actor("auction/lamp")}/queues/bids`, "POST", { body: { amount: 5 } })
   await shows(["bid-or-expire, race, won by bid, completed", "bid, ★ winner, completed",
     "wait-bid, message, completed",
-    "expire, cancelled branch, cancelled", "auction-timeout, sleep, cancelled", "finalize, step, completed"])
+    "expire, lost the race, cancelled", "auction-timeout, sleep, cancelled", "finalize, step, completed"])
   await page.close()
 })
 

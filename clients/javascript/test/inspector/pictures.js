@@ -10,6 +10,7 @@ import { Chromium } from "../support/chromium.js"
 import { ask } from "../support/nodes.js"
 import { until } from "../support/until.js"
 import { exampleTabs, withExampleTab } from "./example-tabs.js"
+import { startPurchases } from "./purchases.js"
 import { serveInspector } from "./serve.js"
 import { startShowroom } from "./showroom.js"
 
@@ -27,6 +28,9 @@ const places = {
   overview: ["/", "Recover (3)…"], search: ["/?q=cus-4700", "o-1034"], schedules: ["/schedules", "nightly"],
   cluster: ["/cluster", "Node 3"], timeline: ["/actors/order/o-1017?at=charge-card", "Recover…"],
   history: ["/actors/order/o-1000", "start-shipment"],
+  paid: ["/actors/purchase/paid?view=graph", "signed by"],
+  refunded: ["/actors/purchase/refunded?view=graph", "rolled back"],
+  owed: ["/actors/purchase/owed?view=graph", "Recover…"],
   graph: ["/actors/signup/fernway?view=graph", "issue-certificate"],
   state: ["/actors/subscription/cus-4711?view=state", "Recover…"],
   queues: ["/actors/mailer/receipts?view=queues", "Redeliver…"],
@@ -99,6 +103,7 @@ try {
     mkdirSync(folder, { recursive: true })
     await placeOrders(30)
     await startSignup()
+    await startPurchases(nodes)
     for (const [name, place] of Object.entries(places)) await photographLayouts(name, () => visit(place))
     for (const [name, tab] of Object.entries(exampleTabs)) {
       await withExampleTab(tab, open => photographLayouts(name, () => open(page)))
@@ -111,8 +116,9 @@ try {
     await until("the page lists five problems",
       () => page.evaluate("document.querySelectorAll('.problems tbody tr').length === 5"))
     await photograph(() => visit(places.overview), layouts.light, join(docs, "inspector.png"))
-    await startSignup()
-    await photograph(() => visit(places.graph), { width: 1_280, height: 556 }, join(docs, "run-graph.png"))
+    await startPurchases(nodes)
+    await photograph(() => visit(places.refunded), { width: 1_280, height: 1_010 },
+      join(docs, "run-graph.png"))
   }
 } finally {
   await browser.stop()

@@ -3,8 +3,9 @@ import { test } from "node:test"
 
 const pages = "../../../../inspector/pages/inspector"
 const { buildTree } = await import(`${pages}/tree.js`)
-const { fold } = await import(`${pages}/folding.js`)
-const { anchorOf, layout, partToDraw } = await import(`${pages}/graph-layout.js`)
+const { captionOf, fold } = await import(`${pages}/folding.js`)
+const { layout } = await import(`${pages}/graph-layout.js`)
+const { anchorOf, partToDraw } = await import(`${pages}/graph-visibility.js`)
 const { makeScale } = await import(`${pages}/timescale.js`)
 
 const begin = Date.parse("2026-03-01T12:00:00Z")
@@ -100,6 +101,46 @@ test("how a step is undone does not go on before the run fails", () => {
   const entries = [...history("pay"), ...history("pay/rollback due rollback")]
   const [undo] = buildTree(run(), entries).children[0].children
   assert.deepEqual([undo.status, undo.isLive, undo.start], ["ready", false, undefined])
+})
+
+/** @param {string} path @param {string} [state] @returns {string[]} a step with an unstarted rollback */
+const reversible = (path, state) =>
+  [path, `${path}/#0 due rollback ${JSON.stringify({ rollbackState: state })}`]
+
+test("only the node decides the rollback state of an operation", () => {
+  const entries = history(...reversible("a", "notRolledBack"), ...reversible("b"),
+    ...reversible("c", "later"), ...reversible("d", "notApplicable"))
+  for (const status of ["running", "completed", "cancelled"]) {
+    assert.deepEqual(buildTree(run(status), entries).children.map(({ rollbackState }) => rollbackState),
+      ["notRolledBack", "unknown", "unknown", undefined])
+  }
+})
+
+test("a group counts the rollback states of its members, and never contains an owed rollback", () => {
+  const lines = Array.from({ length: 40 },
+    (_, index) => reversible(`s${index}`, index === 9 ? "owed" : "kept"))
+  const { boxes } = layout(buildTree(run(), history(...lines.flat())))
+  assert.deepEqual(boxes.flatMap(({ group }) => group?.rollbacks ?? []), [{ kept: 6 }, { kept: 25 }])
+  assert.ok(boxes.some(({ key }) => key === "s9"))
+})
+
+test("a large join in progress has a count, and folds the branches whose status is not reported", () => {
+  const entries = history(...Array.from({ length: 90 }, (_, index) => `all/${index}/work`))
+  const open = [{ path: "all", kind: "join", status: "running", branchCount: 100, completedCount: 88 }]
+  assert.equal(captionOf(buildTree(run("waiting", { open }), entries).children[0]), "join, 88 of 100 done")
+  assert.deepEqual(rows(run("waiting", { open }), entries), ["all", "  90 branches"])
+})
+
+test("the pruned rollbacks of a loop appear before it, and a mark has no row", () => {
+  const mark = { path: "jobs/#29/(no result)", kind: "attempt", failure: { type: "(no result)" } }
+  const entries = [...loop(20, 29), ...history("jobs/(pruned)/#0 failed rollback"), mark]
+  assert.deepEqual(rows(run("failed"), entries),
+    ["earlier iterations of jobs", "  rollback", "jobs", "  iterations #0 to #29"])
+})
+
+test("the end of a message is not called a reply", () => {
+  assert.deepEqual(rows(run(), history("take completed next", 'take/#0 completed completion {"message":7}')),
+    ["take", "  message 7 left the run"])
 })
 
 test("a long wait is folded, is drawn wider than any step, and time never goes back", () => {

@@ -38,9 +38,17 @@ class Program {
 
 export { freePorts }
 
-/** @param {string} url @param {string} [method] @param {unknown} [body] @returns {Promise<any>} */
-export async function ask(url, method = "GET", body) {
-  const answer = await fetch(url, { method, body: body === undefined ? undefined : JSON.stringify(body) })
+/**
+ * @param {string} url
+ * @param {string} [method]
+ * @param {unknown} [body]
+ * @param {string} [token]
+ * @returns {Promise<any>}
+ */
+export async function ask(url, method = "GET", body, token) {
+  const headers = token ? { authorization: `Bearer ${token}` } : {}
+  const answer = await fetch(url,
+    { method, headers, body: body === undefined ? undefined : JSON.stringify(body) })
   return answer.json()
 }
 
@@ -51,9 +59,12 @@ export class Nodes {
 
   /**
    * @param {{ count?: number, origins?: string[], token?: string, program?: string, services?: string,
-   *   args?: string[] }} [options] `services` is a URL that replaces the standard mock services
+   *   args?: string[], isCluster?: boolean }} [options]
+   *   `services` is a URL that replaces the standard mock services
    */
-  static async start({ count = 1, origins = [], token, program = "example-node", services, args = [] } = {}) {
+  static async start({
+    count = 1, origins = [], token, program = "example-node", services, args = [], isCluster = count > 1,
+  } = {}) {
     const nodes = new Nodes()
     nodes.args = args
     nodes.services = services
@@ -64,9 +75,10 @@ export class Nodes {
     nodes.outside = await Program.start("mock-services", ["--listen", "127.0.0.1:0"])
     nodes.ports = await freePorts(2 * count)
     nodes.count = count
+    nodes.isCluster = isCluster
     try {
       for (let index = 0; index < count; index++) await nodes.begin(index)
-      if (count > 1) await nodes.#found()
+      if (isCluster) await nodes.#found()
     } catch (cause) {
       // The caller cannot stop these nodes, and a running child would keep the test process alive.
       await nodes.stop()
@@ -83,7 +95,7 @@ export class Nodes {
   async begin(index) {
     const args = ["--data", join(this.folder, String(index)), "--listen", `127.0.0.1:${this.ports[index]}`]
     args.push(...this.args)
-    if (this.count > 1) args.push("--mesh", `127.0.0.1:${this.ports[this.count + index]}`)
+    if (this.isCluster) args.push("--mesh", `127.0.0.1:${this.ports[this.count + index]}`)
     for (const origin of this.origins) args.push("--allow-origin", origin)
     this.all[index] = await Program.start(this.program, args, {
       APUS_OUTSIDE_URL: this.services ?? this.outside.url,
@@ -92,10 +104,10 @@ export class Nodes {
   }
 
   async #found() {
-    await ask(`${this.urls[0]}/cluster/init`, "POST", { partitions: 16 })
-    const { token } = await ask(`${this.urls[0]}/cluster/tokens`, "POST", { uses: this.count })
+    await ask(`${this.urls[0]}/cluster/init`, "POST", { partitions: 16 }, this.token)
+    const { token } = await ask(`${this.urls[0]}/cluster/tokens`, "POST", { uses: this.count }, this.token)
     for (const url of this.urls.slice(1)) {
-      await ask(`${url}/cluster/join`, "POST", { seed: new URL(this.urls[0]).host, token })
+      await ask(`${url}/cluster/join`, "POST", { seed: new URL(this.urls[0]).host, token }, this.token)
     }
     await this.whole()
   }
@@ -103,7 +115,8 @@ export class Nodes {
   /** Waits until every partition has an owner and its copies. */
   whole() {
     return until("the cluster is whole", async () => {
-      const answers = await Promise.all(this.urls.map(url => ask(`${url}/cluster`).catch(() => ({}))))
+      const answers = await Promise.all(this.urls.map(url =>
+        ask(`${url}/cluster`, "GET", undefined, this.token).catch(() => ({}))))
       return answers.every(facts => facts.nodesUp === this.count
         && ["AtRisk", "WithoutOwner", "Offline"].every(state => facts[`partitions${state}`] === 0))
     }, async () => JSON.stringify(await ask(`${this.urls[0]}/cluster`)))

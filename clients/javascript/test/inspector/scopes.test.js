@@ -1,0 +1,95 @@
+// Every page finishes loading, without an exception, whatever the token's scope.
+
+import assert from "node:assert/strict"
+import { after, before, test } from "node:test"
+import { Chromium } from "../support/chromium.js"
+import { Nodes, ask } from "../support/nodes.js"
+import { until } from "../support/until.js"
+import { serveInspector } from "./serve.js"
+
+const operator = "the-token-of-the-operator"
+const grants = [
+  ...["read", "call", "operate", "cluster", "follow", "cancel"].map(scope => ({ may: [scope] })),
+  { may: ["work"], tasks: ["none"] }, { may: ["operate"], keys: ["a"] },
+]
+const tabs = ["timeline", "graph&at=charge-card", "state", "queues", "related", "events", "database", "blobs"]
+const places = ["/", "/schedules", "/cluster", ...tabs.map(tab => `/actors/purchase/a?view=${tab}`)]
+
+/** @type {Chromium} */
+let browser
+
+before(async () => { browser = await Chromium.start() })
+after(() => browser?.stop())
+
+/** Runs in the page. Opens a place, and waits until every level of views has been drawn. */
+async function navigate(place) {
+  location.hash = `#${place}`
+  for (let frame = 0; frame < 4; frame++) await new Promise(requestAnimationFrame)
+}
+
+/** @param {import("../support/chromium.js").Page} page @param {string} url @param {string} token */
+async function signIn(page, url, token) {
+  await until("the page has its origin",
+    async () => await page.evaluate("location.origin").catch(() => "") === url)
+  await page.evaluate(`sessionStorage.setItem("apus access token", "${token}"); window.isOld = true`)
+  await page.call("Page.reload")
+  await until("the page is reloaded", () => page.evaluate("!window.isOld").catch(() => false))
+  await page.shows("Sign out")
+}
+
+for (const isCluster of [false, true]) {
+  test(`every page works with every scope on ${isCluster ? "a cluster" : "a single node"}`, async context => {
+    process.env.RELEASE = "showroom"
+    const nodes = await Nodes.start({ program: "steered-shop", token: operator, isCluster })
+    const server = await serveInspector(nodes.urls[0])
+    const page = await browser.open(server.url)
+    context.after(async () => {
+      await page.close()
+      server.close().closeAllConnections()
+      await nodes.stop()
+    })
+    /** @param {string} path @param {string} [method] @param {any} [body] */
+    const request = (path, method, body) => ask(`${nodes.urls[0]}/${path}`, method, body, operator)
+    await nodes.hinder({ path: "/depots", status: 422 })
+    await until("the purchase has failed",
+      async () => (await request("v2/actors/purchase/a", "PUT")).run?.status === "failed")
+    for (const grant of grants) {
+      const created = await request("access", "POST", grant)
+      assert.ok(created.token, JSON.stringify(created))
+      await signIn(page, server.url, created.token)
+      for (const place of places) {
+        const name = `${place} with ${JSON.stringify(grant)}`
+        await page.evaluate(`(${navigate})("${place}")`)
+        await until(`${name} has loaded`,
+          async () => !/Loading|Checking/.test(await page.text), () => page.text)
+        if (place === "/" && !grant.keys && ["read", "operate"].includes(grant.may[0])) {
+          await page.shows(/Remedy[^]*purchase\/a/)
+        }
+        assert.doesNotMatch(await page.text, /The inspector cannot show|no recorded operations/, name)
+        assert.deepEqual(page.complaints, [], name)
+      }
+    }
+  })
+}
+
+test("a card that cannot be drawn shows its error, and the page continues", async context => {
+  const nodes = await Nodes.start()
+  const server = await serveInspector(nodes.urls[0])
+  const page = await browser.open(server.url)
+  context.after(async () => {
+    await page.close()
+    server.close().closeAllConnections()
+    await nodes.stop()
+  })
+  await page.shows("Healthy")
+  await page.evaluate(`{
+    const real = fetch
+    window.fetch = (url, options) =>
+      url.pathname === "/cluster"
+        ? Promise.resolve(Response.json({ member: true, nodes: 1 })) : real(url, options)
+  }`)
+  await page.shows("The inspector cannot show the cluster's health: TypeError")
+  await ask(`${nodes.urls[0]}/actors/order/a`, "PUT")
+  await page.shows("All is well with 1 actor")
+  assert.equal(page.complaints.length, 1)
+})
