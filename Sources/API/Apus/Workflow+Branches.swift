@@ -108,6 +108,8 @@ extension Workflow {
 
     /// Runs branches concurrently, and returns the first successful result.
     ///
+    /// With ``Edition/v1``, the work of all other branches is compensated before the race returns.
+    ///
     /// The other branches are cancelled and not awaited. Messages that they took but did not complete return
     /// to their queues.
     ///

@@ -16,8 +16,11 @@ extension Workflow {
     /// The service must therefore accept the rollback of an effect that never happened, and must reject a
     /// request that arrives after its rollback.
     ///
-    /// Every error of the rollback is retried, and the run waits. An error such as ``Unretryable`` also lists
-    /// the rollback as owed. To change the actor's state, follow the step with `turn(_:_:rollback:)`.
+    /// Every error of the rollback is retried. An error such as ``Unretryable`` also lists the rollback as
+    /// owed. With ``Edition/v1``, so do three failures, after which the run continues during the retries. The
+    /// rollback must therefore reverse only the effect of its own idempotency key.
+    ///
+    /// To change the actor's state, follow the step with `turn(_:_:rollback:)`.
     ///
     /// Every attempt and the rollback receive `input`, which can have up to 512 KiB of JSON. Both wait for
     /// `limit`. `retry`, `retryIf` and `timeout` apply only to the effect, as in `step`.

@@ -184,7 +184,7 @@ extension EntryDocument {
             )
         case .completion(let number), .release(let number): message = number
         case .send(let sent): to = sent.target
-        case .checkpoint, .iteration, .items, .processed, .attempt(nil): break
+        case .checkpoint, .iteration, .items, .processed, .pruned, .attempt(nil): break
         case .version(let version): value = .encoded(Array(String(version).utf8))
         case .join(let ended), .race(let ended):
             branches = ended.map(\.document)

@@ -9,8 +9,9 @@ package struct HistoryEntry: Hashable, Sendable {
     /// error values; 9, input digests; 10, message senders; 11, message origins; 12, fan-out items; 13,
     /// checkpoints of remote steps; 14, condition waits, job origins, tracebacks and error descriptions;
     /// 15, step inputs, and the error values of commit turns; 16, the arguments of calls, and processed
-    /// messages; 17, the log lines of steps; 18, the error values of branches, and released messages.
-    package static let version: UInt8 = 18
+    /// messages; 17, the log lines of steps; 18, the error values of branches, and released messages;
+    /// 19, the pruned rollbacks of loops.
+    package static let version: UInt8 = 19
     /// How many failed attempts a step's entry keeps.
     package static let failuresMax = 20
 
@@ -52,7 +53,7 @@ package struct HistoryEntry: Hashable, Sendable {
             && path.components.last == SkippedIterations.markComponent
     }
 
-    private var isNoResultMark: Bool {
+    var isNoResultMark: Bool {
         guard case .attempt(let failure?) = operation else { return false }
         return failure.type == WorkflowCore.noResultType
     }

@@ -40,6 +40,8 @@ package enum HistoryOperation: Hashable, Sendable {
     case wait(deadline: UInt64?, ConditionState)
     /// Marks the messages of a `next` operation whose branch has succeeded while its join continues.
     case processed
+    /// The rollbacks that the enclosing loop has pruned.
+    indirect case pruned(PrunedRollbacks)
 
     package var kind: OperationKind {
         switch self {
@@ -61,6 +63,7 @@ package enum HistoryOperation: Hashable, Sendable {
         case .items: .items
         case .wait: .wait
         case .processed: .processed
+        case .pruned: .pruned
         }
     }
 
@@ -180,6 +183,7 @@ package enum HistoryOperation: Hashable, Sendable {
             writer.blob(state)
         case .version(let number): writer.varint(number)
         case .items(let items): items.write(to: &writer)
+        case .pruned(let pruned): pruned.write(to: &writer)
         case .wait(let deadline, let state):
             writer.optional(deadline) { $0.varint($1) }
             writer.byte(state.rawValue)
@@ -230,6 +234,7 @@ package enum HistoryOperation: Hashable, Sendable {
         case .race: return .race(try BranchRecord.readAll(&reader))
         case .checkpoint: return .checkpoint
         case .processed: return .processed
+        case .pruned: return .pruned(try PrunedRollbacks(from: &reader))
         case .items: return .items(try FanOutItems(from: &reader))
         case .attempt:
             return .attempt(

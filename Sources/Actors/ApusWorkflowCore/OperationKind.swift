@@ -1,14 +1,16 @@
 /// The kinds of operation in a run's history.
 package enum OperationKind: UInt8, Sendable, CaseIterable {
     case step = 1, turn, sleep, next, loop, completion, call, send, join, race, rollback,
-        checkpoint, attempt, iteration, version, items, wait, processed
+        checkpoint, attempt, iteration, version, items, wait, processed, pruned
 
     /// Whether entries of this kind are used only for replay, and are omitted when the history is displayed.
-    package var isHidden: Bool { self == .iteration || self == .items || self == .processed }
+    package var isHidden: Bool {
+        self == .iteration || self == .items || self == .processed || self == .pruned
+    }
     /// Whether entries of this kind annotate another operation rather than being workflow operations
     /// themselves.
     var isAttachment: Bool {
-        self == .completion || self == .rollback || self == .items || self == .processed
+        self == .completion || self == .rollback || self == .items || self == .processed || self == .pruned
     }
     /// Whether operations of this kind contain other operations.
     var isScope: Bool { self == .loop || self == .join || self == .race || self == .attempt }
@@ -28,6 +30,7 @@ package enum OperationKind: UInt8, Sendable, CaseIterable {
         case .items: 12
         case .wait: 14
         case .processed: 16
+        case .pruned: 19
         }
     }
 }

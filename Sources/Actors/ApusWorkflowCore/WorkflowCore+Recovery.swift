@@ -137,7 +137,9 @@ extension WorkflowCore {
     private func reopen(
         lastIn scope: Int32, _ search: inout RecoverySearch, _ isFailure: ([UInt8]) -> Bool
     ) throws(RecoveryRejection) -> Bool {
-        let children = items[Int(scope)].children.values
+        let children = items[Int(scope)].children.values.filter {
+            items[Int($0)].entry?.isNoResultMark != true
+        }
         guard let last = children.max(by: { firstSequence(under: $0) < firstSequence(under: $1) }) else {
             return false
         }
@@ -194,6 +196,7 @@ extension WorkflowCore {
         }
         guard isFound else { return false }
         search.recovery.deletedSequences.insert(entry.sequence)
+        search.recovery.deletedSequences.formUnion(branchMarks(of: fork))
         search.resumedBranches += branches.filter { !$0.hasCompleted }
             .compactMap { items[Int(fork)].children[.name($0.name)] }
         return true
@@ -217,8 +220,8 @@ extension WorkflowCore {
     }
 
     /// Returns whether a compensation ran for only a part of the run: a failed `attempt` scope or reversible
-    /// step, or a step that a join or race interrupted. Returns false if it belongs to a rollback of the
-    /// whole run. Entries in `deleted` are ignored.
+    /// step, an unused branch, or a step that a join or race interrupted. Returns false if it belongs to a
+    /// rollback of the whole run. Entries in `deleted` are ignored.
     func isCaught(_ index: Int32, besides deleted: Set<UInt64>) -> Bool {
         var wasInterrupted = belongsToUnfinishedStep(index)
         var index = items[Int(index)].parent
@@ -229,6 +232,12 @@ extension WorkflowCore {
         while index > 0 {
             let skipMark: HistoryEntry? = SkippedIterations(in: self).mark(of: node(index))
             if let skipMark, !deleted.contains(skipMark.sequence) { return true }
+            // A branch has no entry of its own.
+            if items[Int(index)].entry == nil, let mark = noResultMark(of: node(index)),
+                !deleted.contains(mark.sequence)
+            {
+                return true
+            }
             if isHandler(index) { wasInterrupted = true }
             if let entry = items[Int(index)].entry, !deleted.contains(entry.sequence) {
                 if case .attempt(.some) = entry.operation { return true }
@@ -316,5 +325,5 @@ extension RunRecovery {
 }
 
 extension BranchRecord {
-    fileprivate var hasCompleted: Bool { if case .completed = outcome { true } else { false } }
+    var hasCompleted: Bool { if case .completed = outcome { true } else { false } }
 }

@@ -1,34 +1,64 @@
 import ApusBase
 
-/// The mark of a reversible step or a child run whose workflow gets no result (W164).
+/// The mark of a reversible step, a child run or a branch whose workflow gets no result (W164, W280).
 ///
-/// The mark is a failed scope below the step. It shows that the step's rollback belongs to that step alone,
-/// and not to a rollback of the whole run. A step that failed under older code has no mark, and replays as
-/// it was recorded.
+/// The mark is a failed scope below the operation or branch. It shows that the rollbacks there belong to that
+/// part alone, and not to a rollback of the whole run. A step that failed under older code has no mark, and
+/// replays as it was recorded.
 extension WorkflowCore {
     static let noResultComponent: PathComponent = .name("(no result)")
     /// Distinguishes a mark from a user's scope of the same name. It is not the name of a Swift type.
     static let noResultType: String = "(no result)"
 
-    package func noResultMark(of step: Node) -> HistoryEntry? {
-        guard let child = items[Int(step.index)].children[Self.noResultComponent] else { return nil }
-        return items[Int(child)].entry
+    package func noResultMark(of node: Node) -> HistoryEntry? {
+        guard let child = items[Int(node.index)].children[Self.noResultComponent],
+            let entry = items[Int(child)].entry, entry.isNoResultMark
+        else { return nil }
+        return entry
     }
 
-    /// Whether no operation of a scope was recorded after `node`. The end of an `attempt` does not count.
-    package func isLastEntry(_ node: Node, in scope: Node) -> Bool {
-        let last: HistoryEntry? = entries(under: path(of: scope)).last { $0.operation.kind != .attempt }
-        return last?.sequence == sequence(of: node)
+    /// Returns the branches of an ending join or race whose results are not used, and that have pending
+    /// rollbacks: all but the winner of a race, and the cancelled branches of a join.
+    package func unusedBranches(of fork: Node, endingAs operation: HistoryOperation) -> [Node] {
+        guard rollbacksByAncestor[fork.index] != nil else { return [] }
+        let unused: [BranchRecord] =
+            switch operation {
+            case .race(let branches): branches.filter { !$0.hasCompleted }
+            case .join(let branches): branches.filter { $0.outcome == .cancelled }
+            default: []
+            }
+        return unused.compactMap { node(named: $0.name, in: fork) }.filter {
+            rollbacksByAncestor[$0.index] != nil
+        }
+    }
+
+    /// Returns the sequence numbers of the marks of a fork's branches, which end with the fork's entry.
+    func branchMarks(of fork: Int32) -> [UInt64] {
+        items[Int(fork)].children.values.compactMap { noResultMark(of: node($0))?.sequence }
     }
 }
 
 extension RunCore {
-    /// Marks a reversible step, and returns the entry to store.
+    /// Marks a reversible step or the start of a child run, and returns the entry to store.
     package mutating func markWithoutResult(_ step: Node, at time: Timestamp) -> HistoryEntry {
-        let mark: Node = history.enter(WorkflowCore.noResultComponent, of: step)
-        let cause = FailureRecord(
-            type: WorkflowCore.noResultType,
-            message: "the operation is rolled back before the workflow continues")
+        mark(step, "the operation is rolled back before the workflow continues", at: time)
+    }
+
+    /// Marks a branch, which makes all of its rollbacks due, and returns the entry to store.
+    package mutating func markUnused(branch: Node, at time: Timestamp) -> HistoryEntry {
+        mark(branch, "the branch is rolled back, because its result is not used", at: time)
+    }
+
+    private mutating func mark(_ node: Node, _ message: String, at time: Timestamp) -> HistoryEntry {
+        let mark: Node = history.enter(WorkflowCore.noResultComponent, of: node)
+        let cause = FailureRecord(type: WorkflowCore.noResultType, message: message)
         return history.record(.attempt(cause), at: mark, time: time.rawValue)
+    }
+
+    /// Sets the edition of a run that is about to start.
+    package mutating func setEdition(_ edition: UInt8?) {
+        guard record.edition != edition else { return }
+        record.edition = edition
+        isChanged = true
     }
 }

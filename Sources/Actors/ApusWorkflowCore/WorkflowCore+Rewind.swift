@@ -65,7 +65,13 @@ extension WorkflowCore {
             if !isFork(scope) {
                 let began = firstSequence(under: child)
                 for sibling in items[Int(scope)].children.values
-                where sibling != child && firstSequence(under: sibling) > began { drop(sibling, &rewind) }
+                where sibling != child && firstSequence(under: sibling) > began {
+                    // A loop records its pruned rollbacks late, but their operations precede the target.
+                    let isEarlierWork: Bool =
+                        items[Int(sibling)].entry?.operation.kind == .pruned
+                        && items[Int(child)].component != .iteration(0)
+                    if !isEarlierWork { drop(sibling, &rewind) }
+                }
                 for (next, _, _) in takenMessages(in: node(scope)) {
                     if let mark = processedMark(of: next) { drop(mark.index, &rewind) }
                 }
@@ -135,6 +141,7 @@ extension WorkflowCore {
                 throw .branchesCancelled(rewind.target, fork: entry.path)
             }
             rewind.recovery.deletedSequences.insert(entry.sequence)
+            if isFork(scope) { rewind.recovery.deletedSequences.formUnion(branchMarks(of: scope)) }
         case .loop(let current, let state, let result):
             guard case .iteration(let number) = items[Int(child)].component else { return }
             guard number != current || result != nil else { return }

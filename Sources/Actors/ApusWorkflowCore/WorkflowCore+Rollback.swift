@@ -46,11 +46,11 @@ extension WorkflowCore {
         return operation.kind == .step && operation.isOpen
     }
 
-    /// Returns the branches of a join or race that have pending compensations.
+    /// Returns the branches of a join or race that have pending or deferred compensations.
     package func branchesToCompensate(of fork: Node) -> Set<String> {
         var names: Set<String> = []
         for case (.name(let name), let branch) in items[Int(fork.index)].children
-        where rollbacksByAncestor[branch] != nil {
+        where needsRollbackCode(branch) {
             names.insert(name)
         }
         return names
@@ -70,30 +70,69 @@ extension WorkflowCore {
         return sequences
     }
 
-    /// Returns the first retained iteration with a pending compensation. A replay starts there, so that the
-    /// code registers the compensation again.
+    /// Returns the first retained iteration with a pending compensation.
     package func firstIterationToCompensate(of loop: Node) -> UInt64? {
         guard !dueRollbacks.isEmpty else { return nil }
-        return items[Int(loop.index)].children.compactMap { component, child -> UInt64? in
-            guard case .iteration(let number) = component, rollbacksByAncestor[child] != nil else {
-                return nil
-            }
+        return firstIteration(of: loop) { rollbacksByAncestor[$0] != nil }
+    }
+
+    /// Returns the iteration at which a replay starts, so that the code registers its compensations again.
+    package func firstIterationToReplay(of loop: Node) -> UInt64? {
+        needsRollbackCode(loop.index) ? firstIteration(of: loop, where: needsRollbackCode) : nil
+    }
+
+    private func firstIteration(of loop: Node, where matches: (Int32) -> Bool) -> UInt64? {
+        items[Int(loop.index)].children.compactMap { component, child -> UInt64? in
+            guard case .iteration(let number) = component, matches(child) else { return nil }
             return number
         }.min()
+    }
+
+    /// Whether a scope contains a compensation that is pending or deferred.
+    private func needsRollbackCode(_ scope: Int32) -> Bool {
+        rollbacksByAncestor[scope] != nil || deferredRollbacks.exist(under: scope)
+    }
+
+    /// Returns the retained iterations of a loop whose numbers are below `end`, in their order.
+    package func iterations(of loop: Node, before end: UInt64) -> [Node] {
+        var found: [(number: UInt64, index: Int32)] = []
+        for case (.iteration(let number), let child) in items[Int(loop.index)].children where number < end {
+            found.append((number, child))
+        }
+        return found.sorted { $0.number < $1.number }.map { node($0.index) }
+    }
+
+    /// Returns the deferred compensations in a scope, least recently attempted first.
+    package func deferredRollbacks(under scope: Node) -> [Node] {
+        guard deferredRollbacks.exist(under: scope.index) else { return [] }
+        func order(_ node: Node) -> (UInt64, UInt64) {
+            (entry(at: node)?.recordedAt ?? 0, sequence(of: node) ?? 0)
+        }
+        let nodes: [Node] = deferredRollbacks.all.map(node)
+        return nodes.filter { scope == .root || ancestors(of: $0).contains(scope) }.sorted {
+            order($0) < order($1)
+        }
     }
 
     /// The number of iterations that a loop keeps because they owe a rollback.
     package static let owingIterationsMax: Int = 1_000
 
-    /// Returns the latest iterations of a loop that contain a failed compensation.
-    func owingIterations(of loop: Node) -> Set<UInt64> {
-        var numbers: Set<UInt64> = []
-        for var index in failedRollbacks {
+    /// Returns the iterations that a loop must not prune: the one whose deferred compensation is being
+    /// retried, and with `keepsOwing`, the latest ones that contain a failed compensation.
+    func iterationsToKeep(of loop: Node, keepsOwing: Bool) -> Set<UInt64> {
+        guard !failedRollbacks.isEmpty else { return [] }
+        func iteration(containing rollback: Int32) -> UInt64? {
+            var index: Int32 = rollback
             while index > 0, items[Int(index)].parent != loop.index { index = items[Int(index)].parent }
-            if case .iteration(let number) = items[Int(index)].component { numbers.insert(number) }
+            guard case .iteration(let number) = items[Int(index)].component else { return nil }
+            return number
         }
-        guard numbers.count > Self.owingIterationsMax else { return numbers }
-        return Set(numbers.sorted().suffix(Self.owingIterationsMax))
+        var numbers: Set<UInt64> = keepsOwing ? Set(failedRollbacks.compactMap(iteration)) : []
+        if numbers.count > Self.owingIterationsMax {
+            numbers = Set(numbers.sorted().suffix(Self.owingIterationsMax))
+        }
+        if let number = deferredRollbacks.retried.flatMap(iteration) { numbers.insert(number) }
+        return numbers
     }
 
     /// Returns the iteration that a replay enters after a finished one, or nil if the loop has ended and no
@@ -105,7 +144,7 @@ extension WorkflowCore {
         else { return number + 1 }
         let later: [UInt64] = item.children.compactMap { component, child in
             guard case .iteration(let other) = component, other > number else { return nil }
-            return rollbacksByAncestor[child] == nil ? nil : other
+            return needsRollbackCode(child) ? other : nil
         }
         return later.min() ?? (result == nil ? current : nil)
     }
@@ -141,10 +180,11 @@ extension WorkflowCore {
 
     mutating func indexRollback(_ entry: HistoryEntry, _ index: Int32) {
         guard case .rollback(let state, _, _, _) = entry.operation else { return }
-        if case .failed = state {
-            failedRollbacks.insert(index)
-        } else {
-            failedRollbacks.remove(index)
+        unindexFailure(index)
+        if case .failed = state { failedRollbacks.insert(index) }
+        if entry.operation.isDeferredRollback {
+            let scopes: [Int32] = scopeIndexes(around: index)
+            deferredRollbacks.insert(index, under: scopes)
         }
         switch state {
         case .completed, .failed, .uncommitted: unindexRollback(entry.sequence)
@@ -156,6 +196,23 @@ extension WorkflowCore {
                 rollbacksByAncestor[ancestor, default: SortedSet()].insert(entry.sequence)
             }
         }
+    }
+
+    mutating func unindexFailure(_ index: Int32) {
+        failedRollbacks.remove(index)
+        guard deferredRollbacks.contains(index) else { return }
+        let scopes: [Int32] = scopeIndexes(around: index)
+        deferredRollbacks.remove(index, under: scopes)
+    }
+
+    private func scopeIndexes(around index: Int32) -> [Int32] {
+        var scopes: [Int32] = []
+        var ancestor: Int32 = index
+        while ancestor > 0 {
+            ancestor = items[Int(ancestor)].parent
+            scopes.append(ancestor)
+        }
+        return scopes
     }
 
     mutating func unindexRollback(_ sequence: UInt64) {

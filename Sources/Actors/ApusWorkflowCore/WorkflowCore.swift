@@ -61,6 +61,7 @@ package struct WorkflowCore: Sendable {
     var rollbacksByAncestor: [Int32: SortedSet<UInt64>] = [:]
     /// The node indexes of the compensations that have failed.
     var failedRollbacks: Set<Int32> = []
+    var deferredRollbacks: DeferredRollbacks = DeferredRollbacks()
     /// The node indexes of calls that await a response, by outgoing message.
     private(set) var waitingCalls: [Call: Int32] = [:]
 
@@ -223,8 +224,9 @@ package struct WorkflowCore: Sendable {
         indexCall(operation, node.index)
         indexRollback(entry, node.index)
         // Advance the replay time only for a visited node. A response can arrive before replay reaches its
-        // call.
-        if items[index].isVisited { advancePast(time, at: node.index) }
+        // call, and the workflow has already passed a deferred rollback.
+        let advances: Bool = items[index].isVisited && old?.operation.isDeferredRollback != true
+        if advances { advancePast(time, at: node.index) }
         resetCrashCount(at: node.index)
         return entry
     }
@@ -351,7 +353,7 @@ package struct WorkflowCore: Sendable {
     /// - Returns: the sequence numbers of the entries to delete.
     package mutating func prune(_ loop: Node, before first: UInt64, keepsOwing: Bool = true) -> [UInt64] {
         var sequences: [UInt64] = []
-        let owing: Set<UInt64> = keepsOwing ? owingIterations(of: loop) : []
+        let owing: Set<UInt64> = iterationsToKeep(of: loop, keepsOwing: keepsOwing)
         for (component, child) in items[Int(loop.index)].children {
             guard case .iteration(let number) = component, number < first else { continue }
             if owing.contains(number) {
@@ -436,7 +438,7 @@ package struct WorkflowCore: Sendable {
         if let entry = items[Int(index)].entry {
             sequences.append(entry.sequence)
             unindexRollback(entry.sequence)
-            if !failedRollbacks.isEmpty { failedRollbacks.remove(index) }
+            if !failedRollbacks.isEmpty { unindexFailure(index) }
             if case .call(let sent, _, _) = entry.operation {
                 waitingCalls[Call(partition: sent.partition, number: sent.number)] = nil
             }

@@ -65,6 +65,7 @@ struct GoldenTests {
         (.attempt(failure), [13, 1, 1, 0x45, 2, 0x6E, 0x6F]),
         (.iteration(startedAt: 300, state: [0x5B, 0x5D]), [14, 0xAC, 2, 2, 0x5B, 0x5D]),
         (.version(300), [15, 0xAC, 2]), (.processed, [18]),
+        (.pruned(pruned), [19, 1, 1, 0x61, 1, 1, 0x6B, 0, 0]),
         (.wait(deadline: nil, .waiting), [17, 0, 0]), (.wait(deadline: nil, .met), [17, 0, 1]),
         (.wait(deadline: 300, .timedOut), [17, 1, 0xAC, 2, 2]),
         (
@@ -72,6 +73,11 @@ struct GoldenTests {
             [16, 1, 1, 0, 1] + repeatElement(0, count: 17)
         ),
     ]
+    static let pruned: PrunedRollbacks = {
+        var pruned = PrunedRollbacks()
+        pruned.append(PrunedRollbacks.Operation(path: "a", idempotencyKey: "k", to: nil))
+        return pruned
+    }()
     static let sentMessage = SentMessage(target: "k/a", partition: 258, number: 300)
     static let sentMessageBytes: [UInt8] = [3, 0x6B, 0x2F, 0x61, 2, 1, 0, 0, 0xAC, 2]
     /// Returns the entry header, with the version that introduced this kind of operation.
@@ -85,6 +91,7 @@ struct GoldenTests {
             case .items: 12
             case .wait: 14
             case .processed: 16
+            case .pruned: 19
             }
         let digest = [UInt8](repeating: 0, count: version > 8 ? 8 : 0)
         return [version] + headerBytes.dropFirst() + digest
@@ -357,8 +364,8 @@ struct GoldenTests {
 
     @Test("Unknown versions and tags are rejected")
     func unknownVersionsAndTagsAreRejected() {
-        #expect(throws: WireError.version(what: "history entry", found: 19, newest: 18)) {
-            try HistoryEntry.decode([19] + Self.headerBytes.dropFirst() + [6, 1])
+        #expect(throws: WireError.version(what: "history entry", found: 20, newest: 19)) {
+            try HistoryEntry.decode([20] + Self.headerBytes.dropFirst() + [6, 1])
         }
         #expect(throws: WireError.unknown(what: "operation", value: 16)) {
             try HistoryEntry.decode(Self.entryHeader(.race) + [16, 1])

@@ -89,6 +89,7 @@ extension FuzzTarget {
             .loop(iteration: 4, state: [], result: [2]), .completion(message: 12), .release(message: 12),
             .call(sent, deadline: 7, .waiting), .call(sent, deadline: nil, .answered([1, 0, 1, 0x31])),
             .call(sent, deadline: 7, .timedOut), .send(sent), .send(compensated), .processed,
+            .pruned(pruned),
             .join([
                 BranchRecord(name: "a", outcome: .completed(value: [0x31])),
                 BranchRecord(name: "b", outcome: .failed(failure)),
@@ -107,6 +108,12 @@ extension FuzzTarget {
                 recordedAt: 1_800_000_000_000_000, operation: operation,
                 inputDigest: InputDigest(rawValue: index % 5 == 4 ? 77 : 0))
         }
+    }()
+
+    private static let pruned: PrunedRollbacks = {
+        var pruned = PrunedRollbacks()
+        pruned.append(PrunedRollbacks.Operation(path: "loop/#0/a", idempotencyKey: "k", to: "cart/b"))
+        return pruned
     }()
 
     private static let runs =

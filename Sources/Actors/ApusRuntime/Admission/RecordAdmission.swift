@@ -111,6 +111,7 @@ struct RecordAdmission {
         case .set(.run, let value) where value.first == 13: return (.v7, .runs)
         case .set(.run, let value) where value.first == 12: return (.v6, .runs)
         case .set(.run, let value): return format(value, v1: 1, v2: 6, v3: 11)
+        case .put(.history, _, let value) where value.first == 19: return (.v10, .runs)
         case .put(.history, _, let value) where value.first == 18: return (.v9, .runs)
         case .put(.history, _, let value) where value.first == 16 || value.first == 17: return (.v8, .runs)
         case .put(.history, _, let value) where value.first == 15: return (.v7, .runs)

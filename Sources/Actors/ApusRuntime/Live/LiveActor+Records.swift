@@ -114,7 +114,7 @@ extension LiveActor {
             let wake: WakeTime = run.storedWaits.wakeTime(after: commit.wake)
             return run.record.parking == nil ? earliestWakeTime(wake) : wake
         }
-        let isOver = (run.status.hasEnded || run.status == .paused) && parts.wakeTime == nil
+        let isOver = (run.status.hasEnded || run.status == .paused) && backgroundWakeTime == nil
         let needsRetry = partition.actors.unreadableActors[id] != nil || !(lifecycle.isCommandOnly || isOver)
         guard needsRetry, run.record.parking == nil else {
             let wake = run.wakeTime(after: commit.wake, isLeaving: isLeaving)
@@ -125,9 +125,12 @@ extension LiveActor {
         return isKnown ? commit.wake : .nextStart
     }
 
-    /// Returns the earlier of the run's wake time (`wake`) and the earliest wake time of any `ActorPart`.
+    /// The earliest wake time of any `ActorPart`, and of the run's deferred rollbacks.
+    private var backgroundWakeTime: Timestamp? { run.addingRollbackRetry(to: parts.wakeTime) }
+
+    /// Returns the earlier of the run's wake time (`wake`) and `backgroundWakeTime`.
     func earliestWakeTime(_ wake: WakeTime) -> WakeTime {
-        guard let due = parts.wakeTime else { return wake }
+        guard let due = backgroundWakeTime else { return wake }
         switch wake {
         case .interrupted, .atOnce: return wake
         // Do not wake a run that is stalled with no wake time, which means that it crashed the process.

@@ -80,6 +80,8 @@ final class ChildRollbacks {
         }
         guard run.status.hasEnded else { return nil }
         guard run.owedRollbackCount == 0 else {
+            // The child is still retrying its deferred rollbacks.
+            if run.rollbackRetryTime != nil { return nil }
             let remedy: String = "settle them (see `apus runs owed \(child)`), and then `recover` its parent"
             return .failure(ActorError(.rollbackOwed, "the child run owes rollbacks; \(remedy)"))
         }

@@ -224,7 +224,7 @@ struct Deactivation: ActorProcedure {
         if !actor.hasRunEnded, case let count = parts.queues.mailbox.count, count > 0 {
             shard.logger.warning("\(address) was destroyed with unread messages: \(count)")
         }
-        run.ledger.logDestruction()
+        run.ledger.logDestruction(run.plans.planDestruction())
         actor.commit.removeAll()
         parts.queues.detach()
         var extra = extra + run.releaseOtherRuns()

@@ -1,3 +1,4 @@
+import Apus
 import ApusBase
 import ApusWorkflowCore
 
@@ -29,13 +30,37 @@ struct OwedRollbackBuilder {
         }
         owed.input = entry.operation.recordedInput
         owed.result = entry.operation.recordedResult
+        if case .pruned(let pruned) = entry.operation {
+            owed.input = try? PayloadCoding.encode(pruned.operations)
+        }
+        let operation: PrunedRollbacks.Operation = identify(entry)
+        owed.idempotencyKey = operation.idempotencyKey
+        owed.target = operation.to
+        return owed
+    }
+
+    func identify(_ entry: HistoryEntry) -> PrunedRollbacks.Operation {
+        var key: String?
+        var target: String?
         switch entry.operation {
         case .step:
-            let seed: [UInt8] = lineage.stepKeySeed(runName: runName, sequence: entry.sequence)
-            owed.idempotencyKey = entry.idempotencyKey(run: seed)
-        case .call(let sent, _, _), .send(let sent): owed.target = sent.target
+            key = entry.idempotencyKey(run: lineage.stepKeySeed(runName: runName, sequence: entry.sequence))
+        case .call(let sent, _, _), .send(let sent): target = sent.target
         default: break
         }
-        return owed
+        return PrunedRollbacks.Operation(path: entry.path.description, idempotencyKey: key, to: target)
+    }
+}
+
+extension OwedRollback {
+    /// The operation that is owed, or the listed operations of a loop that has pruned their rollbacks.
+    var operations: [PrunedRollbacks.Operation] {
+        if work.rollback.isPruned, let input,
+            let listed = try? PayloadCoding.decode([PrunedRollbacks.Operation].self, from: input)
+        {
+            return listed
+        }
+        let path: String = work.rollback.operation.description
+        return [PrunedRollbacks.Operation(path: path, idempotencyKey: idempotencyKey, to: target)]
     }
 }

@@ -14,10 +14,10 @@ struct PlanText {
 
     var totals: PlanTotals {
         var totals = PlanTotals()
-        totals.rolledBack = plan.awaited.count
+        totals.rolledBack = plan.awaited.count - pruned.count
         totals.unreversed = plan.unreversed.count + plan.unreversedChildren.count
-        totals.repeated = plan.repeatedEffects.count
-        totals.owed = plan.owed.count + plan.abandoned.count
+        totals.repeated = plan.repeatedEffects.count + plan.repeatedLoops.count
+        totals.owed = plan.owed.count + plan.abandoned.count + pruned.count
         totals.redelivered = plan.messages(.returned, .returnedAfterRollback).count
         totals.deadLetters = plan.messages(.deadLetter).count
         totals.notRedelivered = plan.messages(.consumed).count
@@ -28,8 +28,20 @@ struct PlanText {
     /// The clauses that follow the outcome of a cancellation, a restart or a rewind.
     var consequences: String {
         let clauses: [String?] = [
-            Self.clause("these operations are rolled back first", plan.awaited.map(\.operation)),
+            Self.clause(
+                "these operations are rolled back first",
+                plan.awaited.filter { !$0.isPruned }.map(\.operation)),
+            Self.clause(
+                """
+                these pruned rollbacks of loops become owed, so a restart or a rewind without --abandon \
+                waits until you resolve them
+                """, pruned),
             Self.clause("these external effects will be repeated", plan.repeatedEffects),
+            Self.clause(
+                """
+                these loops will repeat their pruned iterations, whose work is not rolled back, even if it \
+                precedes a checkpoint
+                """, plan.repeatedLoops),
             Self.clause("these turns keep their changes and will run again", plan.repeatedTurns),
             redeliveries(.returned, ""), redeliveries(.returnedAfterRollback, " if the rollback succeeds"),
             messages(.deadLetter, "these messages are kept as dead letters"),
@@ -138,6 +150,8 @@ struct PlanText {
             \(messages)
             """
     }
+
+    private var pruned: [RollbackReference] { plan.awaited.filter(\.isPruned) }
 
     private var owed: String? { Self.clause("these rollbacks stay owed", plan.owed) }
 

@@ -13,6 +13,9 @@ package struct RollbackReference: Hashable, Sendable {
 
     /// The path of the rollback's own entry, which `complete` and `fail` accept.
     package var path: HistoryPath { HistoryPath(operation.components + [WorkflowCore.rollbackComponent]) }
+
+    /// Whether this stands for the rollbacks that a loop has pruned.
+    package var isPruned: Bool { operation.components.last == PrunedRollbacks.component }
 }
 
 /// The facts about an owed rollback that decide whether a command would repeat its operation.

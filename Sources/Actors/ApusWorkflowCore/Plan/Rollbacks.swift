@@ -76,27 +76,30 @@ package struct Rollbacks {
     /// Whether a pending rollback is due because a part of the run below `scope` has ended.
     func isDue(_ node: Node, under scope: Node = .root) -> Bool {
         if history.recordedOperation(at: node) != .unstartedRollback { return true }
-        var isInterruptible: Bool = history.belongsToUnfinishedStep(node.index)
-        for ancestor in history.ancestors(of: node).prefix(while: { $0 != scope }) {
-            let isHandler: Bool = history.isHandler(ancestor.index)
-            if isHandler { isInterruptible = true }
-            switch history.recordedOperation(at: ancestor) {
-            case .attempt(.some) where isHandler: return true
-            case .join where isInterruptible, .race where isInterruptible: return true
-            default: continue
-            }
+        let scopes: [Node] = Array(history.ancestors(of: node).prefix { $0 != scope })
+        if scopes.contains(where: { history.noResultMark(of: $0) != nil }) { return true }
+        return InterruptedWork(in: history).includes(node, endedUnder: scope)
+    }
+
+    /// Whether a rollback has failed, and the run retries it in the background.
+    package func isDeferred(_ node: Node) -> Bool { history.deferredRollbacks.contains(node.index) }
+
+    /// Whether a rollback stands for the rollbacks that a loop has pruned, so that no code can perform it.
+    package func isPruned(_ node: Node) -> Bool {
+        history.parent(of: node).flatMap(history.recordedOperation)?.kind == .pruned
+    }
+
+    /// Whether a message can be delivered again once `scope` has run a rollback.
+    package func precedesRedelivery(_ node: Node, compensating scope: Node) -> Bool {
+        history.isInFailedHandler(scope) || isInHandler(node, under: scope)
+    }
+
+    /// Whether a rollback is in a handler below `scope` that has no outcome yet.
+    package func isInUnfinishedHandler(_ node: Node, under scope: Node) -> Bool {
+        history.ancestors(of: node).prefix { $0 != scope }.contains {
+            history.isHandler($0.index) && history.recordedOperation(at: $0) == nil
         }
-        return false
     }
-
-    /// Whether a pending rollback becomes due if `scope` is interrupted: its step or its child run has no
-    /// outcome, or its message will be handled again.
-    func isDue(_ node: Node, ifInterrupting scope: Node) -> Bool {
-        history.belongsToUnfinishedStep(node.index) || isInHandler(node, under: scope) || awaitsChild(node)
-    }
-
-    /// Whether a rollback reverses a child run for which the workflow is still waiting.
-    package func awaitsChild(_ node: Node) -> Bool { lastCallToChild(of: node) == .waiting }
 
     /// Returns the state of the last call to the child run that a rollback reverses, such as `awaitRun`.
     /// Only the calls in the scope of the `start` count.
@@ -150,7 +153,8 @@ package struct Rollbacks {
 
     /// Whether a replay can reach a rollback. It needs the initial state of each enclosing iteration.
     package func canReplay(_ node: Node) -> Bool {
-        history.finishedIterations(around: node).allSatisfy { iteration in
+        if isPruned(node) { return false }
+        return history.finishedIterations(around: node).allSatisfy { iteration in
             let item = history.items[Int(iteration.index)]
             if item.entry != nil || item.component == .iteration(0) { return true }
             guard case .loop(_, let state, nil)? = history.items[Int(item.parent)].entry?.operation else {

@@ -66,6 +66,8 @@ package struct RunPlan: Sendable {
     package var cancelledChildren: [HistoryPath] = []
     /// The steps, calls and sends that run again without having been reversed.
     package var repeatedEffects: [HistoryPath] = []
+    /// The loops that repeat iterations which the history no longer has, and whose work is not reversed.
+    package var repeatedLoops: [HistoryPath] = []
     /// The turns that run again, and keep their earlier changes.
     package var repeatedTurns: [HistoryPath] = []
     package var messages: [PlannedMessage] = []
@@ -173,6 +175,13 @@ package struct StoredRun {
     package var skippableMessages: [TakenMessage] {
         guard record.failure == nil, !record.status.hasEnded else { return [] }
         return heldMessages.filter { history.loop(of: $0.scope) != nil }.map(\.message)
+    }
+
+    /// Whether a rollback has anything to reverse. A call that returned an error has had no effect.
+    package func mayHaveEffect(_ rollback: WorkflowCore.Node) -> Bool {
+        let operation = history.parent(of: rollback).flatMap(history.recordedOperation)
+        guard case .call(_, _, .answered(let reply))? = operation else { return true }
+        return !isFailure(reply)
     }
 
     /// Decides what a command does, without changing anything.

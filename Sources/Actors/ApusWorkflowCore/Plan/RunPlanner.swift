@@ -9,6 +9,7 @@ struct RunPlanner {
 
     private var history: WorkflowCore { run.history }
     private var rollbacks: Rollbacks { Rollbacks(in: history) }
+    private var interrupted: InterruptedWork { InterruptedWork(in: history) }
     private var fates: MessageFates { MessageFates(run: run) }
     private var pending: [Node] { history.rollbacks(under: .root) }
 
@@ -35,7 +36,7 @@ struct RunPlanner {
                 messages: messages.map { PlannedMessage(message: $0, place: .queued, fate: .deleted) })
         case .endFork(let fork, let branches):
             let due = history.rollbacks(under: fork).filter {
-                rollbacks.isDue($0, ifInterrupting: fork) || rollbacks.isDue($0, under: fork)
+                rollbacks.isDue($0, under: fork) || interrupted.includes($0, ifInterrupting: fork)
             }
             var plan = RunPlan(awaited: due.map(rollbacks.reference))
             plan.messages = fates.atEnd(of: fork, cancelling: branches, after: plan)
@@ -49,12 +50,7 @@ struct RunPlanner {
         return run.record.pendingCommand?.rollbacks.contains(rollbacks.id(of: node)) == true
     }
 
-    /// Whether there is anything to reverse. A call that returned an error has had no effect.
-    private func mayHaveEffect(_ rollback: Node) -> Bool {
-        let operation = history.parent(of: rollback).flatMap(history.recordedOperation)
-        guard case .call(_, _, .answered(let reply))? = operation else { return true }
-        return !run.isFailure(reply)
-    }
+    private func mayHaveEffect(_ rollback: Node) -> Bool { run.mayHaveEffect(rollback) }
 
     /// Returns the owed rollbacks that a plan neither awaits nor abandons.
     private func remainingOwed(after plan: RunPlan) -> [OwedWork] {
@@ -75,7 +71,7 @@ struct RunPlanner {
 
     private func cancel(rollback: Bool) -> RunPlan {
         var plan = end(rollback: rollback)
-        plan.isPostponed = rollback && !pending.isEmpty
+        plan.isPostponed = rollback && !(pending.isEmpty && plan.awaited.isEmpty)
         if rollback { plan.unreversedChildren = unreversedChildren(among: history.items.compactMap(\.entry)) }
         plan.messages = fates.atEndOfRun()
         return plan
@@ -94,6 +90,7 @@ struct RunPlanner {
                 plan.unreversed.append(reference)
             }
         }
+        if rollback { plan.awaited += history.deferredRollbacks(under: .root).map(rollbacks.reference) }
         plan.owed = remainingOwed(after: plan).map(\.rollback)
         return plan
     }
@@ -162,11 +159,12 @@ struct RunPlanner {
             let reference = rollbacks.reference(to: node)
             guard rollbacks.isPending(node) else {
                 let isRetried: Bool = options.rollsBack && phase == .requested && rollbacks.canReplay(node)
-                if isRetried { plan.awaited.append(reference) }
+                let isDue: Bool = rollbacks.isDeferred(node) && !options.abandons
+                if isRetried || isDue { plan.awaited.append(reference) }
                 continue
             }
             let isInterrupted: Bool =
-                interrupts && (rollbacks.isDue(node, ifInterrupting: .root) || hasFailedChild(node))
+                interrupts && (interrupted.includes(node, ifInterrupting: .root) || hasFailedChild(node))
             if options.rollsBack {
                 plan.awaited.append(reference)
             } else if !isInterrupted, !isDue(node) {
@@ -259,9 +257,22 @@ struct RunPlanner {
             switch entry.operation {
             case .step(_, attempts: 1..., _, _), .call, .send: plan.repeatedEffects.append(entry.path)
             case .turn(.completed): plan.repeatedTurns.append(entry.path)
+            case .loop: if hasPrunedWork(entry) { plan.repeatedLoops.append(entry.path) }
             default: continue
             }
         }
+    }
+
+    /// Whether a loop has finished iterations that the history no longer has, and that run again with it.
+    /// The messages of earlier iterations do not return, so a loop that takes messages repeats none.
+    private func hasPrunedWork(_ entry: HistoryEntry) -> Bool {
+        guard case .loop(let current, _, let result) = entry.operation,
+            let loop = history.node(at: entry.path)
+        else { return false }
+        let finishedCount: UInt64 = result == nil ? current : current + 1
+        let retained: [Node] = history.iterations(of: loop, before: finishedCount)
+        guard UInt64(retained.count) < finishedCount else { return false }
+        return retained.allSatisfy { history.firstNumbers(takenIn: $0).isEmpty }
     }
 
     /// Returns the starts among `entries` that may have begun a child run, and have no rollback.

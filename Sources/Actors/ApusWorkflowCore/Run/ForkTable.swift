@@ -19,6 +19,10 @@ package struct ForkTable: Sendable {
     /// The number of concurrently executing branches. A branch that awaits a nested join or race is not
     /// counted, but the running nested branches are.
     private(set) var activeBranchCount: Int = 1
+    /// Whether a deferred rollback is being retried beside the workflow, which counts as an active branch.
+    var hasBackgroundStep: Bool = false {
+        didSet { activeBranchCount += (hasBackgroundStep ? 1 : 0) - (oldValue ? 1 : 0) }
+    }
     private var failureOrder: SortedSet<BranchID> = SortedSet()
     private var failures: [BranchID: (scope: Node, failure: FailureRecord)] = [:]
 

@@ -47,6 +47,8 @@ struct RunActivity {
         history: WorkflowCore
     ) {
         func activeBranch(_ ticket: RunCore.Ticket) -> ActiveBranch? {
+            // The status describes the workflow, and not the rollbacks that are retried beside it.
+            if forks.hasBackgroundStep, steps[ticket]?.isDeferred == true { return nil }
             if let wait = waits[ticket] { return .wait(wait, steps[ticket]) }
             guard let step = steps[ticket], step.attemptState == .running else { return nil }
             return .attempt(step)
@@ -70,7 +72,8 @@ struct RunActivity {
         }
         if activeBranches.count > 1 {
             listWaits(activeBranches, in: history)
-            diagnosis.omittedWaitCount = UInt64(index.runningCount + waits.count - activeBranches.count)
+            let count: Int = index.runningCount + waits.count - (forks.hasBackgroundStep ? 1 : 0)
+            diagnosis.omittedWaitCount = UInt64(clamping: count - activeBranches.count)
         }
         for ticket in waits.awaitingRuns.prefix(RunDiagnosis.countMax) {
             if case .answer(let target, _)? = waits[ticket]?.goal { diagnosis.awaitedRuns.append(target) }

@@ -36,7 +36,8 @@ extension RunCore {
         assert(steps.compactMap(\.value.deadline).sorted() == stepIndex.deadlines.map(\.time))
         assert(waits.all.compactMap(\.value.deadline).sorted() == waits.deadlines.map(\.time))
         assert(waits.stepCount == steps.count { waits[$0.key] != nil })
-        assert(forks.activeBranchCount == forks.all.values.reduce(1) { $0 + $1.runningCount - 1 })
+        let topLevelCount: Int = forks.hasBackgroundStep ? 2 : 1
+        assert(forks.activeBranchCount == forks.all.values.reduce(topLevelCount) { $0 + $1.runningCount - 1 })
         assert(history.crashedBranches == Set(history.branches.filter { $0.value.crashCount > 0 }.keys))
         let nodes: [Node] = steps.map(\.value.scope) + waits.all.map(\.value.node) + Array(forks.all.keys)
         assert(nodes.allSatisfy(history.isOpen), "a closed branch has no operations")

@@ -327,6 +327,7 @@ extension RunCore {
         case .due, .committing, .leased: break
         }
         stepIndex.failing.remove(ticket)
+        if step.isDeferred { endDeferredRetry() }
         if !waits.isEmpty { waits[ticket] = nil }
         return step
     }

@@ -61,7 +61,7 @@ package struct RunCore: ~Copyable, Sendable {
     package internal(set) var steps: TicketTable<StepProgress> = TicketTable()
     var stepIndex: StepIndex = StepIndex()
     package internal(set) var waits: WaitTable = WaitTable()
-    package private(set) var forks: ForkTable = ForkTable()
+    package internal(set) var forks: ForkTable = ForkTable()
     /// The steps and waits of each open branch. A ticket that has ended stays until the branch gets another.
     private var ticketsByBranch: [Node: [Ticket]] = [:]
     package private(set) var storedPosition: StoredPosition = StoredPosition()
@@ -191,6 +191,7 @@ package struct RunCore: ~Copyable, Sendable {
         stepIndex = StepIndex()
         waits = WaitTable()
         forks = ForkTable()
+        endDeferredRetry()
         ticketsByBranch = [:]
         heldStepCount = 0
         return pending
@@ -479,6 +480,7 @@ extension RunCore {
         record.isReopenedAfterCancellation = false
         record.crashWakeCount = 0
         record.pendingCommand = nil
+        record.rollbackRetryTime = nil
         restore([])
         return before
     }

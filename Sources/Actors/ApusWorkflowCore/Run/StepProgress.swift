@@ -36,6 +36,8 @@ package struct StepProgress: Hashable, Sendable {
     var isRenamed: Bool = false
     /// Whether workers run the attempts, so that a crash of this node cannot interrupt one.
     let isRemote: Bool
+    /// Whether this retries a deferred rollback, which stays deferred until an attempt succeeds.
+    package let isDeferred: Bool
 
     /// Restores the attempt counts from `recorded`, the step's history entry.
     init(
@@ -48,6 +50,7 @@ package struct StepProgress: Hashable, Sendable {
         self.retry = retry
         self.isRollback = isRollback
         self.isRemote = isRemote
+        isDeferred = isRollback && recorded?.isDeferredRollback == true
         switch recorded {
         case .step(let state, let attempts, let log, let startedAt),
             .rollback(let state, let attempts, let log, let startedAt):
@@ -104,9 +107,10 @@ package struct StepProgress: Hashable, Sendable {
     /// Returns the history operation for this step in the given state.
     func operation(_ state: StepState, attempts: UInt64? = nil) -> HistoryOperation {
         let attempts = attempts ?? self.attempts
-        return isRollback
-            ? .rollback(state, attempts: attempts, log: log, startedAt: startedAt)
-            : .step(state, attempts: attempts, log: log, startedAt: startedAt)
+        guard isRollback else { return .step(state, attempts: attempts, log: log, startedAt: startedAt) }
+        let operation = HistoryOperation.rollback(state, attempts: attempts, log: log, startedAt: startedAt)
+        guard isDeferred, operation.isOpen else { return operation }
+        return .rollback(.deferred(after: lastError), attempts: attempts, log: log, startedAt: startedAt)
     }
 
     /// Starts the next attempt and returns its number.

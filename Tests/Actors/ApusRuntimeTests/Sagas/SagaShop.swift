@@ -100,6 +100,11 @@ struct Sale: DurableActor {
     }
     struct Actions: Declarations {
         let reserve = Action<NoInput, NoOutput> { _ in throw ActorError("sold_out", "nothing is left") }
+        let add = Action<Int, NoOutput> { turn, amount in
+            guard amount != 0 else { throw ActorError("empty", "the amount is zero") }
+            turn.state.paid += amount
+        }
+        let withdraw = Action<NoInput, NoOutput> { turn in turn.destroy() }
     }
 
     static let task: RemoteTask<SagaProvider.Request, Int> = RemoteTask("card")
@@ -115,7 +120,10 @@ struct Sale: DurableActor {
     }
 }
 
-struct Sales: Registry { var sale = Sale() }
+struct Sales: Registry {
+    var edition: Edition?
+    var sale = Sale()
+}
 
 extension Workflow<Sale> {
     @discardableResult
@@ -175,12 +183,12 @@ final class SagaShop {
 
     init(
         _ health: [String: SagaProvider.Health] = [:], options: ActorOptions = ActorOptions(),
-        format: FormatVersion = .current, child: @escaping Sale.Script = payment,
+        format: FormatVersion = .current, edition: Edition? = nil, child: @escaping Sale.Script = payment,
         _ parent: @escaping Sale.Script
     ) throws {
         provider.set(health)
-        node = try SteppedNode(
-            Sales(sale: Sale(options: options, provider: provider, parent: parent, child: child)))
+        let sale = Sale(options: options, provider: provider, parent: parent, child: child)
+        node = try SteppedNode(Sales(edition: edition, sale: sale))
         node.store.formatVersion = format
         try node.perform(.create(input: nil), on: Self.sale)
     }
@@ -203,7 +211,7 @@ final class SagaShop {
         try document(.read(ReadDeletionPlan()), of: actor).text
     }
 
-    private func document(_ operation: ActorRequest.Operation, of actor: String) throws -> Payload {
+    func document(_ operation: ActorRequest.Operation, of actor: String) throws -> Payload {
         switch try node.perform(operation, on: actor) {
         case .document(let document), .output(let document): document
         default: .null
@@ -259,7 +267,9 @@ final class SagaShop {
             let key = job["idempotencyKey"]?.string
         else { return }
         let request = try PayloadCoding.decode(SagaProvider.Request.self, from: input.bytes)
-        let health: SagaProvider.Health = provider.apply("card", request, key: key)
+        // An order with a health of its own names its service.
+        let service: String = provider.state.health[request.order] == nil ? "card" : request.order
+        let health: SagaProvider.Health = provider.apply(service, request, key: key)
         if health == .hangs { return }
         let error = JobRequest.Outcome.error(
             type: "Failed", message: "", isRetryable: health != .rejecting, retryAfterMillis: 1_200_000)

@@ -8,11 +8,13 @@ struct ParcelDepot: DurableActor {
     struct State: DurableState {
         var loaded: [Int] = []
         var weight: Int = 0
+        var reservedDocks: Int = 0
     }
     struct Queues: Declarations { let parcels: Queue<Int> = Queue() }
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         try await workflow.consume("parcels", from: \.parcels) { scope, parcel in
+            try await Self.chooseDock(in: &scope)
             try await scope.turn("load") {
                 $0.state.loaded.append(parcel.body)
             } rollback: {
@@ -27,6 +29,20 @@ struct ParcelDepot: DurableActor {
             }
             try await scope.turn("add") { $0.state.weight += weight }
         }
+    }
+
+    /// Runs a race whose losing branch may have reserved a dock.
+    private static func chooseDock(in workflow: inout Workflow<Self>) async throws {
+        let near = Branch<Self, Bool>("near") { branch in
+            try await branch.turn("reserve") {
+                $0.state.reservedDocks += 1
+            } rollback: {
+                $0.state.reservedDocks -= 1
+            }
+            throw ActorError("occupied", "the dock is occupied")
+        }
+        let far = Branch<Self, Bool>("far") { branch in try await branch.step("walk") { true } }
+        _ = try await workflow.race("dock", near, far)
     }
 }
 
@@ -94,6 +110,8 @@ struct ParcelDepotModel {
         try verify(
             isRolledBack && state?["weight"]?.integer == completed.count,
             "a settled message is committed or rolled back once", "\(completed), \(current): \(depot)")
+        try verify(
+            state?["reservedDocks"]?.integer == 0, "a losing branch is compensated as a whole", "\(depot)")
         if current > 1 {
             let label = try await actor.world.get("/actors/parcelLabel/\(actor.key)-\(current - 1)")
             try verify(

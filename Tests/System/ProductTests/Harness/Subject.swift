@@ -3,6 +3,7 @@ import Foundation
 
 /// The program under test.
 struct Program: Registry {
+    let edition: Edition = Edition.v1
     let subject: Subject
     let ticket = Ticket()
     let till = Till()

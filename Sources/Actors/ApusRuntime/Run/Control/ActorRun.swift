@@ -35,6 +35,8 @@ struct ActorRun {
     var isWaiting: Bool { shared.core.isWaiting }
     /// Whether a search of a long queue is in progress, which a new activation would start again.
     var isSearchingQueues: Bool { shared.offers.isYielding }
+    /// Whether deferred rollbacks are being retried, which a new activation would start again.
+    var isRetryingRollbacks: Bool { run.deferrals.isRetrying }
     /// Whether every branch is waiting or running a step attempt.
     var isQuiescent: Bool { shared.core.isQuiescent }
     /// The number of running step attempts.
@@ -54,6 +56,7 @@ struct ActorRun {
         if let parent { shared.core.link(to: parent, isNew: true) }
         if let sender, parent != nil { shared.core.addLink(parent: sender.description) }
         RunReset(run: run).digestInput()
+        RunReset(run: run).adoptEdition()
     }
 
     func loadHistory() throws { try execution.loadHistory() }
@@ -69,6 +72,8 @@ struct ActorRun {
     ///   with the same code would stall it again (W7).
     /// - Parameter wakeHook: Called before the workflow code starts.
     func wake(hasStalledHere: Bool, _ wakeHook: () -> Void) {
+        // An actor that was restored before its run had started has no record of an edition.
+        if status == .pending, history.entryCount == 0 { RunReset(run: run).adoptEdition() }
         settled { execution.wake(hasStalledHere: hasStalledHere, wakeHook: wakeHook) }
     }
 
@@ -124,6 +129,12 @@ struct ActorRun {
         return shared.core.wakeTime(after: stored, isLeaving: isLeaving) {
             isDue ? RunCore.availableNow : run.offers.nextVisibility(for: $0)
         }
+    }
+
+    /// Returns the earlier of `time` and the time at which the run must retry its deferred rollbacks.
+    func addingRollbackRetry(to time: Timestamp?) -> Timestamp? {
+        guard let retry = shared.core.record.rollbackRetryTime, !status.isSuspended else { return time }
+        return Timestamp(rawValue: min(retry, time?.rawValue ?? retry))
     }
 
     // MARK: Settling

@@ -41,6 +41,7 @@ struct RecoveryCommands {
             }
         }
         if let refusal = PlanText(plan).refusal(given: rollbacks) { throw refusal }
+        if retriesOnlyDeferredRollbacks(plan) { return retryDeferredRollbacks(plan) }
         let needed: FormatVersion = formatToRetry(isRecovered: plan.recovery != nil)
         if !plan.awaited.isEmpty, host.formatVersion < needed {
             // If the format is too old for the rollbacks, the command still does its other work.
@@ -60,6 +61,23 @@ struct RecoveryCommands {
         if !plan.awaited.isEmpty { retry(plan.awaited) }
         if acceptsInputs { shared.core.acceptRecordedInputs() }
         resume(request.recordCommand(detail) + RunChange(operations: operations))
+        return .recorded
+    }
+
+    private func retriesOnlyDeferredRollbacks(_ plan: RunPlan) -> Bool {
+        guard plan.recovery == nil, !plan.awaited.isEmpty, !status.isSuspended, !isQuarantined, !acceptsInputs
+        else { return false }
+        return plan.awaited.allSatisfy { rollbacks.node(of: $0).map(rollbacks.isDeferred) == true }
+    }
+
+    /// Ends the delay of the background retries, which neither interrupts nor blocks the workflow.
+    private func retryDeferredRollbacks(_ plan: RunPlan) -> RunCommandResult {
+        let detail: String =
+            "the rollback of \(PlanText.list(plan.awaited.map(\.operation))) \(will) be retried in the "
+            + "background" + PlanText(plan).recoveryConsequences
+        if isPreview { return .previewed(detail: detail, PlanText(plan).totals) }
+        run.deferrals.retryNow()
+        host.record(request.recordCommand(detail))
         return .recorded
     }
 

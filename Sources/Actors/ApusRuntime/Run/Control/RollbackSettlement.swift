@@ -178,6 +178,7 @@ struct RollbackSettlement {
         }
         if steering.isPreview { return commands.preview(detail, of: plan, check: claim) }
         try claim()
+        run.deferredRetries.cancelAttempt(among: selected.compactMap(rollbacks.node))
         if replays { run.interruptions.interrupt() }
         change()
         shared.core.updateCancellationDetail()

@@ -140,6 +140,7 @@ struct RunCommands {
         let cause: String = request.steering.describe("cancelled")
         let released: RunChange = run.taken.apply(plan.messages, because: ActorError.runEnded)
         if plan.isPostponed {
+            run.ledger.reopen(plan.awaited)
             shared.core.cancelWithRollback(cause, at: host.now)
             host.report(.unstalled)
             replay("the run will be \(outcome)", and: released)

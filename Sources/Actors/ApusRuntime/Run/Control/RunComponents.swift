@@ -22,6 +22,7 @@ struct RunComponents {
     var conditions: ConditionChecks { ConditionChecks(host, shared) }
     var compensations: CompensationTable { CompensationTable(host, shared) }
     var ledger: RollbackLedger { RollbackLedger(host, shared) }
+    var deferrals: RollbackDeferrals { RollbackDeferrals(host, shared) }
     var plans: RunPlans { RunPlans(host, shared) }
     var awaitedRuns: AwaitedRuns { AwaitedRuns(host, shared) }
     var cancellations: ChildCancellations { ChildCancellations(host, shared) }
@@ -32,6 +33,7 @@ struct RunComponents {
     var interruptions: StepInterruptions { StepInterruptions(context: steps.context) }
     var forks: ForkRunner { ForkRunner(state: state.forks, steps: steps) }
     var rollbacks: RollbackRunner { RollbackRunner(steps: steps) }
+    var deferredRetries: DeferredRetries { DeferredRetries(steps: steps) }
     var sleeps: RunSleeps { RunSleeps(recorder: recorder, waits: waits) }
     var leftovers: LeftoverMessages { LeftoverMessages(recorder: recorder) }
     var scopes: ScopeRunner { ScopeRunner(shared: shared, recorder: recorder, taken: taken, sleeps: sleeps) }

@@ -274,14 +274,19 @@ struct RunExecution: ExecutionControl {
     /// if a failed rollback forbids the command.
     private func perform(_ command: PendingCommand, after cause: FailureRecord) {
         if case .resume = command.action {
-            endRetry()
+            if shared.core.record.hasWorkflowEnded, shared.core.record.rollbackRetryTime != nil {
+                run.deferredRetries.performRound { endRetry() }
+            } else {
+                endRetry()
+            }
             return
         }
         let reset = RunReset(run: run)
         do {
             let plan: RunPlan = try reset.plan(.finishPending)
             guard plan.awaited.isEmpty else {
-                // An earlier release has postponed the command, and has not listed every due rollback.
+                // An earlier release has not listed every due rollback, or the command followed a failure.
+                run.deferredRetries.reopen(plan.awaited.compactMap(Rollbacks(in: shared.core.history).node))
                 var extended: PendingCommand = command
                 extended.rollbacks.formUnion(plan.awaitedIDs)
                 shared.core.postpone(extended, at: host.now)
@@ -299,6 +304,29 @@ struct RunExecution: ExecutionControl {
             let reason = host.turns.publicError(error, of: command.name).message
             run.recorder.stall("the \(command.name) cannot be completed: \(reason)", cause: error)
         }
+    }
+
+    /// Begins a round of retries for the deferred rollbacks. An ended run first replays to register them.
+    func retryDeferredRollbacks() {
+        guard shared.core.record.status.hasEnded else {
+            run.deferredRetries.performRound { host.recordStagedChanges() }
+            return
+        }
+        run.deferrals.reserveRound()
+        do {
+            try loadHistory()
+        } catch {
+            host.report(.readFailed)
+            return
+        }
+        guard !shared.core.history.deferredRollbacks(under: .root).isEmpty else {
+            run.deferrals.endRound()
+            host.recordStagedChanges { host.report(.retryEnded) }
+            return
+        }
+        let retry = PendingCommand(.resume(SavedStatus(of: shared.core.record)), after: [])
+        shared.core.postpone(retry, at: host.now)
+        recordAndReplay(RunChange())
     }
 
     /// Returns the run to the status that it had before its owed rollbacks were retried.
@@ -335,6 +363,7 @@ struct RunExecution: ExecutionControl {
             }
             host.streams.runEnded(StreamEnd(ended.status), host)
         }
+        run.deferredRetries.runEnded()
         run.compensations.removeAll()
         let cancellations = run.releaseOtherRuns()
         host.record(hook ?? RecordableTurn(), also: change.operations + cancellations) {

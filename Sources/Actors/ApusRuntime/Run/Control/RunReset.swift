@@ -1,3 +1,4 @@
+import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
@@ -15,6 +16,22 @@ struct RunReset {
         if let input = run.state.input, host.formatVersion.supports(.workDigests) {
             shared.core.setDigest(input: input)
         }
+    }
+
+    /// Gives the run the program's edition. Call this before the run starts.
+    func adoptEdition() {
+        let edition: UInt8? = host.kind.edition?.number
+        guard edition == nil || host.formatVersion.supports(.runEditions) else {
+            run.recorder.warnOnce(
+                about: "the edition",
+                """
+                the run cannot record its edition before format version \
+                \(FormatFeature.runEditions.firstVersion.rawValue), so it compensates branches and awaits \
+                rollbacks as in release 0.9; upgrade the format version
+                """)
+            return
+        }
+        shared.core.setEdition(edition)
     }
 
     /// Plans a command without changing the run. Throws if the command must not take effect.
@@ -84,6 +101,7 @@ struct RunReset {
             operations.append(.set(.input, input))
         }
         digestInput()
+        adoptEdition()
         host.streams.runReplaced(host)
         host.report(.restarted)
         return operations

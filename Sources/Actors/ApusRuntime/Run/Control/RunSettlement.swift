@@ -43,6 +43,7 @@ struct RunSettlement {
 
     private var awaitsEvents: Bool {
         if !shared.core.waits.isEmpty || shared.catchUp != nil || !shared.conditions.isSettled { return true }
+        if shared.core.record.rollbackRetryTime != nil { return true }
         guard shared.core.runningAttemptCount > 0 else { return false }
         return shared.core.nextTimeout != nil || run.state.steps.attempts.deadline != .max
     }
@@ -60,7 +61,7 @@ struct RunSettlement {
         let due =
             shared.catchUp?.deadline
             ?? min(nextEventTime ?? .max, run.host.nextScheduleTime?.rawValue ?? .max)
-        return min(due, attemptDeadline)
+        return min(due, attemptDeadline, run.deferrals.deadline)
     }
 
     /// Delivers the available messages, and then ends the waits whose deadlines have passed.
@@ -68,6 +69,7 @@ struct RunSettlement {
     func endDueWaits(at time: Timestamp) -> Timestamp? {
         // A condition that an earlier turn has met precedes every deadline.
         run.conditions.checkIfNeeded()
+        if run.deferrals.deadline <= time.rawValue { RunExecution(run: run).retryDeferredRollbacks() }
         guard !run.offers.isOffering else { return nil }
         let horizon = run.catchUp.advanceHorizon(at: time) {
             min(nextEventTime ?? .max, run.receivers.firstArrival ?? .max)

@@ -317,17 +317,45 @@ struct ForkRunner {
         shared.core.addToDigest(branches: ended, at: node)
         let records = Self.records(
             of: fork, outcomes: outcomes, keepsValues: host.formatVersion.supports(.errorValues))
+        let outcome: HistoryOperation = fork.request.rule.isRace ? .race(records) : .join(records)
+        operations += markUnusedBranches(of: fork, endingAs: outcome)
         CompensationTable(host, shared).markIfIncomplete(fork: node)
         let cancelledCalls = scopes(of: fork, ended: false).flatMap { awaitedRuns.calls(under: $0) }
         closeBranches(of: node)
         operations += awaitedRuns.withdraw(cancelledCalls)
-        operations.append(
-            recorder.addEntry(fork.request.rule.isRace ? .race(records) : .join(records), at: node))
+        operations.append(recorder.addEntry(outcome, at: node))
         // Pass on the values that are still in memory, which saves decoding them.
         let results = records.enumerated().map { index, record in
             fork.results[index].map { .completed(.fresh($0.value)) } ?? BranchResult(record)
         }
         host.record(operations) { resume(fork, with: results) }
+    }
+
+    /// Whether the finished work of a fork's unused branches stays in effect.
+    private func keepsFinishedWork(_ fork: Execution) -> Bool {
+        fork.request.isStoppable || shared.core.record.edition == nil
+    }
+
+    /// Records that the branches whose results are not used are compensated as a whole (W280). Warns instead
+    /// if a run without an edition leaves their work in effect.
+    private func markUnusedBranches(of fork: Execution, endingAs outcome: HistoryOperation) -> [TurnOperation]
+    {
+        if fork.request.isStoppable { return [] }
+        let unused: [Node] = shared.core.history.unusedBranches(of: fork.node, endingAs: outcome)
+        guard keepsFinishedWork(fork) else {
+            return unused.map { TurnOperation(shared.core.markUnused(branch: $0, at: host.now)) }
+        }
+        guard !unused.isEmpty, host.kind.edition == nil else { return [] }
+        let reversed: Set<UInt64> = plans.planEnd(of: fork.node).awaitedIDs
+        let history: WorkflowCore = shared.core.history
+        let kept: Node? = unused.first { branch in
+            !reversed.isSuperset(of: history.rollbacks(under: branch).compactMap(history.sequence))
+        }
+        if let kept {
+            host.kind.oldRules.report(
+                .unusedBranch, detail: "\"\(history.path(of: kept))\" of \(host.address)")
+        }
+        return []
     }
 
     /// Returns the stored form of the outcomes. Unfinished branches count as cancelled, and the failure
@@ -362,9 +390,12 @@ struct ForkRunner {
     /// Returns the messages of running branches to their queues, and records their steps as interrupted.
     private func interruptUnfinishedBranches(of fork: Execution) -> [TurnOperation] {
         let unfinished = scopes(of: fork, ended: false)
-        let marks: [TurnOperation] = unfinished.flatMap(CompensationTable(host, shared).markWithoutResults)
+        let table = CompensationTable(host, shared)
+        let marks: [TurnOperation] =
+            keepsFinishedWork(fork) ? unfinished.flatMap(table.markInterruptedWork) : []
         var requeued: [TurnOperation] = []
         if !unfinished.isEmpty {
+            awaitDeferredRollbacks(ofHandlersIn: fork.node)
             let plan: RunPlan = plans.planEnd(of: fork.node, cancelling: unfinished)
             requeued = taken.apply(plan.messages(.returned)).operations
             steps.leases.revokeUnopened(under: fork.node, as: .cancelled)
@@ -373,6 +404,14 @@ struct ForkRunner {
         let unused = shared.core.removeUnusedRollbacks(under: fork.node)
         let entries: [TurnOperation] = marks + interrupted.map(TurnOperation.init)
         return requeued + entries + unused.map(TurnOperation.deleteEntry)
+    }
+
+    /// Makes the redelivery of an interrupted handler's messages wait for its deferred rollbacks.
+    private func awaitDeferredRollbacks(ofHandlersIn fork: Node) {
+        let deferred: [Node] = shared.core.history.deferredRollbacks(under: fork).filter {
+            Rollbacks(in: shared.core.history).isInUnfinishedHandler($0, under: fork)
+        }
+        DeferredRetries(steps: steps).reopen(deferred)
     }
 
     /// Returns a fork's results to the workflow, or throws `RunClosed` to it if the fork was discarded.

@@ -123,6 +123,12 @@ struct RollbackRunner {
             turns().reverseChild()
             return
         }
+        if case .pruned(let pruned)? = shared.core.history.recordedOperation(at: operation) {
+            RollbackLedger(host, shared).owe(pruned, at: node)
+            let call = OpenOperation(continuation, of: host)
+            host.recordStagedChanges { call.resume(.success(.fresh(()))) }
+            return
+        }
         guard let handler = table[node] else {
             replayOrStall(forMissingHandlerAt: node)
             throw RunClosed()
@@ -135,6 +141,14 @@ struct RollbackRunner {
             let recorded = shared.core.history.recordedOperation(at: node)
             steps.replayOrOpen(request, at: node, recorded: recorded, resuming: continuation)
         }
+    }
+
+    /// Returns the step that retries a deferred rollback, or nil if its code is not registered.
+    func stepRequest(for node: Node) -> StepRequest? {
+        guard case .step(let handler)? = table[node], let step = shared.core.history.parent(of: node) else {
+            return nil
+        }
+        return request(for: handler, at: node, reversing: step, in: .root)
     }
 
     /// Closes an execution that has not registered the code of a pending compensation.

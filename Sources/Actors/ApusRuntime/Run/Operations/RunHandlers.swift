@@ -55,6 +55,7 @@ struct RunHandlers {
         record.value = nil
         try recorder.requireOpen(scope)
         host.addToCommit([recorder.addEntry(.attempt(record), at: scope)])
+        DeferredRetries(steps: rollbacks.steps).reopen(shared.core.history.deferredRollbacks(under: scope))
         taken.release(takenIn: scope, because: failure)
         let path = recorder.path(of: iteration)
         host.logger.warning("\"\(path)\" of \(host.address) failed to handle a message: \(record.summary)")

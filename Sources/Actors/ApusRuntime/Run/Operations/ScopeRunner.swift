@@ -27,7 +27,7 @@ struct ScopeRunner {
             return entryPoint(of: 0, at: first, in: loop, state: state)
         }
         let hasFinished = result != nil
-        let firstToCompensate = shared.core.history.firstIterationToCompensate(of: loop)
+        let firstToCompensate = shared.core.history.firstIterationToReplay(of: loop)
         if let firstToCompensate, firstToCompensate < iteration || hasFinished {
             // Replay from the earliest iteration that has a pending compensation, to register its closure.
             iteration = firstToCompensate
@@ -167,10 +167,26 @@ struct ScopeRunner {
         guard current > retained else { return }
         if let first = shared.core.history.firstIterationToCompensate(of: loop), first < current - retained {
             warnOfPrunedCompensations(in: loop, retained: retained)
+            // The finished slices of a paged `forEach` are final.
+            if keepsIterations { recordPrunedCompensations(of: loop, before: current - retained) }
         }
         let deletions = shared.core.prune(loop, before: current - retained).map(
             TurnOperation.deleteEntry)
         host.addToCommit(deletions)
+    }
+
+    /// Lists the pending compensations of the iterations that are about to be pruned (W282).
+    private func recordPrunedCompensations(of loop: Node, before end: UInt64) {
+        guard host.formatVersion.supports(.prunedRollbacks) else { return }
+        let earlier: PrunedRollbacks = shared.core.history.prunedRollbacks(of: loop) ?? PrunedRollbacks()
+        if earlier.hasMore { return }
+        var pruned: PrunedRollbacks = earlier
+        let ledger = RollbackLedger(host, shared)
+        for node in RunPlans(host, shared).rollbacksWithEffects(in: loop, before: end) where !pruned.hasMore {
+            pruned.append(contentsOf: ledger.identify(node))
+        }
+        guard pruned != earlier else { return }
+        for entry in shared.core.recordPruned(pruned, of: loop) { host.commit.replace(TurnOperation(entry)) }
     }
 
     /// Warns once for each kind and loop that a failure can no longer reverse its early iterations (W51).

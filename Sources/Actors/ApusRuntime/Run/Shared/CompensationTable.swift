@@ -142,31 +142,28 @@ struct CompensationTable {
         return [TurnOperation(mark)] + makeDue(under: step)
     }
 
-    /// Marks the child runs and the reversible step whose results a cancelled branch does not get.
-    func markWithoutResults(in branch: Node) -> [TurnOperation] {
-        let history: WorkflowCore = shared.core.history
-        let starts: [Node] = history.rollbacks(under: branch).filter(Rollbacks(in: history).awaitsChild)
-            .compactMap(history.parent)
-        return markUnusedResult(in: branch) + starts.flatMap(markWithoutResult)
+    /// Marks the child runs and the reversible step whose results a cancelled branch does not get. Its other
+    /// work stays in effect.
+    func markInterruptedWork(in branch: Node) -> [TurnOperation] {
+        let interrupted = InterruptedWork(in: shared.core.history)
+        var operations: [Node] = interrupted.awaitedChildren(in: branch)
+        if !shared.core.hasPendingOperation(in: branch),
+            let last = shared.core.history.lastRollback(under: branch),
+            isOfReversibleStep(last), interrupted.isLastResult(last, in: branch),
+            let step = shared.core.history.parent(of: last)
+        {
+            operations.insert(step, at: 0)
+        }
+        return operations.flatMap(markWithoutResult)
     }
 
-    /// A step's result can be recorded while the record that decides its race is being committed.
-    private func markUnusedResult(in branch: Node) -> [TurnOperation] {
-        let history: WorkflowCore = shared.core.history
-        guard let rollback = history.lastRollback(under: branch), isOfReversibleStep(rollback),
-            !shared.core.hasPendingOperation(in: branch), history.isLastEntry(rollback, in: branch),
-            history.recordedOperation(at: rollback) == .unstartedRollback,
-            let step = history.parent(of: rollback)
-        else { return [] }
-        return markWithoutResult(step)
-    }
-
-    /// Returns the pending compensations in a scope whose closures this execution has not registered.
+    /// Returns the pending and deferred compensations in a scope whose closures this execution has not
+    /// registered.
     func unregistered(under scope: Node) -> [Node] {
         let history: WorkflowCore = shared.core.history
-        return history.rollbacks(under: scope).filter { node in
-            // A child run has its own code.
-            self[node] == nil
+        return (history.rollbacks(under: scope) + history.deferredRollbacks(under: scope)).filter { node in
+            // A child run has its own code, and pruned rollbacks have none.
+            self[node] == nil && !Rollbacks(in: history).isPruned(node)
                 && history.parent(of: node).flatMap(history.recordedOperation)?.startsChild != true
         }
     }

@@ -67,6 +67,31 @@ struct RollbackLedger {
         for node in nodes { set(node, to: .failed(failure, timedOut: false)) }
     }
 
+    /// Makes the rollbacks that a loop has pruned owed, because the loop is being compensated (W282).
+    func owe(_ pruned: PrunedRollbacks, at node: Node) {
+        let reference: RollbackReference = rollbacks.reference(to: node)
+        let loop = HistoryPath(reference.operation.components.dropLast())
+        let count: String = (pruned.hasMore ? "more than " : "") + "\(pruned.operations.count)"
+        let reason: String = """
+            loop "\(loop)" has pruned the rollbacks of \(count) of its operations; reverse the operations of \
+            its pruned iterations by hand
+            """
+        abandon([reference], because: reason)
+        host.logger.error("\(host.address) failed to roll back: \(reason) (see `apus runs owed`)")
+    }
+
+    /// Ends the background retries of a rollback that the code no longer has. It stays owed.
+    func endDeferral(of node: Node) {
+        guard case .rollback(_, _, let log, _)? = shared.core.history.recordedOperation(at: node) else {
+            return
+        }
+        var failure: FailureRecord =
+            log.lastError ?? FailureRecord(type: Self.abandonedType, message: "no attempt has ended")
+        failure.message += "; it is no longer retried, because the replay did not reach its code"
+        owe([node], because: failure)
+        set(node, to: .failed(failure, timedOut: false))
+    }
+
     /// Ends the retry of owed rollbacks that the code cannot replay, and adds `reason` to their errors.
     func failRetry(of ids: Set<UInt64>, because reason: String) {
         for node in shared.core.history.rollbacks(under: .root) {
@@ -132,19 +157,44 @@ struct RollbackLedger {
         for owed in builder.buildFailed(except: contains) { store(owed) }
     }
 
-    /// Leaves a trace of the owed rollbacks, which are deleted with their actor.
-    func logDestruction() {
+    /// Returns the facts that identify the operation of a rollback at its provider.
+    func identify(_ node: Node) -> PrunedRollbacks {
+        var identified = PrunedRollbacks()
+        guard let entry = shared.core.history.parent(of: node).flatMap(shared.core.history.entry) else {
+            return identified
+        }
+        if case .pruned(let pruned) = entry.operation { return pruned }
+        identified.append(builder.identify(entry))
+        return identified
+    }
+
+    /// Leaves a trace of the rollbacks that are deleted with their actor: the owed ones, and the pending ones
+    /// of a run that has not ended.
+    func logDestruction(_ plan: RunPlan?) {
+        func log(_ operations: [PrunedRollbacks.Operation], _ level: Logger.Level, _ circumstance: String) {
+            for operation in operations {
+                let key: String = operation.idempotencyKey.map { " (idempotency key \($0))" } ?? ""
+                let target: String = operation.to.map { " (sent to \($0))" } ?? ""
+                let subject: String = "the rollback of \"\(operation.path)\"\(key)\(target)"
+                host.logger.log(level: level, "\(host.address) was destroyed \(circumstance) \(subject)")
+            }
+        }
+        func operations(of references: [RollbackReference]?) -> [PrunedRollbacks.Operation] {
+            (references ?? []).compactMap(rollbacks.node).flatMap { identify($0).operations }
+        }
+        var logged: Set<UInt64> = []
         do {
             try items.scan { owed in
-                let key: String = owed.idempotencyKey.map { " (idempotency key \($0))" } ?? ""
-                let operation: HistoryPath = owed.work.rollback.operation
-                host.logger.error(
-                    "\(host.address) was destroyed while it owed the rollback of \"\(operation)\"\(key)")
+                log(owed.operations, .error, "while it owed")
+                logged.insert(owed.id)
                 return .more
             }
         } catch {
             host.logger.error("\(host.address) was destroyed with unreadable owed rollbacks: \(error)")
         }
+        log(operations(of: plan?.owed.filter { !logged.contains($0.id) }), .error, "while it owed")
+        log(operations(of: plan?.abandoned.filter { !logged.contains($0.id) }), .error, "before it finished")
+        log(operations(of: plan?.unreversed), .notice, "during its run, which discards")
     }
 
     private static let abandonedType: String = "Abandoned"

@@ -34,6 +34,20 @@ struct RunPlans {
 
     func planFailure() -> RunPlan { withQueues(shared.core.history).plan(.cancel(rollback: true)) }
 
+    /// Returns nil if the run has ended, so that its pending rollbacks are final, or if it has none.
+    func planDestruction() -> RunPlan? {
+        guard !shared.core.record.hasWorkflowEnded, shared.core.history.lastRollback(under: .root) != nil
+        else { return nil }
+        return withoutQueues(shared.core.history).plan(.delete)
+    }
+
+    /// Returns the pending rollbacks of a loop's iterations before `end` that have anything to reverse.
+    func rollbacksWithEffects(in loop: Node, before end: UInt64) -> [Node] {
+        let history: WorkflowCore = shared.core.history
+        let pending: [Node] = history.iterations(of: loop, before: end).flatMap(history.rollbacks(under:))
+        return pending.filter(withoutQueues(history).mayHaveEffect)
+    }
+
     func planEnd(of fork: Node, cancelling branches: [Node] = []) -> RunPlan {
         withoutQueues(shared.core.history).plan(.endFork(fork, cancelling: branches))
     }

@@ -24,6 +24,7 @@ final class SharedRunState: @unchecked Sendable {
     var stopGate: StopGate.State = StopGate.State()
     var compensations: CompensationTable.State = CompensationTable.State()
     var ledger: RollbackLedger.State = RollbackLedger.State()
+    var deferrals: RollbackDeferrals.State = RollbackDeferrals.State()
     var rejections: RejectedOperations.State = RejectedOperations.State()
     let outbox: OutboxGate.State = OutboxGate.State()
     var traces: RunTraces.State = RunTraces.State()

@@ -15,6 +15,7 @@ struct StepFailures {
     private var shared: SharedRunState { context.shared }
     private var recorder: RunRecorder { RunRecorder(host, shared) }
     private var hooks: RunHooks { RunHooks(host, shared) }
+    private var deferrals: RollbackDeferrals { RollbackDeferrals(host, shared) }
     private var steps: StepRunner { StepRunner(context: context) }
     private var permits: StepPermits { StepPermits(context: context) }
     private var compensations: StepCompensations { StepCompensations(context: context) }
@@ -48,6 +49,12 @@ struct StepFailures {
         host.report(.attemptFailed)
         permits.release(step, pause: delay)
         emitter.end(step, .failed)
+        if step.request.isRollback, let progress = shared.core.steps[step.ticket],
+            deferrals.defers(progress, advisedDelay: delay)
+        {
+            deferRollback(step, after: failure, advisedDelay: delay)
+            return
+        }
         var isFinal: Bool = isFinal
         if isFinal, step.request.isRollback, CompensationTable(host, shared).retriesEveryError(step.node) {
             isFinal = false
@@ -57,6 +64,18 @@ struct StepFailures {
             step.ticket, with: failure, isTimeout: isTimeout, isFinal: isFinal, after: delay,
             traceback: traceback, chance: host.random, at: host.now)
         if let decision { steps.perform(decision, of: step) }
+    }
+
+    /// Lists a rollback as owed, and lets the code that waits for it continue (W281).
+    private func deferRollback(_ step: StepExecution, after failure: FailureRecord, advisedDelay: Duration?) {
+        shared.core.failBeforeDeferral(step.ticket, with: failure, at: host.now)
+        guard let entry = steps.end(step, as: .deferred(after: failure)) else { return }
+        RollbackLedger(host, shared).owe([step.node], because: failure)
+        deferrals.scheduleRetry(advisedDelay: advisedDelay)
+        let subject: String = "the rollback \"\(entry.path)\" of \(host.address)"
+        host.report(
+            .retrying("\(subject) is owed, and is retried in the background: \(failure.summary)", [:]))
+        host.record([TurnOperation(entry)]) { [call = step.call] in call.resume(.success(.fresh(()))) }
     }
 
     /// Handles the timers of running attempts: records the slow ones, and fails those whose timeout has

@@ -141,7 +141,7 @@ struct StepRunner {
 
     /// Opens a step whose body runs in this process, and starts, queues or delays its next attempt.
     @inline(__always)
-    private func openLocal(
+    func openLocal(
         _ request: StepRequest, at node: WorkflowCore.Node, recorded: HistoryOperation?,
         resuming continuation: StepContinuation
     ) {

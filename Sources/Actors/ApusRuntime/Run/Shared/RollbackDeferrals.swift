@@ -1,0 +1,115 @@
+import Apus
+import ApusBase
+import ApusWorkflowCore
+
+/// Decides when a run stops waiting for a failing rollback, and when it retries such rollbacks (W281).
+///
+/// A run retries all of its deferred rollbacks in one round, so its record needs only one time.
+struct RollbackDeferrals {
+    typealias Node = WorkflowCore.Node
+
+    struct State {
+        /// The execution in which a round is in progress.
+        fileprivate var retryingExecution: ExecutionID?
+        /// The latest time that a failed attempt has advised for its retry.
+        fileprivate var advisedTime: Timestamp = Timestamp(rawValue: 0)
+    }
+
+    /// The number of failed attempts after which the run continues.
+    private static let awaitedAttemptsMax: UInt64 = 3
+    /// The longest advised retry delay for which the run waits.
+    private static let awaitedDelayMax: Duration = .seconds(10)
+
+    let host: any RunHost
+    private let shared: SharedRunState
+
+    init(_ host: any RunHost, _ shared: SharedRunState) {
+        self.host = host
+        self.shared = shared
+    }
+
+    private var history: WorkflowCore { shared.core.history }
+
+    var isRetrying: Bool { shared.deferrals.retryingExecution == shared.core.execution }
+
+    // MARK: Deferring
+
+    /// Whether a rollback is deferred after its failed attempt. Warns if only the edition is missing.
+    func defers(_ step: StepProgress, advisedDelay: Duration?) -> Bool {
+        if step.isDeferred { return true }
+        let isFailing: Bool =
+            step.countedAttempts >= Self.awaitedAttemptsMax || advisedDelay ?? .zero > Self.awaitedDelayMax
+        guard isFailing, mayContinue(past: step) else { return false }
+        if shared.core.record.edition != nil { return true }
+        host.kind.oldRules.report(
+            .blockingRollback, detail: "\"\(history.path(of: step.node))\" of \(host.address)")
+        return false
+    }
+
+    /// Whether the workflow itself waits for a rollback, rather than a command or a redelivery.
+    private func mayContinue(past step: StepProgress) -> Bool {
+        guard shared.core.rollbackCause == nil, host.options.failedRollbacks != .retry,
+            CompensationTable(host, shared).isOfReversibleStep(step.node)
+        else { return false }
+        return !Rollbacks(in: history).precedesRedelivery(step.node, compensating: step.scope)
+    }
+
+    /// Makes sure that a round follows a rollback's failed attempt.
+    func scheduleRetry(advisedDelay: Duration?) {
+        if let advisedDelay {
+            shared.deferrals.advisedTime = max(shared.deferrals.advisedTime, host.now + advisedDelay)
+        }
+        guard let scheduled = shared.core.record.rollbackRetryTime else {
+            scheduleRound()
+            return
+        }
+        shared.core.setRollbackRetryTime(max(Timestamp(rawValue: scheduled), shared.deferrals.advisedTime))
+    }
+
+    func retryNow() {
+        shared.deferrals.advisedTime = host.now
+        shared.core.setRollbackRetryTime(host.now)
+    }
+
+    // MARK: Rounds
+
+    /// When the next round can begin, or `.max` if that depends on another event.
+    var deadline: UInt64 {
+        guard let time = shared.core.record.rollbackRetryTime else { return .max }
+        let record: RunRecord = shared.core.record
+        if isRetrying || host.isParked || host.replayCheck != nil || record.status.isSuspended { return .max }
+        // A node that pauses the kind would pause the replay.
+        if record.status.hasEnded { return host.pausedSince == nil ? time : .max }
+        // An ended run that is being replayed performs its round at the end of that replay.
+        return !record.hasWorkflowEnded && shared.core.canRetryDeferredRollbacks ? time : .max
+    }
+
+    /// Sets the time of the next round to the longest delay, which applies if this round does not end.
+    func reserveRound() { shared.core.setRollbackRetryTime(host.now + RetryPolicy.default.cap) }
+
+    func beginRound() {
+        reserveRound()
+        shared.deferrals.retryingExecution = shared.core.execution
+    }
+
+    func endRound() {
+        shared.deferrals.retryingExecution = nil
+        scheduleRound()
+    }
+
+    /// The rollback with the most attempts sets the delay, so that new ones do not speed up the rounds.
+    private func scheduleRound() {
+        var attemptsMax: UInt64?
+        for node in history.deferredRollbacks(under: .root) {
+            guard case .rollback(_, let attempts, _, _)? = history.recordedOperation(at: node) else {
+                continue
+            }
+            attemptsMax = max(attemptsMax ?? 0, attempts)
+        }
+        let next: Timestamp? = attemptsMax.map { attempts in
+            let delay: Duration = RetryPolicy.default.delay(after: attempts, chance: host.random())
+            return max(host.now + delay, shared.deferrals.advisedTime)
+        }
+        shared.core.setRollbackRetryTime(next)
+    }
+}

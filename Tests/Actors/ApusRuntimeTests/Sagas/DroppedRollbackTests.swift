@@ -1,0 +1,79 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import ApusRuntime
+import Testing
+
+@Suite("Rollbacks that pruning or a destruction removes")
+struct DroppedRollbackTests {
+    private func subscription(
+        months: Int = 5, hasCheckpoints: Bool = false, ship: SagaProvider.Health
+    ) throws -> SagaShop {
+        try SagaShop(["ship": ship], options: ActorOptions(retainedIterations: 2)) { workflow, provider in
+            try await workflow.loop("months", state: 0) { (month, count) -> LoopStep<NoOutput> in
+                if hasCheckpoints { try await month.rollbackCheckpoint("paid") }
+                try await month.use("card", of: provider)
+                count += 1
+                if count == 4 { try await month.sleep("pause", for: .minutes(1)) }
+                return count < months ? .again : .done
+            }
+            try await workflow.use("ship", of: provider)
+        }
+    }
+
+    @Test("W282: pruned rollbacks become owed with their keys if the loop is compensated")
+    func prunedRollbacksAreOwed() throws {
+        let shop: SagaShop = try subscription(ship: .rejecting)
+        #expect(try shop.owed().isEmpty)
+        shop.node.restart()
+        try shop.node.run(for: .minutes(2))
+        let owed: Payload = try #require(shop.owed().first)
+        let keys: [String] = (owed["input"]?.elements ?? []).compactMap { $0["idempotencyKey"]?.string }
+        #expect(keys.count == 3 && keys == shop.provider.open.map(\.key))
+        #expect(try shop.status() == "failed" && owed["canRetry"]?.boolean != true)
+        #expect(throws: ActorError.self) { try shop.send(.restart(input: nil), .rollback) }
+        try shop.send(.resolveRollback(nil))
+        #expect(try shop.owed().isEmpty)
+    }
+
+    @Test("A loop that is not compensated owes nothing, and a plan names its pruned rollbacks")
+    func completedLoopOwesNothing() throws {
+        let shop: SagaShop = try subscription(ship: .up)
+        try shop.node.run(for: .minutes(2))
+        #expect(try shop.status() == "completed" && shop.owed().isEmpty)
+        let preview: String = try shop.send(.restart(input: nil), [.rollback, .preview])
+        #expect(preview.contains(#"until you resolve them: "months/(pruned)""#))
+        try shop.send(.restart(input: nil), .rollback)
+        #expect(try shop.status() == "stalled" && shop.owed().count == 1)
+    }
+
+    @Test("Work before a checkpoint is not owed, and a plan names the loop that would repeat it")
+    func checkpointMakesWorkFinal() throws {
+        let shop: SagaShop = try subscription(hasCheckpoints: true, ship: .rejecting)
+        try shop.node.run(for: .minutes(2))
+        #expect(try shop.status() == "failed" && shop.owed().isEmpty)
+        let preview: String = try shop.send(.restart(input: nil), [.rollback, .preview])
+        #expect(preview.contains(#"precedes a checkpoint: "months""#))
+    }
+
+    @Test("The list of pruned operations is bounded")
+    func listIsBounded() throws {
+        let shop: SagaShop = try subscription(months: 104, ship: .rejecting)
+        try shop.node.run(for: .minutes(2))
+        let owed: Payload = try #require(shop.owed().first)
+        #expect(owed["input"]?.elements?.count == 100 && owed.text.contains("more than 100"))
+    }
+
+    @Test(
+        "Destroying an actor logs the key of a rollback that is due",
+        arguments: [["card": SagaProvider.Health.losesResponses], ["refund": .busy]])
+    func destructionLogsKeys(health: [String: SagaProvider.Health]) throws {
+        let shop = try SagaShop(health) { workflow, provider in
+            try await workflow.use("card", of: provider)
+            throw Unretryable("sold out")
+        }
+        let key: String = try #require(shop.provider.open.first?.key)
+        _ = try shop.document(.init(calling: "withdraw", input: .null), of: SagaShop.sale)
+        #expect(shop.node.logLines(with: key).count { $0.contains("was destroyed") } == 1)
+    }
+}
