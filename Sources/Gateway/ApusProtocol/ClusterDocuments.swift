@@ -7,6 +7,9 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
     package var instance: String?
     /// True if the node is not a member yet, and `POST /cluster/init` would adopt a single node's data.
     package var awaitsAdoption: Bool?
+    /// Whether a node that is not a member yet has a restored backup or a single node's data. Absent for
+    /// members, and before release 0.10.
+    package var hasData: Bool?
     /// A warning or advice for the operator. Absent if the cluster is healthy.
     package var message: String?
     package var cluster: String?

@@ -156,6 +156,13 @@ import Testing
         single.awaitsAdoption = true
         let adoption = ClusterText.rejectionReason(for: none, at: here, seeds: [(there, single)])
         #expect(adoption?.contains("run this command with --node http://b:2") == true)
+        var restored = none
+        restored.hasData = true
+        for first in [none, restored] {
+            let reason = ClusterText.rejectionReason(for: first, at: here, seeds: [(there, restored)])
+            #expect(reason?.contains("run this command with --node http://b:2") == true)
+        }
+        #expect(ClusterText.rejectionReason(for: restored, at: here, seeds: [(there, none)]) == nil)
     }
 
     private static func member(_ cluster: String) -> ClusterDocument {

@@ -165,16 +165,28 @@ package final class ClusterAdministrator: ClusterAdministration {
         }
     }
 
-    private func describe() async -> ClusterDocument {
-        guard let membership = directory.membership else {
-            var document = ClusterDocument(member: false, message: ActorError.notMember.message)
-            document.instance = instance
-            if directory.awaitsAdoption {
-                document.awaitsAdoption = true
-                document.message = Self.adoptionAdvice
-            }
+    private func describeNonMember() -> ClusterDocument {
+        var document = ClusterDocument(member: false, message: ActorError.notMember.message)
+        document.instance = instance
+        if directory.awaitsAdoption {
+            document.awaitsAdoption = true
+            document.hasData = true
+            document.message = Self.adoptionAdvice
             return document
         }
+        do throws(MembershipError) {
+            let restored: StagedBackup.Origin? = try directory.restoredOrigin()
+            document.hasData = restored != nil
+        } catch {
+            // The files of a restore exist, although they are unreadable.
+            document.hasData = true
+            document.message = "\(error)"
+        }
+        return document
+    }
+
+    private func describe() async -> ClusterDocument {
+        guard let membership = directory.membership else { return describeNonMember() }
         var document = ClusterDocument(member: true)
         document.cluster = "\(membership.cluster)"
         document.node = membership.record.node.rawValue
@@ -190,7 +202,7 @@ package final class ClusterAdministrator: ClusterAdministration {
         if await control.isBootstrapping() {
             (document.bootstrapping, document.survivesNodeLoss) = (true, false)
         }
-        document.message = map.bootstrapAdvice ?? map.onlyVoterWarning(at: now)
+        document.message = map.bootstrapAdvice ?? map.onlyVoterWarning(at: now) ?? map.singleReplicaWarning
         var scores: [NodeID: UInt8] = await control.views().mapValues(\.meta.health)
         scores[membership.record.node] = await control.health()
         document.reportSlowMajority(map, scores: scores)

@@ -121,10 +121,28 @@ extension ClusterMap {
         let joined: [String] = nodes.prefix(16).map {
             "node \($0.id.rawValue) at \($0.profile.clientAddress)" + ($0.isUp ? "" : " (starting or down)")
         }
+        let remedy: String =
+            nodes.count < count
+            ? "start the others, and add them with `apus cluster join`"
+            : """
+            start the nodes that are down, and check that all nodes can reach each other's --advertise \
+            addresses; to serve from the first node alone meanwhile, run `apus cluster configure \
+            --replication-factor 1 --in-sync-min 1 --voters 1` on it
+            """
         return """
             the cluster serves no requests until its \(count) nodes have joined and are running; \
             \(nodes.count) joined so far\(nodes.count > joined.count ? ", including" : ":") \
-            \(joined.joined(separator: ", ")); start the others, and add them with `apus cluster join`
+            \(joined.joined(separator: ", ")); \(remedy)
+            """
+    }
+
+    /// A warning if the cluster has several nodes, but keeps only one replica of each partition.
+    var singleReplicaWarning: String? {
+        let usableCount: Int = nodes.count { $0.isUp && !$0.isDraining && $0.profile.weight > 0 }
+        guard settings.replicationFactor == 1, usableCount > 1 else { return nil }
+        return """
+            each partition has one replica, so the loss of any disk loses data; add replicas with `apus \
+            cluster configure --replication-factor 2`
             """
     }
 }

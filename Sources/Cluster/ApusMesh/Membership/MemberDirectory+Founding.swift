@@ -38,7 +38,7 @@ extension MemberDirectory {
             }
             var generator = SystemRandomNumberGenerator()
             let seed: (UInt64, UInt64) = (generator.next(), generator.next())
-            let restored = try mappingStoreError(StagedBackup(directory: path).origin())
+            let restored = try restoredOrigin()
             guard let ring = restored?.ring ?? HashRing(partitionCount: founding.partitionCount, seed: seed)
             else {
                 throw .invalid(

@@ -40,7 +40,7 @@ extension MemberDirectory {
                 init` on this node to keep its data, or start it with an empty data directory
                 """)
         }
-        let restored = try mappingStoreError(StagedBackup(directory: path).origin())
+        let restored = try restoredOrigin()
         guard restored == nil else {
             throw .invalid(
                 """

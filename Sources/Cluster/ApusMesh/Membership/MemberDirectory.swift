@@ -81,6 +81,11 @@ package final class MemberDirectory: Sendable {
     /// Whether the directory contains the data of a single node, which `bootstrap` will adopt.
     package var awaitsAdoption: Bool { singleNodeStager != nil && membership == nil }
 
+    /// Returns the origin of the backup that is restored in the directory, or nil if there is none.
+    func restoredOrigin() throws(MembershipError) -> StagedBackup.Origin? {
+        try mappingStoreError(StagedBackup(directory: path).origin())
+    }
+
     /// Whether this node can admit new nodes.
     package var canAdmitNodes: Bool { authority != nil }
 

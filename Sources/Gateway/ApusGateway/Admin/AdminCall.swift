@@ -84,11 +84,12 @@ struct AdminCall: Sendable {
         return Payload(encoding: DoneDocument(message: message))
     }
 
-    /// Callers without the `cluster` scope learn only whether the node is a member.
+    /// Callers without the `cluster` scope learn only whether the node is a member, and whether it could
+    /// join a new cluster.
     private func describeCluster() async throws(ActorError) -> Payload {
         let whole: Payload = try await gateway.cluster.perform(.describe, .null)
         let isTrusted: Bool = knownCaller?.may(.cluster, at: nil) ?? false
-        guard isTrusted else { return .object(whole.members(["member", "instance"])) }
+        guard isTrusted else { return .object(whole.members(["member", "instance", "hasData"])) }
         return whole.adding(["hold": gateway.backups.holdNotice])
     }
 

@@ -9,8 +9,8 @@ extension ClusterCommand {
             abstract: "Bootstrap a cluster. Run this once, on one node.",
             discussion: """
                 Pass the client address of every intended member with --seed. The command contacts \
-                each seed first and fails if any is unreachable or already belongs to a cluster. This \
-                check matters because two clusters can never be merged.
+                each seed first and fails if any is unreachable, already belongs to a cluster, or has \
+                data that the new cluster would lack. Two clusters can never be merged.
 
                 The cluster serves requests once all intended members have joined, so that even its \
                 first write is replicated.
@@ -69,9 +69,8 @@ extension ClusterCommand {
             var seeds: [(NodeLocation, ClusterDocument)] = []
             for location in seed
             where location != common.node && !seeds.contains(where: { $0.0 == location }) {
-                // The seed needs no explicit token, because `GET /cluster` reports membership without
-                // authentication.
-                let other = NodeConnection(location, caFile: node.caFile)
+                // A seed of release 0.9 reports a single node's data only to a caller with a token.
+                let other = NodeConnection(location, like: node)
                 let found: ClusterDocument = try await Self.fetchCluster(other, within: wait)
                 let known: [String] = ([own] + seeds.map(\.1)).compactMap(\.instance)
                 if let instance = found.instance, known.contains(instance) { continue }
@@ -79,6 +78,11 @@ extension ClusterCommand {
             }
             if let rejectionReason = ClusterText.rejectionReason(for: own, at: common.node, seeds: seeds) {
                 throw OperatorFailure.refused(ActorError(.clusterCommandRefused, rejectionReason))
+            }
+            for (location, found) in seeds where found.hasData == nil {
+                Console.printError(
+                    "warning: the node at \(location) runs an older release, which does not report a restored "
+                        + "backup; check that its data directory is empty")
             }
             let settings = ClusterRequest.Initialize {
                 $0.nodes = nodes ?? (seeds.isEmpty ? nil : 1 + seeds.count)

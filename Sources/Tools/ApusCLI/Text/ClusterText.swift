@@ -86,7 +86,9 @@ package enum ClusterText {
         if parts.isEmpty {
             guard cluster.partitionsOffline != nil else { return "" }
             let isSlow: Bool = (cluster.slowNodes?.count ?? 0) * 2 > cluster.nodesUp ?? 0
-            return ", " + (isSlow ? style(.yellow, "all in sync, but slow") : "all healthy")
+            if isSlow { return ", " + style(.yellow, "all in sync, but slow") }
+            let isUnreplicated: Bool = cluster.replicationFactor == 1 && (cluster.nodes ?? 1) > 1
+            return ", " + (isUnreplicated ? style(.yellow, "all available, but not replicated") : "all healthy")
         }
         return ", " + parts.joined(separator: ", ")
     }
@@ -174,7 +176,7 @@ package enum ClusterText {
     }
 
     /// Returns the reason to reject `cluster init` if the node or any seed already belongs to a cluster, or
-    /// nil otherwise (D29).
+    /// if the cluster would start without a seed's data (D29). Otherwise returns nil.
     package static func rejectionReason(
         for own: ClusterDocument, at node: NodeLocation, seeds: [(NodeLocation, ClusterDocument)]
     ) -> String? {
@@ -185,10 +187,11 @@ package enum ClusterText {
                 was changed (pass --once to treat this as success)
                 """
         }
-        if let (seed, _) = seeds.first(where: { $0.1.awaitsAdoption == true }) {
+        if let (seed, _) = seeds.first(where: { $0.1.hasData == true || $0.1.awaitsAdoption == true }) {
             return """
-                the node at \(seed) has the data of a single node, so it cannot join; to keep that data, run \
-                this command with --node \(seed), and pass only nodes with empty directories as seeds
+                the node at \(seed) has a restored backup or the data of a single node, so it cannot join; \
+                to keep that data, run this command with --node \(seed) (for cluster-init, list that node \
+                first), and pass only nodes with empty directories as seeds
                 """
         }
         guard let (seed, known) = seeds.first(where: { $0.1.member }) else { return nil }

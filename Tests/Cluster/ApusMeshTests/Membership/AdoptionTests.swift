@@ -91,7 +91,7 @@ import Testing
             directory: directory, profile: Sample.profile, caller: UnusedSeed(), mapTimeout: .zero
         ) { Sample.now }
         let before: ClusterDocument = try ClusterAdministrator.decode(await node.perform(.describe, .null))
-        #expect(before.awaitsAdoption == true)
+        #expect(before.awaitsAdoption == true && before.hasData == true)
         let request = try ClusterAdministrator.json(ClusterRequest.Initialize { $0.partitions = requested })
         let after: ClusterDocument = try ClusterAdministrator.decode(await node.perform(.initialize, request))
         #expect(after.partitions == 4 && after.awaitsAdoption == nil)
