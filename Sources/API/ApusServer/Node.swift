@@ -95,6 +95,13 @@ extension NodeConfiguration {
         _ kinds: [any ActorKindDefinition], _ files: FileBudget, _ logger: Logger
     ) throws -> GatewayConfiguration {
         var gateway = gateway.withAPIDocuments(of: kinds)
+        if case let count = gateway.access.operatorTokenCount, count > 1 {
+            logger.warning(
+                """
+                this node accepts \(count) operator tokens, and each has full access; a later token does not \
+                override an earlier one, so remove the others unless you are rotating the token
+                """)
+        }
         gateway.connectionsMax = files.connectionsMax
         gateway.deployBaseline = DeployBaseline(kinds)
         let webhooks = try WebhookRoute.all(of: kinds, logger: logger)

@@ -273,6 +273,7 @@ package final class ActorHost: ActorService {
                 identity.node.rawValue, "\(identity.cluster)", "\(identity.store)"
             )
             ($0.incarnation, $0.startedAt) = (identity.incarnation.rawValue, startedAt.rawValue.instant)
+            $0.formatVersion = Int(store.formatVersion.rawValue)
             ($0.partitions, $0.partitionsServed, $0.kinds) = (ring.partitionCount, served, kinds)
             ($0.actorsAwake, $0.timers, $0.backlogBytes) = (live, timers, UInt64(store.backlogBytes))
             ($0.records, $0.requests, $0.steps) = (total.records, total.requests, total.steps)

@@ -139,6 +139,17 @@ final class MeshEventRouter: Sendable {
     private func logFailedDial(
         to node: NodeID?, at address: MeshAddress, on lane: MeshLane, _ reason: LinkCloseReason
     ) {
+        if let node, reason.isOtherMember {
+            // A replacement at the address of a lost node causes this until that node is removed.
+            let isNews: Bool = dialFailures.withLock { $0.recordOtherMember(at: address, of: node) }
+            logger.log(
+                level: isNews ? .warning : .debug,
+                """
+                cannot reach node \(node.rawValue) at \(address): \(reason); if you have replaced that node, \
+                remove it with `apus cluster leave \(node.rawValue)` instead
+                """)
+            return
+        }
         var isLasting = false
         if let node, lane == .control {
             isLasting = dialFailures.withLock { $0.recordFailure(to: node, at: EventLoop.now) }

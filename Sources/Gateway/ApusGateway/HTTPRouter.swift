@@ -123,6 +123,7 @@ struct HTTPRouter {
             // The task keeps the body in memory even if the client disconnects.
             defer { withExtendedLifetime(reservation) {} }
             do throws(ActorError) {
+                try gateway.admitWebhook()
                 let response = try await webhook.deliver(request, submit: gateway.requestMonitor.submit)
                 port.post(.response(GatewayResponse(response)))
             } catch { port.post(.response(GatewayResponse(error))) }

@@ -49,12 +49,14 @@ note() {
 }
 
 # Calls a fault script's `inject NODE` or `heal NODE`, and records the event in the history.
+# `applies NODE` succeeds if the node meets the fault's precondition.
 run_fault() {
     local fault act=${1:-} node=${2:-}
     fault=$(basename "$0")
     [[ $'\n'$(node_names)$'\n' == *$'\n'$node$'\n'* ]] \
         || usage "$fault inject|heal NODE, a NODE being $(node_names | tr '\n' ' ')"
     case $act in
+    applies) ! declare -F applies > /dev/null || applies "$node" ;;
     inject)
         note "$fault" inject "$node" "$(declare -F describe > /dev/null && describe)"
         inject "$node"

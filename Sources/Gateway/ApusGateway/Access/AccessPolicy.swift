@@ -29,6 +29,9 @@ package struct AccessPolicy: Sendable {
     /// Whether authentication is enabled.
     package var requiresTokens: Bool { !operatorDigests.isEmpty }
 
+    /// The number of different operator tokens.
+    package var operatorTokenCount: Int { Set(operatorDigests).count }
+
     package init() {}
 
     /// Enables authentication and adds an operator token, which has all scopes.

@@ -87,6 +87,17 @@ extension WebhookRoute {
     }
 }
 
+extension GatewayContext {
+    /// Throws a retryable error if the deployment is on hold, because a webhook's handler can call services
+    /// (D310). A node that has not opened its data yet cannot tell, and could not queue the event either.
+    func admitWebhook() throws(ActorError) {
+        let problem: ActorError? = service.healthProblem
+        let isStarting: Bool = problem == .notMember || problem == .startingInCluster
+        guard isStarting || backups.isOnHold else { return }
+        throw ActorError(.nodeUnavailable, "the deployment is starting or on hold; send the event again later")
+    }
+}
+
 extension GatewayConfiguration {
     func webhook(_ name: String, of kind: String) -> WebhookRoute? {
         webhooks().first { $0.kind.name == kind && $0.name == name }

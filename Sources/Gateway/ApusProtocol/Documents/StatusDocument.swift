@@ -4,6 +4,8 @@ package struct StatusDocument: WireDocument {
     package var cluster: String = ""
     package var store: String = ""
     package var incarnation: UInt32 = 0
+    /// The active format version. Absent before release 0.10.
+    package var formatVersion: Int?
     package var partitions: Int = 0
     package var partitionsServed: Int?
     package var startedAt: Instant = .zero

@@ -173,6 +173,7 @@ package enum ActorText {
         ]
         let title: String = style(.bold, "node \(status.node)") + " at \(location)  "
         var lines: [String] = facts.map { line($0, $1, style) }
+        if let version = status.formatVersion { lines.append(line("format", "version \(version)", style)) }
         if let hold = status.hold { lines.append(line("hold", style(.yellow, Phrases.oneLine(hold)), style)) }
         guard let outage = outage(status, in: cluster) else {
             let state: String = status.hold == nil ? style(.green, "serving") : style(.yellow, "on hold")
