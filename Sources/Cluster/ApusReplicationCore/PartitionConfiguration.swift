@@ -15,6 +15,9 @@ package struct PartitionConfiguration: Hashable, Sendable {
     /// The replicas that are down, on a replaced disk, or no longer needed. The owner removes them from the
     /// in-sync set and does not add them back. This list can change while `revision` stays the same.
     package var leavingReplicas: [ReplicaID]
+    /// The replicas on slow nodes. They leave like `leavingReplicas`, but only while the other members can
+    /// commit (D47). This list can also change while `revision` stays the same.
+    package var bypassedReplicas: [ReplicaID] = []
     /// The in-sync replicas that cannot respond because their node has replaced its disk.
     package var replacedReplicas: [ReplicaID]
     /// The minimum number of in-sync replicas needed to commit. This cluster-wide setting can change while

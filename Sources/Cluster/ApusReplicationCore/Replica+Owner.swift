@@ -54,6 +54,7 @@ extension Replica {
     ) {
         guard let former = configuration, former != new else { return }
         configuration?.leavingReplicas = new.leavingReplicas
+        configuration?.bypassedReplicas = new.bypassedReplicas
         configuration?.replacedReplicas = new.replacedReplicas
         configuration?.inSyncMin = new.inSyncMin
         configuration?.savesTails = new.savesTails
@@ -287,8 +288,7 @@ extension Replica {
     private mutating func dropLeaving(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard let owner, let configuration, configuration.epoch == owner.epoch, now >= owner.nextProposalAt,
             let member = configuration.inSync.first(where: {
-                $0 != localInstance.replica && configuration.leavingReplicas.contains($0)
-                    && mayRemoveMember($0, now)
+                $0 != localInstance.replica && isLeaving($0, now) && mayRemoveMember($0, now)
             })
         else { return }
         propose(.drop(member), now, &effects)
@@ -300,19 +300,7 @@ extension Replica {
         guard let owner, now >= owner.nextProposalAt else { return }
         for peer in owner.peers
         where configuration.inSync.contains(peer.replica) && mayRemoveMember(peer.replica, now) {
-            let isStuck = peer.behindSince.map { now >= $0 &+ settings.shrinkAfterMicros } ?? false
-            // Also drop a replica that does not answer read confirmations. On a partition without writes, it
-            // would never appear to lag.
-            let blocksReads = owner.reads.contains {
-                now >= $0.requestedAt &+ settings.shrinkAfterMicros
-                    && $0.awaitedReplicas.contains(peer.replica)
-            }
-            guard
-                isStuck || blocksReads || peer.needsSnapshot
-                    || configuration.leavingReplicas.contains(peer.replica)
-            else {
-                continue
-            }
+            guard isBlocking(peer, now) || isLeaving(peer.replica, now) else { continue }
             return propose(.drop(peer.replica), now, &effects)
         }
         // Keep proposing each pending addition to the in-sync set until its outcome is known (R3).
@@ -323,14 +311,39 @@ extension Replica {
         }
         guard let needed = positionNeededToJoin(owner) else { return }
         for (index, peer) in owner.peers.enumerated() where !configuration.inSync.contains(peer.replica) {
+            guard !isLeaving(peer.replica, now) else {
+                // Commits must not wait for a learner that will not be added.
+                self.owner?.peers[index].isJoining = false
+                continue
+            }
             // The waiting period keeps a slow replica from rejoining at once. A new replica needs none (D81).
             let isReady: Bool = peer.isNew && peer.match >= needed || isCaughtUp(peer, now)
-            guard isReady, !peer.needsSnapshot, let process = peer.process,
-                !configuration.leavingReplicas.contains(peer.replica)
-            else { continue }
+            guard isReady, !peer.needsSnapshot, let process = peer.process else { continue }
             // If the learner is still behind, hold back further commits until it has caught up.
             self.owner?.peers[index].isJoining = peer.match < needed
             if peer.match >= needed { return propose(.add(process), now, &effects) }
+        }
+    }
+
+    /// Returns whether a member of the in-sync set prevents commits or reads.
+    private func isBlocking(_ peer: Progress, _ now: UInt64) -> Bool {
+        let isStuck: Bool = peer.behindSince.map { now >= $0 &+ settings.shrinkAfterMicros } ?? false
+        // On a partition without writes, a replica that answers no read confirmations never appears to lag.
+        let blocksReads: Bool = (owner?.reads ?? []).contains {
+            now >= $0.requestedAt &+ settings.shrinkAfterMicros && $0.awaitedReplicas.contains(peer.replica)
+        }
+        return isStuck || blocksReads || peer.needsSnapshot
+    }
+
+    /// Returns whether a replica must be outside the in-sync set. A bypassed replica is needed as soon as
+    /// this replica is damaged or another member blocks, which the partition map may never show.
+    private func isLeaving(_ replica: ReplicaID, _ now: UInt64) -> Bool {
+        guard let configuration else { return false }
+        if configuration.leavingReplicas.contains(replica) { return true }
+        guard configuration.bypassedReplicas.contains(replica), !isRelay, let owner else { return false }
+        return !owner.peers.contains { peer in
+            owner.inSync.contains(peer.replica) && !configuration.bypassedReplicas.contains(peer.replica)
+                && isBlocking(peer, now)
         }
     }
 

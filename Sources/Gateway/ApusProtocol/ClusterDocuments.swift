@@ -131,6 +131,8 @@ package struct PartitionsDocument: Hashable, Sendable, Codable {
         package var epoch: UInt64 = 0
         package var owner: UInt64?
         package var inSync: [UInt64] = []
+        /// The slow nodes that have left the in-sync set or are about to leave it, if any.
+        package var bypassed: [UInt64]?
         package var learners: [UInt64] = []
         /// The nodes that should have replicas, with the preferred owner first.
         package var targets: [UInt64] = []

@@ -157,6 +157,12 @@ extension Simulation {
             if staying < min(settings.replicaCount, after.inSync.count(where: map.isLive)) {
                 checker.fail("D47: a running replica must leave, although only \(staying) would remain")
             }
+            let bypassed: [ReplicaID] = map.bypassedReplicas(after)
+            let leaving: [ReplicaID] = bypassed + map.leavingReplicas(after)
+            let remaining: Int = after.inSync.count { map.isLive($0) && !leaving.contains($0) }
+            if !bypassed.isEmpty, remaining < max(2, settings.inSyncMin) {
+                checker.fail("D47: a slow replica must leave, although only \(remaining) would remain")
+            }
         }
     }
 }

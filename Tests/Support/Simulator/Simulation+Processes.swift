@@ -14,7 +14,8 @@ extension Simulation {
         if let plan = settings.lifeCycle { return FormatVersions(plan.formatVersion) }
         // Half of the lossy plans save uncertain tails, and the others set the whole copy aside.
         if settings.storage != nil { return FormatVersions(settings.seed % 8 == 3 ? .v8 : .v6) }
-        return settings.measuresHealth ? FormatVersions(.v5) : FormatVersions(journal: 2, map: 1)
+        guard settings.measuresHealth else { return FormatVersions(journal: 2, map: 1) }
+        return FormatVersions(settings.inSyncMin > 1 ? FormatFeature.slowReplicasLeave.firstVersion : .v5)
     }
 
     func profile(_ machine: Int) -> NodeProfile {

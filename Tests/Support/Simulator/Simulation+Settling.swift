@@ -23,7 +23,10 @@ extension Simulation {
 
     private func convergenceBlocker(_ id: PartitionID, _ partition: PartitionState) -> String? {
         guard let owner = partition.owner else { return "it has no owner" }
-        guard partition.inSync.count >= settings.replicaCount else { return "it has too few copies" }
+        // A slow node's mark can outlast the healing phase.
+        let bypassed: [ReplicaID] = checker.decidedMap?.bypassedReplicas(partition) ?? []
+        let copies: Set<ReplicaID> = Set(partition.inSync + bypassed)
+        guard copies.count >= settings.replicaCount else { return "it has too few copies" }
         let machine = machines[Self.machine(owner.node)]
         guard let process = machine.process, process.instance == owner,
             let replica = process.replication?.replicas[id]

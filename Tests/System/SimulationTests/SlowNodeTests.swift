@@ -84,6 +84,51 @@ import Testing
         #expect(Self.times(report, .gainedOwnership, of: 1).isEmpty)
     }
 
+    /// Three replicas with a minimum of two, and a disk that is slow until `repair`.
+    private static func slowThirdReplica(
+        seconds: UInt64, repair: UInt64, _ script: [ScriptedEvent] = []
+    ) -> SimulationSettings {
+        let slowness: [ScriptedEvent] = Slowness.disk.script(2, from: faultStart, to: repair * second)
+        var settings = Self.settings(seed: 5, seconds: seconds, slowness + script)
+        settings.replicaCount = 3
+        settings.inSyncMin = 2
+        settings.partitionCount = 4
+        settings.extremes.misroutedPercent = 0
+        return settings
+    }
+
+    @Test("D47: a third replica hides a slow disk, which returns after its recovery")
+    func thirdReplicaHidesSlowDisk() throws {
+        var settings = Self.slowThirdReplica(seconds: 105, repair: 35)
+        settings.clientCount = 1
+        let report = try Simulation.run(settings)
+        let calls = report.history.filter { (27..<35).contains($0.calledAt / Self.second) }
+        #expect(calls.count { $0.returnedAt - $0.calledAt > 150_000 } * 50 < calls.count)
+        let returns = Self.times(report, .gainedReplica, of: 2).filter { $0 > 27 * Self.second }
+        #expect(returns.count == settings.partitionCount && returns.allSatisfy { $0 > 95 * Self.second })
+    }
+
+    @Test(
+        "D47: a bypassed replica returns when another member fails or cannot be reached",
+        arguments: [.stop([0]), .stop([1]), .cut(from: [0, 1], to: [0, 1])] as [ScriptedEvent.Kind])
+    func bypassedReplicaReturnsWhenNeeded(fault: ScriptedEvent.Kind) throws {
+        let script: [ScriptedEvent] = [ScriptedEvent(fault, atMicros: 28 * Self.second)]
+        let settings = Self.slowThirdReplica(seconds: 60, repair: 59, script)
+        let report = try Simulation.run(settings)
+        #expect(Self.times(report, .lostReplica, of: 2).count { $0 < 28 * Self.second } >= 4)
+        let served = report.history.filter { $0.calledAt > 30 * Self.second && $0.returnedAt < 59 * Self.second }
+        #expect(Set(served.map(\.partition)).count == settings.partitionCount)
+    }
+
+    @Test("A bypassed replica and random faults together break no invariant", arguments: 0..<4 as Range<UInt64>)
+    func bypassedReplicaWithRandomFaults(seed: UInt64) throws {
+        var settings = SimulationSettings.swarm(seed: seed, copies: 3)
+        settings.inSyncMin = 2
+        settings.faultyMicros = 30 * Self.second
+        settings.addSlowNode()
+        #expect(try Simulation.run(settings).acknowledgedCount > 0)
+    }
+
     @Test("D47: a slow node takes replicas again when another node fails")
     func slowNodeReplacesFailedNode() throws {
         let failure = 30 * Self.second

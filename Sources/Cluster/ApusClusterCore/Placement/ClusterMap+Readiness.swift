@@ -13,7 +13,8 @@ extension ClusterMap {
     ///
     /// Partitions without an owner are ignored, because their replicas cannot catch up. So are the replicas
     /// on other nodes that are marked as slow: across a broken link, they never catch up (D110). For the same
-    /// reason, a marked node ignores the partitions of the owners in its `lostPeers`.
+    /// reason, a marked node ignores the partitions of the owners in its `lostPeers`. A bypassed replica
+    /// counts as caught up, because it stays out of the in-sync set until its node has recovered (D47).
     package func hasCaughtUp(_ instance: NodeIncarnation, lostPeers: [NodeID] = []) -> Bool {
         guard bootstrap == nil, let node = self[instance.node], node.isUp, node.instance == instance else {
             return false
@@ -22,9 +23,10 @@ extension ClusterMap {
         return !partitions.contains { partition in
             guard let owner = partition.owner?.node else { return false }
             if lostPeers.contains(owner), slowNodes.contains(node.id) { return false }
-            let isInSync = partition.inSync.contains(node.replica)
+            let caughtUp: [ReplicaID] = partition.inSync + bypassedLearners(partition)
+            let isInSync = caughtUp.contains(node.replica)
             if !isInSync, partition.targets.contains(node.id) { return true }
-            guard isAtRisk(partition) else { return false }
+            guard caughtUp.count(where: isPresent) < settings.replicationFactor else { return false }
             // The partition is under-replicated. The cluster has not caught up if this node could receive the
             // missing replica, or if another running target node is not in sync yet.
             if !isInSync, takesReplicas { return true }

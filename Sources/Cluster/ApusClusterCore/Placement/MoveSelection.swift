@@ -20,8 +20,9 @@ struct MoveSelection {
         self.limits = limits
         for partition in map.partitions {
             guard let owner = partition.owner else { continue }
+            let bypassed: [ReplicaID] = map.bypassedLearners(partition)
             for learner in partition.learners
-            where map.isLive(learner) && partition.targets.contains(learner.node) {
+            where !bypassed.contains(learner) && map.isLive(learner) && partition.targets.contains(learner.node) {
                 countTransfer(to: learner.node, from: owner.node)
             }
         }
@@ -69,7 +70,7 @@ struct MoveSelection {
         guard partition.targets.first != owner else { return nil }
         let live = partition.inSync.filter(map.isLive)
         let ready = partition.targets.compactMap { map[$0] }.filter { live.contains($0.replica) }
-        let isWhole = live.count >= partition.targets.count
+        let isWhole = live.count + map.bypassedLearners(partition).count >= partition.targets.count
         if isWhole, ready.first?.id == partition.targets.first { return ready.first }
         guard map.slowNodes.contains(owner) else { return nil }
         return ready.first { !map.slowNodes.contains($0.id) }

@@ -65,6 +65,7 @@ package struct ProcessReplicas: Sendable {
                 epoch: state.epoch, revision: state.revision.rawValue, owner: state.owner,
                 inSync: state.inSync, learners: state.learners, leaving: map.leavingReplicas(state),
                 replaced: map.replacedReplicas(state), inSyncMin: map.inSyncMin)
+            configuration.bypassedReplicas = map.bypassedReplicas(state)
             configuration.dataLossGeneration = state.dataLossGeneration
             configuration.savesTails = map.formatVersion.supports(.uncertainTails)
             let partition = PartitionID(number)

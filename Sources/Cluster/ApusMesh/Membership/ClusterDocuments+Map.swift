@@ -193,6 +193,8 @@ extension PartitionsDocument {
                     ($0.partition, $0.state) = (UInt32(number), Self.state(of: partition, in: map))
                     ($0.epoch, $0.owner) = (partition.epoch.rawValue, partition.owner?.node.rawValue)
                     $0.inSync = partition.inSync.map(\.node.rawValue)
+                    let bypassed: [UInt64] = map.bypassedReplicas(partition).map(\.node.rawValue)
+                    $0.bypassed = bypassed.isEmpty ? nil : bypassed
                     $0.learners = partition.learners.map(\.node.rawValue)
                     $0.targets = partition.targets.map(\.rawValue)
                     $0.dataLossGeneration = partition.dataLossGeneration

@@ -60,8 +60,9 @@ extension ClusterText {
             return "the other nodes do not have a majority of the voters"
         }
         let needed: Int = min(cluster.inSyncMin ?? 1, factor - 1)
-        let count: Int = partitions.partitions.count {
-            $0.inSync.contains(node) && $0.inSync.count(where: others.contains) < needed
+        let count: Int = partitions.partitions.count { partition in
+            let staying: Set<UInt64> = others.subtracting(partition.bypassed ?? [])
+            return partition.inSync.contains(node) && partition.inSync.count(where: staying.contains) < needed
         }
         return count == 0 ? nil : "too few other replicas are in sync for \(count) of its partitions"
     }

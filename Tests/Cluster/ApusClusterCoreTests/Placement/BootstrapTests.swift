@@ -4,13 +4,16 @@ import Testing
 @testable import ApusClusterCore
 
 extension ControlPlane {
-    /// Creates a cluster at format version 5 with one node for each zone name. No partition is planned yet.
-    init(zones: [String], partitions: Int = 16, replicationFactor: Int = 2, then commands: [Command] = []) {
+    /// Creates a cluster with one node for each zone name. No partition is planned yet.
+    init(
+        zones: [String], partitions: Int = 16, replicationFactor: Int = 2, inSyncMin: Int = 1,
+        version: FormatVersion = .v5, then commands: [Command] = []
+    ) {
         self.init()
         let constants = ClusterConstants(
             cluster: Self.cluster, ring: HashRing(partitionCount: partitions, seed: (3, 4))!,
-            formats: FormatVersions(.v5))
-        let settings = ClusterSettings(replicationFactor: replicationFactor)
+            formats: FormatVersions(version))
+        let settings = ClusterSettings(replicationFactor: replicationFactor, inSyncMin: inSyncMin)
         run([.initialize(constants, settings, store: Self.store(1), Self.profile(zone: zones[0]))] + commands)
         run(.confirm(instance(1)))
         for zone in zones.dropFirst() { joinCurrentRelease(zone: zone) }
@@ -18,7 +21,7 @@ extension ControlPlane {
 
     mutating func joinCurrentRelease(zone: String = "") {
         var registration = Self.registration(store: map.nodes.count + 1, zone: zone)
-        registration.formats = FormatVersions(.v5)
+        registration.formats = map.constants.formats
         run(.confirm(instance(of: run(.register(registration)))))
     }
 }
