@@ -19,6 +19,8 @@ final class MemoryBackupStore: BackupStore {
     let files: Mutex<[String: File]>
     /// The files whose reads fail.
     let unreadableFiles: Mutex<Set<String>> = Mutex([])
+    /// The number of reads and listings so far.
+    let requestCount: Mutex<Int> = Mutex(0)
     let location: String = "memory"
     var scratchDirectory: String { NSTemporaryDirectory() }
     var names: [String] { files.withLock { $0.keys.sorted() } }
@@ -31,6 +33,7 @@ final class MemoryBackupStore: BackupStore {
     func delete(_ name: String) { files.withLock { $0[name] = nil } }
 
     func read(_ name: String, range: Range<Int>?) throws(OperatorFailure) -> [UInt8]? {
+        requestCount.withLock { $0 += 1 }
         let isUnreadable: Bool = unreadableFiles.withLock { $0.contains(name) }
         if isUnreadable { throw .ended("cannot read \(name)") }
         let bytes = files.withLock { $0[name]?.bytes }
@@ -46,6 +49,7 @@ final class MemoryBackupStore: BackupStore {
     }
 
     func list(_ directory: String) -> [String: StoredFile] {
+        requestCount.withLock { $0 += 1 }
         let prefix = Array((directory.isEmpty ? "" : directory + "/").utf8)
         var found: [String: StoredFile] = [:]
         for (name, file) in files.withLock({ $0 }) where name.utf8.starts(with: prefix) {
@@ -57,8 +61,8 @@ final class MemoryBackupStore: BackupStore {
     }
 }
 
-/// Two cluster members that replicate four partitions and ship them, and a model of the records. The test
-/// runs every round and audit itself, and moves the clocks.
+/// Cluster members that replicate four partitions and ship them, and a model of the records. The test runs
+/// every round and audit itself, and moves the clocks.
 final class BackupHistory {
     final class Clock: Sendable {
         let reading: Mutex<ContinuousBackup.Reading> = Mutex((BackupHistory.start, BackupHistory.start))
@@ -72,7 +76,7 @@ final class BackupHistory {
     let folder: MemoryBackupStore = MemoryBackupStore()
     let clock: Clock = Clock()
     private(set) var nodes: [ContinuousBackup] = []
-    private(set) var owners: [Int] = [0, 1, 1, 1]
+    private(set) var owners: [Int]
     /// The times of each partition's records.
     private(set) var model: [[UInt64]] = [[], [], [], []]
     private var stores: [PartitionStore] = []
@@ -81,10 +85,13 @@ final class BackupHistory {
 
     var now: UInt64 { clock.reading.withLock { $0.now } }
 
-    /// - Parameter secondFolder: The folder of the second node, if it does not share the first node's.
-    init(secondFolder: MemoryBackupStore? = nil) async throws {
+    /// - Parameters:
+    ///   - secondFolder: The folder of the second node, if it does not share the first node's.
+    ///   - nodeCount: The number of nodes, from 2 to 4. The last node owns the remaining partitions.
+    init(secondFolder: MemoryBackupStore? = nil, nodeCount: Int = 2) async throws {
+        owners = Self.partitions.map { min($0, nodeCount - 1) }
         try StoreFile.createDirectory(directory)
-        for node in 0..<2 {
+        for node in 0..<nodeCount {
             var identity = StoreIdentity(
                 .member, cluster: ClusterID(high: 1, low: 2), node: NodeID(rawValue: UInt64(node + 1)),
                 store: StoreID(high: 3, low: UInt64(node)), incarnation: Incarnation(rawValue: 0),
@@ -173,7 +180,17 @@ final class BackupHistory {
             serve(lost, on: nodes[1 - node])
         }
         try await ship()
-        nodes[1 - node].tap.endOwnership(PartitionID(partition), epoch: epoch)
+        move(partition, from: 1 - node, to: node)
+    }
+
+    /// Gives a partition to another node, which then continues its backup.
+    func handOver(_ partition: Int, to node: Int) async throws {
+        move(partition, from: owners[partition], to: node)
+        try await ship()
+    }
+
+    private func move(_ partition: Int, from former: Int, to node: Int) {
+        nodes[former].tap.endOwnership(PartitionID(partition), epoch: epoch)
         epoch.rawValue += 1
         owners[partition] = node
         serve(partition, on: nodes[node])

@@ -67,10 +67,15 @@ struct Auditor {
     /// The stopped timelines for which the node has logged that it keeps them.
     private var keptTimelines: Set<String> = []
     private var retentionDue: UInt64 = 0
+    /// The files that this node audits while another node reviews the whole timeline.
+    private var scope: AuditScope?
+    /// The time until which other timelines were not this auditor's concern.
+    private var watchesOthersSince: UInt64
 
     init(_ backup: ContinuousBackup) {
         self.backup = backup
         timeline = backup.timeline
+        watchesOthersSince = backup.startedAt
     }
 
     /// Performs one audit, unless the node ships no partition. If the backup is healthy and this node is
@@ -84,12 +89,22 @@ struct Auditor {
         let changed = entries.filter { $0.value.hasRecordsAfterBase }
         let start = changed.values.compactMap(\.base?.time).min() ?? generation.time
         let clock = backup.clock()
-        let catalog = try await Catalog(timeline, chainsSince: start)
+        let scoped: Catalog? = try await scope?.catalog(
+            of: timeline, shipping: entries, in: generation, since: start, at: clock.now)
+        let catalog = if let scoped { scoped } else { try await Catalog(timeline, chainsSince: start) }
         let isIntact = try await checkFiles(entries, changed: Array(changed.keys), since: start, in: catalog)
         let served: Set<Int> = await servedPartitions(among: catalog.partitions)
-        let isCovered = checkPartitions(catalog, served: served, at: clock.now)
         checkForSecondWriter(as: generation.node, in: catalog)
         checkClocks(clock)
+        guard scoped == nil else {
+            // The reviewer performs the remaining checks, so their history here is outdated.
+            silentAuditCount = 0
+            otherHeartbeats = [:]
+            watchesOthersSince = clock.now
+            return
+        }
+        scope = AuditScope(of: generation.node, shipping: entries, in: catalog)
+        let isCovered = checkPartitions(catalog, served: served, at: clock.now)
         let stopped = try await checkOtherTimelines()
         // Only the owner of partition 0 deletes files, on behalf of the whole cluster.
         let isResponsibleForRetention = entries[0] != nil
@@ -287,7 +302,7 @@ struct Auditor {
                 stopped.append(StoppedTimeline(timeline: other, lastHeartbeat: last, retention: retention))
             } else if previous == last {
                 announceKeeping(other)
-            } else if previous != nil || last > backup.startedAt {
+            } else if previous != nil || last > watchesOthersSince {
                 // The other copy has written since the previous audit, or since this process started.
                 backup.alert(
                     "another copy of this cluster writes to the backup folder",

@@ -98,10 +98,19 @@ package struct Catalog: Sendable {
     /// Reads only the heartbeats, and the generations that had not ended before `start`, for an audit.
     /// Does not set `startedAt`, `earliestTime` or `lastUploads`, which need further requests.
     init(_ timeline: Timeline, chainsSince start: UInt64) async throws {
-        self.timeline = timeline
         // A node writes a generation before any file that refers to it, so list the generations last.
-        heartbeats = try await timeline.heartbeats()
-        let all = try await Self.generationNames(in: timeline, heartbeats: heartbeats)
+        let heartbeats = try await timeline.heartbeats()
+        let names = try await Self.generationNames(in: timeline, heartbeats: heartbeats)
+        try await self.init(timeline, chainsSince: start, among: names, heartbeats: heartbeats)
+    }
+
+    /// Reads those of the generations `all` that had not ended before `start`. Lists no directory.
+    init(
+        _ timeline: Timeline, chainsSince start: UInt64, among all: [Generation.Name],
+        heartbeats: [UInt64: Heartbeat]
+    ) async throws {
+        self.timeline = timeline
+        self.heartbeats = heartbeats
         var latest = [UInt64: Generation.Name]()
         var ends = [Generation.Name: UInt64]()
         for name in all {
@@ -129,7 +138,7 @@ package struct Catalog: Sendable {
     }
 
     /// Lists the generations that have a file, a segment or a heartbeat, the oldest first.
-    private static func generationNames(
+    static func generationNames(
         in timeline: Timeline, heartbeats: [UInt64: Heartbeat]
     ) async throws -> [Generation.Name] {
         let logs = try await timeline.generationsWithLogs()

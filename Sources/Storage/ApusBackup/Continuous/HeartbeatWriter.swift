@@ -58,7 +58,7 @@ struct HeartbeatWriter {
 
     private func sequenceToWrite() async throws -> UInt64 {
         if let nextSequence { return nextSequence }
-        if let last = try await timeline.heartbeats()[node]?.sequence { return last &+ 1 }
+        if let last = try await timeline.heartbeats(of: [node])[node]?.sequence { return last &+ 1 }
         // After damage or an upgrade, the last file's number of versions is unknown, so start the next file.
         let lastFile = try await timeline.heartbeatFiles().last { $0.node == node }
         guard let lastFile else { return 0 }

@@ -179,13 +179,13 @@ package struct Timeline: Sendable {
         return found.sorted { $0.numbers.lexicographicallyPrecedes($1.numbers) }
     }
 
-    /// Reads the last heartbeat of each node, if it is intact.
-    func heartbeats() async throws -> [UInt64: Heartbeat] {
+    /// Reads the last heartbeat of each of `nodes`, or of every node, if it is intact.
+    func heartbeats(of nodes: Set<UInt64>? = nil) async throws -> [UInt64: Heartbeat] {
         var newest: [UInt64: Heartbeat] = [:]
         // A node can replace its file with the next one between the listing and the read.
         for _ in 0..<Self.heartbeatListingsMax {
             let byNode = Dictionary(grouping: try await heartbeatFiles(), by: \.node)
-            let files = byNode.values.compactMap(\.last)
+            let files = byNode.values.compactMap(\.last).filter { nodes?.contains($0.node) != false }
             let contents = try await files.mapConcurrently(width: Self.concurrentRequestsMax) {
                 try await readUnlessDamaged(file($0))
             }
