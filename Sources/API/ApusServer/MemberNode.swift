@@ -97,6 +97,9 @@ package final class MemberNode: Sendable {
         let directory = try MemberDirectory.open(
             path, adoptingWith: SingleNodeStaging.stager(for: path, logger: logger))
         if directory.awaitsAdoption { logger.warning("\(ClusterAdministrator.adoptionAdvice)") }
+        if let count = configuration.partitionCount, count != directory.storeConfiguration?.partitionCount {
+            logger.warning("--partitions has no effect with --mesh; only `apus cluster init` accepts it")
+        }
         let service = DeferredActorService(directory.membership == nil ? .notMember : .startingInCluster)
         func profile(_ port: Int) -> NodeProfile {
             let only = configuration.gateway.tlsListener.flatMap { $0.isOnlyPort ? $0 : nil }

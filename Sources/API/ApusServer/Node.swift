@@ -28,6 +28,8 @@ package struct NodeConfiguration: Sendable {
     package var formatVersion = FormatVersion.current
     /// The free disk space below which the node rejects new data; nil for the default.
     package var diskReserveBytes: Int?
+    /// The number of partitions of a single node that has no data yet; nil for the default.
+    package var partitionCount: Int?
     /// The continuous backup, if the node has one.
     package var backup: ContinuousBackup.Settings?
     /// The kinds and operations that the node serves as MCP tools at `/mcp`. See `MCPSelection`.
@@ -78,6 +80,21 @@ extension NodeConfiguration {
         // A continuous backup must count only measured time toward its retention (D67).
         if backup != nil { settings.adoptsClockSteps = false }
         return settings
+    }
+
+    /// Returns the store's settings with the partition count of the existing data, or else the requested one.
+    func singleNodeStorage(_ logger: Logger) -> StoreConfiguration {
+        var storage = StoreConfiguration(directory: dataDirectory)
+        if let partitionCount { storage.partitionCount = partitionCount }
+        storage.adoptStoredPartitionCount()
+        if let partitionCount, partitionCount != storage.partitionCount {
+            logger.warning(
+                """
+                --partitions \(partitionCount) has no effect: the existing data has \
+                \(storage.partitionCount) partitions, and that number cannot be changed
+                """)
+        }
+        return storage
     }
 
     /// Returns a copy in which the gateway and the actors share one audit log.
@@ -181,8 +198,7 @@ package final class Node: Sendable {
         let kinds = try RegistryReader.kinds(of: registry)
         await ProgramWarnings.log(for: registry, kinds: kinds, settings: configuration.settings, to: logger)
         let configuration = try await configuration.withAuditLog(logger).withMCPTools(of: kinds, in: registry)
-        var storage = StoreConfiguration(directory: configuration.dataDirectory)
-        storage.adoptStoredPartitionCount()
+        var storage: StoreConfiguration = configuration.singleNodeStorage(logger)
         let files = try FileBudget.ofProcess(
             wantedStores: storage.partitionCount, gateway: configuration.gateway, logger: logger)
         files.limitOpenStores(of: &storage)

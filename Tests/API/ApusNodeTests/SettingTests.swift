@@ -44,7 +44,7 @@ extension NodeOptions {
         "--backup-retention": "2d", "--backup-base-every": "2h", "--disk-reserve-mib": "7", "--shards": "17",
         "--client-threads": "9", "--no-polling": "ON", "--max-running-steps": "9000",
         "--max-waiting-steps": "11", "--max-memory": "64M", "--job-lease-seconds": "12",
-        "--max-queue-size": "2G", "--backup-predecessor": "c.1",
+        "--max-queue-size": "2G", "--backup-predecessor": "c.1", "--partitions": "64",
     ]
 
     private let emptyCommand: ServeCommand

@@ -44,8 +44,8 @@ extension MemberDirectory {
                 throw .invalid(
                     """
                     the partition count must be a power of two from 1 to 65536, not \
-                    \(founding.partitionCount); choose 256 for up to about 16 nodes, 1024 for 64 or 4096 for \
-                    256 (it cannot be changed later)
+                    \(founding.partitionCount); choose at least 16 for each node, such as 256 for up to \
+                    16 nodes (it cannot be changed later)
                     """)
             }
             let files = MemberFiles(path)

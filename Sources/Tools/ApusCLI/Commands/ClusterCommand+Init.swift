@@ -15,8 +15,9 @@ extension ClusterCommand {
                 The cluster serves requests once all intended members have joined, so that even its \
                 first write is replicated.
 
-                The number of partitions cannot be changed later. Use 256 for up to about 16 nodes, \
-                1024 for 64 nodes, and 4096 for 256 nodes.
+                The number of partitions cannot be changed later. Choose at least 16 for each node of \
+                your largest planned cluster. Apus has been run with up to 12 nodes, and its control plane \
+                has been simulated with 18.
 
                 The node's data directory can be empty, contain a restored backup, or belong to a single \
                 node that you have restarted with --mesh. The cluster takes over that data, its access \
