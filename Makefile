@@ -162,6 +162,7 @@ drills: deps ## Run the disaster recovery runbook on three nodes under load (opt
 	@./Scripts/fetch-promtool $(TEST_FOLDER)/debug
 	python3 -B Tests/Soak/drills.py $(TEST_FOLDER)/debug $(if $(ONLY),--only $(ONLY)) \
 		$(if $(PARTITIONS),--partitions $(PARTITIONS)) $(if $(SEAWEEDFS),--seaweedfs $(SEAWEEDFS))
+	$(if $(ONLY),,unshare --map-root-user --mount python3 -B Tests/Soak/share_drills.py $(TEST_FOLDER)/debug)
 
 fuzz: deps ## Fuzz every decoder for SECONDS_EACH=10 seconds
 	@./Scripts/install-missing python3

@@ -10,6 +10,8 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
     /// Whether a node that is not a member yet has a restored backup or a single node's data. Absent for
     /// members, and before release 0.10.
     package var hasData: Bool?
+    /// The share of a restore that a node that is not a member yet has staged, if any.
+    package var share: Share?
     /// A warning or advice for the operator. Absent if the cluster is healthy.
     package var message: String?
     package var cluster: String?
@@ -62,6 +64,17 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
     package var releases: [NodeRelease]?
     /// The description of the hold, if any partition of this node is on hold after a restore.
     package var hold: String?
+
+    /// One node's part of a restore plan.
+    package struct Share: Hashable, Sendable, Codable {
+        package var plan: String
+        package var number: Int
+
+        package init(plan: String, number: Int) {
+            self.plan = plan
+            self.number = number
+        }
+    }
 
     /// The release and format versions of one node.
     package struct NodeRelease: Hashable, Sendable, Codable {

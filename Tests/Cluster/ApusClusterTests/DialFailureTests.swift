@@ -20,7 +20,9 @@ struct DialFailureTests {
         var failures = DialFailures()
         let node = NodeID(rawValue: 2)
         let ports: [UInt16] = [1, 1, 1, 2, 2]
-        let reported = ports.filter { failures.recordOtherMember(at: MeshAddress(host: "a", port: $0), of: node) }
+        let reported = ports.filter {
+            failures.recordOtherMember(at: MeshAddress(host: "a", port: $0), of: node)
+        }
         #expect(reported == [1, 2])
     }
 }

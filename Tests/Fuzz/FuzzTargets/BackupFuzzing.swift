@@ -36,6 +36,20 @@ extension FuzzTarget {
         return manifest.files.first { $0.contains("/") }.map { "a manifest names a file elsewhere: \($0)" }
     }
 
+    static let restorePlan: FuzzTarget = FuzzTarget("RestorePlan", corpus: [samplePlan]) { bytes in
+        guard let plan = try? RestorePlan.decode(bytes, path: "") else { return nil }
+        return plan.share(plan.shareCount) == nil ? "a plan lacks its last share" : nil
+    }
+
+    private static let samplePlan: [UInt8] = Array(
+        """
+        apus-restore-plan 1 28c93aefe7f5698b
+        {"continuous":{"time":9,"timeline":"a.b"},"ends":{"1":{"hash":5,"position":4}},"isOnHold":false,\
+        "manifest":{"cluster":"00000000-0000-0001-0000-000000000002","format":2,"partitions":2,"parts":[],\
+        "release":"r","seed":"00000000-0000-0003-0000-000000000004"},"name":"n","repairs":{"0":"AA=="},\
+        "shareCount":2}
+        """.utf8)
+
     private static let backupTexts = [
         """
         {"manifest":{"format":2,"release":"","cluster":"\(ClusterID(high: 1, low: 2))","partitions":1,\

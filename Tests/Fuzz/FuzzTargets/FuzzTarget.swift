@@ -39,7 +39,7 @@ package struct FuzzTarget: Sendable {
         .actorMessage, .messageBatch, .batchResult, .messageStreams, .undeliveredMessage,
         .batchHeader, .controlEntry, .witness, .journalSummary, .actorImage, .pageIndex, .backupDocuments,
         .renewal,
-        .backupSegment,
+        .backupSegment, .restorePlan,
         .identityFile, .keyCoding, .logScan,
         .jsonValue, .cbor, .jsonObject, .httpRoute, .knownActor, .messageAssembly, .operatorDocuments,
         .routingMap, .eventStream,

@@ -107,7 +107,12 @@ extension FuzzTarget {
                 store: StoreID(high: 1, low: 2),
                 profile: NodeProfile(meshAddress: "a:1", clientAddress: "b:2", zone: "z", weight: 1000),
                 formats: FormatVersions(journal: 1, map: 1)
-            ).encoded()
+            ).encoded(),
+            JoinDetails(
+                store: StoreID(high: 1, low: 2),
+                profile: NodeProfile(meshAddress: "a:1", clientAddress: "b:2"),
+                formats: FormatVersions(.v10), share: RestoreShare(plan: 7, number: 2, count: 3)
+            ).encoded(),
         ] + [1, 256].compactMap { constants($0)?.encodedAdmission }
 }
 

@@ -5,9 +5,9 @@ import ApusBase
 extension FuzzTarget {
     /// Checks that applying a decoded entry keeps the partition map valid, and that a `MapFollower` reaches
     /// the same map.
-    package static let clusterEntry = FuzzTarget("ClusterEntry", corpus: History.entries.map { $0.encoded() })
-    {
-        bytes in
+    package static let clusterEntry = FuzzTarget(
+        "ClusterEntry", corpus: (History.entries + History.shareEntries).map { $0.encoded() }
+    ) { bytes in
         guard let entry = try? ClusterEntry.decode(bytes) else { return nil }
         guard (try? ClusterEntry.decode(entry.encoded())) == entry else {
             return "an entry changed on its way: \(entry)"
@@ -143,6 +143,22 @@ extension FuzzTarget {
             return commands.map { ClusterEntry(time: Timestamp(rawValue: 0), commands: [$0]) }
         }()
 
+        /// The start of a cluster that is restored in two shares.
+        static let shareEntries: [ClusterEntry] = {
+            let constants = ClusterConstants(
+                cluster: cluster, ring: HashRing(partitionCount: 2, seed: (1, 2))!,
+                formats: FormatVersions(.v10))
+            let joining = Registration(
+                cluster: cluster, node: nil, store: StoreID(high: 9, low: 9),
+                lastIncarnation: Incarnation(rawValue: 0), profile: profile, formats: constants.formats)
+            let commands: [Command] = [
+                .initialize(constants, ClusterSettings(), store: firstInstance.store, profile),
+                .awaitShares(RestoreShare(plan: 7, number: 1, count: 2)!, nodeCount: 2), .register(joining),
+                .holdShare(RestoreShare(plan: 7, number: 2, count: 2), joining.store),
+            ]
+            return commands.map { ClusterEntry(time: Timestamp(rawValue: 0), commands: [$0]) }
+        }()
+
         private static func replay(
             _ entries: [ClusterEntry]
         ) -> (states: [ClusterState], updates: [MapUpdate]) {
@@ -156,7 +172,11 @@ extension FuzzTarget {
             return (states, updates)
         }
 
-        static let states: [ClusterState] = replay(entries).states + replay(bootstrapEntries).states
-        static let updates: [MapUpdate] = replay(entries).updates + replay(bootstrapEntries).updates
+        static let states: [ClusterState] = [entries, bootstrapEntries, shareEntries].flatMap {
+            replay($0).states
+        }
+        static let updates: [MapUpdate] = [entries, bootstrapEntries, shareEntries].flatMap {
+            replay($0).updates
+        }
     }
 }

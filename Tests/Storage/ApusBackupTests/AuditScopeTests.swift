@@ -1,4 +1,5 @@
 import ApusBase
+import ApusProtocol
 import Synchronization
 import Testing
 
@@ -39,7 +40,8 @@ struct AuditScopeTests {
         #expect(large[0] <= 2 * small[0])
     }
 
-    @Test("D66: the reviewer notices a silent node, and the others notice a silent reviewer", arguments: 0..<2)
+    @Test(
+        "D66: the reviewer notices a silent node, and the others notice a silent reviewer", arguments: 0..<2)
     func silenceIsNoticed(silent: Int) async throws {
         let history = try await BackupHistory()
         let node: ContinuousBackup = history.nodes[1 - silent]

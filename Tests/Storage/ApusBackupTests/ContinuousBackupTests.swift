@@ -21,6 +21,8 @@ private final class ShippingNode {
     private let store: PartitionStore
     private var ends: [LogEnd] = [.empty, .empty]
     private(set) var backup: ContinuousBackup?
+    /// Whether `restoredTimes` also expects that a restore in shares has the same records.
+    var checksShares: Bool = false
     var folder: BackupFolder { BackupFolder(path: directory + "/backups") }
 
     init(version: FormatVersion = .current) async throws {
@@ -134,11 +136,26 @@ private final class ShippingNode {
         point.acceptsDataLoss = accepting
         let files = try await point.load(into: directory).files
         defer { withExtendedLifetime(files) {} }
-        return try [0, 1].map { index in
-            let copy = try files[PartitionID(index)].map { try StateStoreCopy(path: $0.path) }
-            return try copy?.items(of: .partition, space: .call).map { try TurnOperation.itemNumber($0.id) }
-                ?? []
+        let times: [[UInt64]] = try [0, 1].map { try Self.times(in: files[PartitionID($0)]?.path) }
+        if checksShares { #expect(try await timesInShares(of: point) == times) }
+        return times
+    }
+
+    private func timesInShares(of point: RestorePoint) async throws -> [[UInt64]] {
+        let data: String = directory + "/share"
+        let plan: RestorePlan = try await point.plan(shareCount: 2, withHold: false, scratch: data).plan
+        var times: [[UInt64]] = []
+        for index in 0..<2 {
+            try await plan.stage(try #require(plan.share(index + 1)), from: folder, into: data)
+            let path: String = StagedBackup(directory: data).path(of: PartitionID(index))
+            times.append(try Self.times(in: StoreFile.exists(path) ? path : nil))
         }
+        return times
+    }
+
+    private static func times(in path: String?) throws -> [UInt64] {
+        let copy: StateStoreCopy? = try path.map { try StateStoreCopy(path: $0) }
+        return try copy?.items(of: .partition, space: .call).map { try TurnOperation.itemNumber($0.id) } ?? []
     }
 
     /// Returns the format version of the first partition after a restore.
@@ -208,6 +225,7 @@ struct ContinuousBackupTests {
     @Test("W60: a restore neither repeats nor loses a message when clocks differ", arguments: [true, false])
     func restoreToleratesClockSkew(isSenderAhead: Bool) async throws {
         let node = try await ShippingNode()
+        node.checksShares = true
         try await node.write(0, at: isSenderAhead ? 30 : 10, send)
         try await node.write(1, at: 20, receive)
         try await node.write(0, at: isSenderAhead ? 31 : 11, delete)
@@ -218,6 +236,7 @@ struct ContinuousBackupTests {
     @Test("W60: a base backup is skipped if it has a message whose sender stopped shipping")
     func baseAheadOfSenderIsSkipped() async throws {
         let node = try await ShippingNode()
+        node.checksShares = true
         try await node.restart(owning: [1])
         try await node.write(1, at: 10)
         try await node.write(0, at: 20, send)

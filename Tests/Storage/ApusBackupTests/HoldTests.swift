@@ -1,5 +1,6 @@
 import Apus
 import ApusBase
+import ApusMesh
 import ApusProtocol
 import ApusRuntime
 import ApusServer
@@ -41,7 +42,12 @@ private struct Mailer: DurableActor {
 }
 
 private struct Visitor: DurableActor {
+    struct Queues: Declarations { let visits = Queue<Int>() }
+
     let retention = RetentionPolicy(idle: .seconds(3_600))
+    var webhooks: [Webhook<Self>] {
+        [Webhook("visit", to: \.visits, signature: .custom { _ in true }) { _ in nil }]
+    }
 }
 
 private struct Shop: Registry {
@@ -128,11 +134,17 @@ final class HoldTests {
         await node.simulateCrash()
     }
 
+    private func webhookStatus(on node: Node) async throws -> Int {
+        let caller = SeedHTTPCaller(caFile: nil)
+        return try await caller.post([], to: "/webhooks/visitor/visit", at: "127.0.0.1:\(node.port)").status
+    }
+
     private func expectNoWork(on node: Node) async throws {
         try await advance(node, by: .seconds(3 * 3_600))
         let status = try await connection(to: node).fetch(NodeAPI.status.request())
         #expect(status.hold == HoldAPI.notice)
         #expect([status.wakes, status.creations, status.steps, status.messagesReceived] == [0, 0, 0, 0])
+        #expect(try await webhookStatus(on: node) == 503)
         #expect(await describe("visitor/a", node) != nil)
         #expect(await describe("mailer/scheduled", node)?.schedules?.count == 1)
     }
@@ -140,6 +152,7 @@ final class HoldTests {
     private func releaseAndExpectAllWork(on node: Node) async throws {
         _ = try await connection(to: node).fetch(HoldAPI.release.request())
         #expect(try await connection(to: node).fetch(NodeAPI.status.request()).hold == nil)
+        #expect(try await webhookStatus(on: node) == 200)
         try await wait(on: node) { await describe("trial/a", node)?.run?.status == .completed }
         try await wait(on: node) { await describe("mailer/called", node)?.awake == true }
         for path in ["mailer/scheduled", "mailer/recipient"] {

@@ -1,5 +1,7 @@
 import ApusBackup
 import ApusClient
+import ApusGateway
+import ApusServer
 import ApusStorage
 import Foundation
 import Logging
@@ -25,6 +27,27 @@ struct NewDeploymentTests {
         }
 
         func log(event: LogEvent) { lines.all.withLock { $0.append("\(event.message)") } }
+    }
+
+    @Test("Only a new node takes the requested partition count, and a second operator token is reported")
+    func partitionCountAppliesToNewNode() async throws {
+        let directory: String = NSTemporaryDirectory() + "apus-new-\(UUID())"
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        for (partitionCount, tokenCount) in [(4, 1), (8, 2)] {
+            var configuration = NodeConfiguration(dataDirectory: directory, port: 0)
+            configuration.partitionCount = partitionCount
+            for number in 0..<tokenCount {
+                try configuration.gateway.access.require(
+                    operatorToken: String(repeating: "\(number)", count: 64))
+            }
+            let lines = Lines()
+            let logger = Logger(label: "test") { _ in Handler(lines: lines) }
+            let node = try await Node.start(Notebook(), configuration: configuration, logger: logger) { _ in }
+            try await node.stop()
+            #expect(try PartitionStore.storedIdentity(in: directory)?.ring.partitionCount == 4)
+            #expect(lines.contain("--partitions 8 has no effect") == (partitionCount == 8))
+            #expect(lines.contain("accepts 2 operator tokens") == (tokenCount == 2))
+        }
     }
 
     @Test("A node announces a new deployment, and warns if its backup location has another one")

@@ -116,11 +116,14 @@ import Testing
         let settings = Self.slowThirdReplica(seconds: 60, repair: 59, script)
         let report = try Simulation.run(settings)
         #expect(Self.times(report, .lostReplica, of: 2).count { $0 < 28 * Self.second } >= 4)
-        let served = report.history.filter { $0.calledAt > 30 * Self.second && $0.returnedAt < 59 * Self.second }
+        let served = report.history.filter {
+            $0.calledAt > 30 * Self.second && $0.returnedAt < 59 * Self.second
+        }
         #expect(Set(served.map(\.partition)).count == settings.partitionCount)
     }
 
-    @Test("A bypassed replica and random faults together break no invariant", arguments: 0..<4 as Range<UInt64>)
+    @Test(
+        "A bypassed replica and random faults together break no invariant", arguments: 0..<4 as Range<UInt64>)
     func bypassedReplicaWithRandomFaults(seed: UInt64) throws {
         var settings = SimulationSettings.swarm(seed: seed, copies: 3)
         settings.inSyncMin = 2

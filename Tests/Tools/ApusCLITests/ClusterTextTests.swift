@@ -165,6 +165,37 @@ import Testing
         #expect(ClusterText.rejectionReason(for: restored, at: here, seeds: [(there, none)]) == nil)
     }
 
+    @Test("R24: bootstrapping accepts only the other shares of the first node's plan")
+    func seedsNeedSamePlan() {
+        func reason(_ shares: [(plan: String, number: Int)?]) -> String? {
+            let nodes: [(NodeLocation, ClusterDocument)] = shares.enumerated().map { index, share in
+                var document = ClusterDocument(member: false)
+                document.hasData = share != nil
+                document.share = share.map { ClusterDocument.Share(plan: $0.plan, number: $0.number) }
+                return (NodeLocation(host: "a", port: index + 1), document)
+            }
+            return ClusterText.rejectionReason(
+                for: nodes[0].1, at: nodes[0].0, seeds: Array(nodes.dropFirst()))
+        }
+        #expect(reason([("a", 2), ("a", 1), nil]) == nil)
+        #expect(reason([nil, ("a", 1)])?.contains("but the first node does not") == true)
+        #expect(reason([("a", 1), ("b", 2)])?.contains("but the first node does not") == true)
+        #expect(reason([("a", 1), ("a", 1)])?.contains("both have share 1") == true)
+    }
+
+    @Test("A slow replica that is about to leave does not make a stop safe")
+    func bypassedReplicaDoesNotCount() {
+        var cluster = Self.member("c")
+        cluster.node = 1
+        cluster.voters = [1, 2, 3]
+        cluster.replicationFactor = 3
+        cluster.inSyncMin = 2
+        var document = PartitionsDocument(partitions: [.init { $0.inSync = [1, 2, 3] }])
+        #expect(ClusterText.reasonNotToStop(cluster, document, others: [2, 3]) == nil)
+        document.partitions[0].bypassed = [3]
+        #expect(ClusterText.reasonNotToStop(cluster, document, others: [2, 3]) != nil)
+    }
+
     private static func member(_ cluster: String) -> ClusterDocument {
         var document = ClusterDocument(member: true)
         document.cluster = cluster

@@ -230,6 +230,8 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case recordedActionWaits
     /// A slow replica leaves the in-sync set.
     case slowReplicasLeave
+    /// A new cluster waits until its nodes hold all shares of a restore.
+    case restoreShares
 
     /// The oldest format version that supports the feature. It never changes after a release.
     package var firstVersion: FormatVersion {
@@ -264,7 +266,7 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
             .releasedMessages, .savedMapChecksums, .keyFilter, .exports, .holds:
             .v9
         case .runEditions, .compensatedChildren, .closedProblems, .prunedRollbacks, .generatedValueCounts,
-            .recordedActionWaits, .slowReplicasLeave:
+            .recordedActionWaits, .slowReplicasLeave, .restoreShares:
             .v10
         }
     }

@@ -3,8 +3,11 @@ import ApusBase
 /// The stage of a new cluster that was bootstrapped for several nodes and is not fully replicated yet. Such a
 /// cluster commits no record on fewer replicas than it will have in normal operation (R22).
 package enum Bootstrap: Hashable, Sendable {
-    /// The partitions get no owner until `count` nodes have joined. `hasData` is true if the first node holds
-    /// a restored backup.
+    /// The partitions get no owner until running nodes hold all shares of a restore. No timeout ends this
+    /// stage (R24). The cluster then awaits `nodeCount` nodes.
+    case awaitingShares(ShareHolders, nodeCount: Int)
+    /// The partitions get no owner until `count` nodes have joined. `hasData` is true if the nodes hold a
+    /// restored backup.
     case awaitingNodes(count: Int, hasData: Bool)
     /// The partitions are placed, and each needs `replicaCount` in-sync replicas to commit.
     case replicating(replicaCount: Int)
@@ -15,7 +18,7 @@ extension ClusterMap {
     package var inSyncMin: Int {
         switch bootstrap {
         case nil: settings.inSyncMin
-        case .awaitingNodes(let count, _)?, .replicating(let count)?:
+        case .awaitingShares(_, let count)?, .awaitingNodes(let count, _)?, .replicating(let count)?:
             max(settings.inSyncMin, min(count, settings.replicationFactor))
         }
     }
@@ -71,6 +74,7 @@ extension Bootstrap: WireValue {
         switch tag {
         case 1: self = .awaitingNodes(count: count, hasData: try reader.bool())
         case 2: self = .replicating(replicaCount: count)
+        case 3: self = .awaitingShares(try ShareHolders(from: &reader), nodeCount: count)
         default: throw .unknown(what: "bootstrap stage", value: UInt64(tag))
         }
     }
@@ -84,6 +88,10 @@ extension Bootstrap: WireValue {
         case .replicating(let count):
             writer.byte(2)
             writer.varint(count)
+        case .awaitingShares(let holders, let count):
+            writer.byte(3)
+            writer.varint(count)
+            holders.encode(into: &writer)
         }
     }
 }

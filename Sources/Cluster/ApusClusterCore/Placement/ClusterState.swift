@@ -127,6 +127,8 @@ package struct ClusterState: Hashable, Sendable {
         case .placePartitions(let assignments, let version):
             try transition.placePartitions(assignments, version)
         case .markSlow(let node, let isSlow): try transition.markSlow(node, isSlow)
+        case .awaitShares(let share, let count): try transition.awaitShares(with: share, nodeCount: count)
+        case .holdShare(let share, let store): try transition.holdShare(share, on: store)
         }
         return .accepted
     }

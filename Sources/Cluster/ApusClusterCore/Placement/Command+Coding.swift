@@ -27,7 +27,7 @@ extension Command: WireValue {
         case initialize = 1
         case register, confirm, nodeDown, drain, leave, changeInSync, promote, forcePromote, addLearner
         case removeReplica, setTargets, changeVoters, changeSettings, grantAccess, revokeAccess
-        case raiseFormatVersion, awaitNodes, placePartitions, markSlow
+        case raiseFormatVersion, awaitNodes, placePartitions, markSlow, awaitShares, holdShare
     }
 
     package init(from reader: inout ByteReader) throws(WireError) {
@@ -82,6 +82,10 @@ extension Command: WireValue {
             self = .placePartitions(
                 try reader.values("targets", limit: 65_536), try MapVersion(from: &reader))
         case .markSlow: self = .markSlow(try NodeID(from: &reader), try reader.bool())
+        case .awaitShares:
+            self = .awaitShares(
+                try RestoreShare(from: &reader), nodeCount: Int(clamping: try reader.varint()))
+        case .holdShare: self = .holdShare(try reader.optionalValue(), try StoreID(from: &reader))
         }
     }
 
@@ -130,6 +134,13 @@ extension Command: WireValue {
             writer.values(assignments)
             version.encode(into: &writer)
         case .markSlow(let node, let isSlow): write(.markSlow, node, isSlow)
+        case .awaitShares(let share, let nodeCount):
+            write(.awaitShares, share)
+            writer.varint(UInt64(clamping: nodeCount))
+        case .holdShare(let share, let store):
+            write(.holdShare)
+            writer.optionalValue(share)
+            store.encode(into: &writer)
         }
     }
 }

@@ -22,10 +22,11 @@ extension Command {
             // former owner gets a final outcome instead of a retryable error.
             guard let entry = map[partition], epoch >= entry.epoch else { return true }
             return epoch == entry.epoch && (entry.owner.map { $0.node == sender } ?? true)
-        case .addLearner, .removeReplica, .changeVoters, .awaitNodes, .placePartitions, .markSlow:
+        case .addLearner, .removeReplica, .changeVoters, .awaitNodes, .placePartitions, .markSlow,
+            .awaitShares:
             return false
         case .initialize, .drain, .leave, .promote, .forcePromote, .setTargets, .changeSettings, .grantAccess,
-            .revokeAccess, .raiseFormatVersion:
+            .revokeAccess, .raiseFormatVersion, .holdShare:
             return true
         }
     }

@@ -62,6 +62,11 @@ package enum Command: Hashable, Sendable {
     case placePartitions([TargetAssignment], MapVersion)
     /// Adds a node to `ClusterMap.slowNodes` (`true`), or removes it (`false`).
     case markSlow(NodeID, Bool)
+    /// Makes a new cluster wait for all shares of a restore, of which its first node holds this one, and then
+    /// for `nodeCount` nodes.
+    case awaitShares(RestoreShare, nodeCount: Int)
+    /// States which share of the restore a joining node's disk holds, if any.
+    case holdShare(RestoreShare?, StoreID)
 }
 
 /// A starting process's request for an incarnation.

@@ -135,6 +135,7 @@ package struct Controller: Sendable {
         if !down.isEmpty { decisions.append(.propose(down)) }
         if spared != self.nodesKeptUp, !spared.isEmpty { decisions.append(.spare(spared)) }
         self.nodesKeptUp = spared
+        if map.shareHolders != nil { return decisions + (maintainVoters(map, group).map { [$0] } ?? []) }
         if case .awaitingNodes(let count, _)? = map.bootstrap {
             let decision: Decision? =
                 maintainVoters(map, group) ?? placePartitions(map, group, nodeCount: count)

@@ -22,7 +22,9 @@ struct MoveSelection {
             guard let owner = partition.owner else { continue }
             let bypassed: [ReplicaID] = map.bypassedLearners(partition)
             for learner in partition.learners
-            where !bypassed.contains(learner) && map.isLive(learner) && partition.targets.contains(learner.node) {
+            where !bypassed.contains(learner) && map.isLive(learner)
+                && partition.targets.contains(learner.node)
+            {
                 countTransfer(to: learner.node, from: owner.node)
             }
         }

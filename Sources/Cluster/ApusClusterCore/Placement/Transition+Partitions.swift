@@ -137,8 +137,9 @@ extension Transition {
         return Int(id.rawValue)
     }
 
-    /// Throws unless the node is up with this incarnation and disk (R11).
+    /// Throws unless the node is up with this incarnation and disk (R11), and no share is missing (R24).
     private func checkGrantee(_ instance: NodeIncarnation) throws(CommandRejection) {
+        guard map.shareHolders == nil else { throw .notInSync }
         guard let node = map[instance.node] else { throw .unknownNode }
         guard node.instance == instance else { throw .staleIncarnation(node.instance) }
         guard node.isUp else { throw .notUp }

@@ -107,6 +107,7 @@ struct Transition {
 
     /// Sets the map's new version and returns the delta. Returns nil if nothing has changed.
     mutating func finish(at index: UInt64) -> MapDelta? {
+        finishAwaitingShares()
         if map.hasFinishedReplicating { changeBootstrap(to: nil) }
         var changes: [MapChange] = []
         if haveFormatsChanged { changes.append(.formatVersion(map.formatVersion)) }

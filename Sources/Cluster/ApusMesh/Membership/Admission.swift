@@ -20,6 +20,7 @@ struct Admission: Sendable {
         guard details.formats.canRead(map.constants.formats) else {
             throw .notAdmitted("\(CommandRejection.oldProgram)")
         }
+        if let share = details.share, !map.needs(share) { throw Self.unneededShareError(share, in: map) }
         // Record the token use before assigning a node ID. A failed join may then waste a use, but the
         // token's use limit is never exceeded.
         try changeTokens { table in
@@ -59,6 +60,19 @@ struct Admission: Sendable {
         } catch { throw .notAdmitted(Self.errorMessage(error)) }
     }
 
+    private static func unneededShareError(_ share: RestoreShare, in map: ClusterMap) -> ActorError {
+        guard let holders = map.shareHolders else {
+            return .notAdmitted(
+                """
+                the node has \(share), but the cluster waits for no share; run `apus cluster init` on a node \
+                that has a share, or join with an empty data directory
+                """)
+        }
+        let cause: String =
+            holders.includes(share) ? "a member already holds it" : "the cluster has another plan"
+        return .notAdmitted("the node has \(share), but \(cause); see `apus cluster show`")
+    }
+
     private static func errorMessage(_ error: WireError) -> String {
         guard case .version(_, let found, let newest) = error else {
             return "cannot decode the join request (\(error)); run the same release as the cluster"
@@ -77,8 +91,17 @@ struct Admission: Sendable {
         let registration = Registration(
             cluster: map.constants.cluster, node: nil, store: details.store,
             lastIncarnation: Incarnation(rawValue: 0), profile: details.profile, formats: details.formats)
-        switch try await control.proposeWithRetries([.register(registration)]).first {
-        case .registered(let instance): return instance.node
+        // An earlier attempt of a node without a share may have had one.
+        let isRestoring: Bool = map.shareHolders != nil
+        let commands: [Command] =
+            [.register(registration)] + (isRestoring ? [.holdShare(details.share, details.store)] : [])
+        let outcomes: [Outcome] = try await control.proposeWithRetries(commands)
+        switch outcomes.first {
+        case .registered(let instance):
+            if let share = details.share, outcomes.last != .accepted {
+                throw Self.unneededShareError(share, in: map)
+            }
+            return instance.node
         case .refused(.full):
             throw .notAdmitted(
                 "the cluster has reached the limit of \(ClusterMap.nodesMax) nodes; remove a node first")

@@ -177,6 +177,9 @@ package final class ClusterAdministrator: ClusterAdministration {
         do throws(MembershipError) {
             let restored: StagedBackup.Origin? = try directory.restoredOrigin()
             document.hasData = restored != nil
+            document.share = restored?.share.map {
+                ClusterDocument.Share(plan: $0.planName, number: $0.number)
+            }
         } catch {
             // The files of a restore exist, although they are unreadable.
             document.hasData = true

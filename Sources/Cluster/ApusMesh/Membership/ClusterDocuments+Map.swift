@@ -109,11 +109,25 @@ extension ClusterDocument {
 }
 
 extension ClusterMap {
-    var awaitsJoins: Bool { if case .awaitingNodes(let n, _)? = bootstrap { nodes.count < n } else { false } }
+    var awaitsJoins: Bool {
+        switch bootstrap {
+        case .awaitingShares(_, let count)?, .awaitingNodes(let count, _)?: nodes.count < count
+        case .replicating?, nil: false
+        }
+    }
 
     /// Explains what the bootstrap is waiting for, or is nil after the bootstrap.
     package var bootstrapAdvice: String? {
         guard let bootstrap else { return nil }
+        if let missing = shareHolders?.missingShares(in: self) {
+            let numbers: String = missing.prefix(16).map { "\($0)" }.joined(separator: ", ")
+            return """
+                the cluster serves no requests until running nodes hold all shares of its restore plan; \
+                missing shares: \(numbers)\(missing.count > 16 ? " and more" : ""); start their nodes, or \
+                stage each on a new node with `apus backup restore --plan FILE --share NUMBER`, and add the \
+                nodes with `apus cluster join`
+                """
+        }
         guard case .awaitingNodes(let count, _) = bootstrap, nodes.count(where: \.isUp) < count else {
             return "the cluster is new; each partition serves requests once it has all its replicas"
         }

@@ -54,7 +54,9 @@ extension MemberDirectory {
                 cluster: restored?.cluster ?? .random(using: &generator), ring: ring,
                 formats: .newestSupported)
             var commands: [Command] = try restoredGrants().map { .grantAccess($0) }
-            if founding.nodeCount > 1 {
+            if let share = restored?.share {
+                commands.append(.awaitShares(share, nodeCount: founding.nodeCount))
+            } else if founding.nodeCount > 1 {
                 commands.append(.awaitNodes(count: founding.nodeCount, hasData: restored != nil))
             }
             let first = try Self.initialRaftState(

@@ -41,7 +41,7 @@ extension MemberDirectory {
                 """)
         }
         let restored = try restoredOrigin()
-        guard restored == nil else {
+        guard restored == nil || restored?.share != nil else {
             throw .invalid(
                 """
                 this node has a backup to restore, which requires a new cluster; run `apus cluster init` \
@@ -51,7 +51,8 @@ extension MemberDirectory {
         try beginAttempt()
         defer { endAttempt() }
         let store = try MemberFiles(path).beginDraft()
-        let details = JoinDetails(store: store, profile: profile, formats: .newestSupported)
+        let details = JoinDetails(
+            store: store, profile: profile, formats: .newestSupported, share: restored?.share)
         let key = try mappingCertificateError(PrivateKey())
         let request = try mappingCertificateError(
             JoinRequest(with: token, key: key, details: details.encoded()))

@@ -34,6 +34,9 @@ package struct SurvivingMap {
             warnings.append("no partition map survives; check the new cluster's settings and access tokens")
             return
         }
+        guard map.shareHolders == nil else {
+            throw .configuration("this cluster never had all shares of its restore; restore the backup again")
+        }
         try requireOneCluster(map)
     }
 

@@ -89,7 +89,7 @@ struct AdminCall: Sendable {
     private func describeCluster() async throws(ActorError) -> Payload {
         let whole: Payload = try await gateway.cluster.perform(.describe, .null)
         let isTrusted: Bool = knownCaller?.may(.cluster, at: nil) ?? false
-        guard isTrusted else { return .object(whole.members(["member", "instance", "hasData"])) }
+        guard isTrusted else { return .object(whole.members(["member", "instance", "hasData", "share"])) }
         return whole.adding(["hold": gateway.backups.holdNotice])
     }
 

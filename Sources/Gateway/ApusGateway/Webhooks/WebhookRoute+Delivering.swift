@@ -94,7 +94,8 @@ extension GatewayContext {
         let problem: ActorError? = service.healthProblem
         let isStarting: Bool = problem == .notMember || problem == .startingInCluster
         guard isStarting || backups.isOnHold else { return }
-        throw ActorError(.nodeUnavailable, "the deployment is starting or on hold; send the event again later")
+        throw ActorError(
+            .nodeUnavailable, "the deployment is starting or on hold; send the event again later")
     }
 }
 

@@ -5,6 +5,7 @@
 /// reads the files in its scope and the reviewer's heartbeat. It audits the whole timeline only to find its
 /// scope, and while it has no proof that the reviewer uses the same folder (D66).
 struct AuditScope {
+    private let timeline: Timeline
     private let reviewer: UInt64
     /// The epochs of the node's partitions. A takeover adds a former owner, so it ends the scope.
     private let epochs: [Int: UInt64]
@@ -17,6 +18,7 @@ struct AuditScope {
     /// catalog has no reviewer.
     init?(of node: UInt64, shipping entries: [Int: Generation.Entry], in catalog: Catalog) {
         guard entries[0] == nil, let last = catalog.currentChain(of: 0)?.lastGeneration else { return nil }
+        timeline = catalog.timeline
         reviewer = last.node
         epochs = entries.mapValues(\.epoch)
         nodes = Self.shippers(of: entries, in: catalog).union([node])
@@ -25,7 +27,7 @@ struct AuditScope {
     /// Reads the scope's generations that had not ended before `start`.
     /// - Returns: Nil if the node must audit the whole timeline instead.
     mutating func catalog(
-        of timeline: Timeline, shipping entries: [Int: Generation.Entry], in generation: Generation.Name,
+        shipping entries: [Int: Generation.Entry], in generation: Generation.Name,
         since start: UInt64, at now: UInt64
     ) async throws -> Catalog? {
         guard epochs == entries.mapValues(\.epoch) else { return nil }

@@ -90,7 +90,7 @@ struct Auditor {
         let start = changed.values.compactMap(\.base?.time).min() ?? generation.time
         let clock = backup.clock()
         let scoped: Catalog? = try await scope?.catalog(
-            of: timeline, shipping: entries, in: generation, since: start, at: clock.now)
+            shipping: entries, in: generation, since: start, at: clock.now)
         let catalog = if let scoped { scoped } else { try await Catalog(timeline, chainsSince: start) }
         let isIntact = try await checkFiles(entries, changed: Array(changed.keys), since: start, in: catalog)
         let served: Set<Int> = await servedPartitions(among: catalog.partitions)

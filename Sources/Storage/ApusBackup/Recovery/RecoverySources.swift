@@ -27,6 +27,7 @@ package struct RecoverySources {
         var identities: [String: StoreIdentity] = [:]
         var common: StagedBackup.Origin?
         for directory in directories {
+            try StagedBackup(directory: directory).requireAllPartitions()
             backups[directory] = try StagedBackup(directory: directory).origin()
             if backups[directory] == nil {
                 identities[directory] = try IdentityCopy.recover(in: directory) ?? fallback(directory)
@@ -47,6 +48,13 @@ package struct RecoverySources {
             } else {
                 all.append(RecoverySource(backup: directory, ring: common.ring))
             }
+        }
+    }
+
+    /// The approximate size of the result, which has one state store for each partition.
+    package var resultBytes: Int {
+        (0..<origin.ring.partitionCount).reduce(0) { total, number in
+            total + (all.map { $0.stateStoreBytes(of: PartitionID(number)) }.max() ?? 0)
         }
     }
 

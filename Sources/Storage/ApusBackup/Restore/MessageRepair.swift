@@ -15,8 +15,23 @@ package struct MessageRepair {
     private static let actorsPerRead: Int = 1_024
 
     private var counts: [MessageCount.Key: UInt64] = [:]
-    private var operations: [Int: [TurnOperation]] = [:]
-    private var findings: [String] = []
+    /// For each partition, the peers with which its calls may have been lost.
+    private var disagreements: [Int: Set<Int>] = [:]
+    /// For each partition in `disagreements`, the calls to those peers for which its runs wait.
+    private var awaitedCalls: [Int: [AwaitedCall]] = [:]
+    /// For each caller and callee, the numbers of the calls that will still receive a response. A failed
+    /// read matters only if a run waits for that callee.
+    private var pendingCalls: [Int: [Int: Result<Set<UInt64>, any Error>]] = [:]
+    /// The changes to each partition's own items.
+    private(set) var operations: [Int: [TurnOperation]] = [:]
+    /// The lost messages and failed calls, for the operator.
+    private(set) var findings: [String] = []
+
+    private struct AwaitedCall {
+        var call: SentMessage
+        var caller: ActorAddress
+        var callerID: ActorID
+    }
 
     /// Repairs state store files that are about to be staged.
     /// - Parameters:
@@ -31,27 +46,26 @@ package struct MessageRepair {
         after losses: [PartitionID: PartitionLosses] = [:], holding held: [PartitionID] = []
     ) throws -> [String] {
         var repair = MessageRepair()
-        try repair.readCounts(from: files)
-        var callees: [Int: Set<Int>] = [:]
+        try repair.readStreams(in: files)
         for (partition, path) in files where losses[partition]?.isEmpty == false {
             let caller = Int(partition.rawValue)
-            callees[caller] = try repair.skipMissingRequests(from: caller, at: path)
+            let callees: Set<Int> = try repair.skipMissingRequests(from: caller, at: path)
+            repair.disagreements[caller] = callees
         }
-        let disagreements = repair.alignStreams().merging(callees) { $0.union($1) }
-        for (caller, peers) in disagreements.sorted(by: { $0.key < $1.key }) {
-            try repair.failLostCalls(from: caller, to: peers, files: files)
-        }
-        try repair.revokeLeases(in: files)
-        for partition in held {
-            repair.operations[Int(partition.rawValue), default: []].append(HoldItem.creation)
-        }
-        try repair.applyOperations(to: &files, scratch: scratch)
+        repair.alignStreams()
+        try repair.readCalls(in: files)
+        try repair.finish(holding: held)
+        try apply(repair.operations, to: &files, scratch: scratch)
         return repair.findings
     }
 
-    /// Reads the highest counts of all streams. Opens one file at a time, because there can be more
-    /// partitions than file descriptors.
-    private mutating func readCounts(from files: [PartitionID: String]) throws {
+    /// The partitions whose state stores `readCalls` needs after `alignStreams`.
+    var disagreeingPartitions: Set<Int> { Set(disagreements.keys).union(disagreements.values.joined()) }
+
+    /// Reads the highest counts of all streams, and revokes the leases. Pass each state store once, in any
+    /// number of calls. Opens one file at a time, because there can be more partitions than file descriptors.
+    mutating func readStreams(in files: [PartitionID: String]) throws {
+        try revokeLeases(in: files)
         for (partition, path) in files {
             for count in try MessageCount.all(in: StateStoreCopy(path: path), of: Int(partition.rawValue)) {
                 counts[count.key] = max(counts[count.key, default: 0], count.value)
@@ -101,7 +115,9 @@ package struct MessageRepair {
     }
 
     /// Writes the planned changes. For an empty partition, first creates a state store in `scratch`.
-    private func applyOperations(to files: inout [PartitionID: String], scratch: String) throws {
+    static func apply(
+        _ operations: [Int: [TurnOperation]], to files: inout [PartitionID: String], scratch: String
+    ) throws {
         for (number, changes) in operations {
             let partition = PartitionID(number)
             let path = files[partition] ?? ScratchFile.uniquePath(in: scratch)
@@ -125,9 +141,8 @@ package struct MessageRepair {
     }
 
     /// Advances each sender that is behind its receiver, and each receiver that has lost messages.
-    /// Adds the totals to `findings`.
-    /// - Returns: For each partition, the peers with which it disagrees.
-    private mutating func alignStreams() -> [Int: Set<Int>] {
+    /// Adds the totals to `findings`, and the affected partitions to `disagreements`.
+    mutating func alignStreams() {
         var peers = [Int: Set<Int>]()
         var lost: UInt64 = 0
         var repeated: UInt64 = 0
@@ -152,7 +167,7 @@ package struct MessageRepair {
             findings.append(
                 "messages between actors: \(lost) were lost, and up to \(repeated) may be sent again")
         }
-        return peers
+        disagreements.merge(peers) { $0.union($1) }
     }
 
     /// Makes a sender skip the numbers of the messages that it has forgotten, but that its peer has received.
@@ -185,26 +200,41 @@ package struct MessageRepair {
         return writer.bytes
     }
 
-    /// Fails each waiting call whose request will not be sent again, and whose callee will not respond.
-    private mutating func failLostCalls(
-        from caller: Int, to peers: Set<Int>, files: [PartitionID: String]
-    ) throws {
-        // A partition without a file is empty.
-        guard let path = files[PartitionID(caller)] else { return }
-        let store = try StateStoreCopy(path: path)
-        var pendingByCallee: [Int: Set<UInt64>] = [:]
-        try Self.forEachActor(in: store) { actor in
-            for call in try Self.readableCalls(of: actor, in: store) {
-                let callee = Int(call.partition)
-                guard peers.contains(callee) else { continue }
-                let pending =
-                    try pendingByCallee[callee] ?? pendingCalls(from: caller, at: callee, files: files)
-                pendingByCallee[callee] = pending
-                let willBeSentAgain = call.number > lastDeliveredRequest(from: caller, to: callee)
-                let willBeAnswered = pending.contains(call.number)
-                if !willBeSentAgain, !willBeAnswered { fail(call, of: actor, in: caller) }
+    /// Reads the calls between the partitions that disagree. Pass each state store once, in any number of
+    /// calls. A partition without a file is empty.
+    mutating func readCalls(in files: [PartitionID: String]) throws {
+        let needed: Set<Int> = disagreeingPartitions
+        for (partition, path) in files where needed.contains(Int(partition.rawValue)) {
+            let number = Int(partition.rawValue)
+            let store = try StateStoreCopy(path: path)
+            for (caller, callees) in disagreements where callees.contains(number) {
+                let pending = Result { try readPendingCalls(from: caller, at: number, in: store) }
+                pendingCalls[caller, default: [:]][number] = pending
+            }
+            guard let callees = disagreements[number] else { continue }
+            try Self.forEachActor(in: store) { actor in
+                for call in try Self.readableCalls(of: actor, in: store)
+                where callees.contains(Int(call.partition)) {
+                    let awaited = AwaitedCall(call: call, caller: actor.address, callerID: actor.id)
+                    awaitedCalls[number, default: []].append(awaited)
+                }
             }
         }
+    }
+
+    /// Fails each waiting call whose request will not be sent again, and whose callee will not respond. Then
+    /// adds the hold to the partitions in `held`.
+    mutating func finish(holding held: [PartitionID]) throws {
+        for (caller, calls) in awaitedCalls.sorted(by: { $0.key < $1.key }) {
+            for awaited in calls {
+                let callee = Int(awaited.call.partition)
+                let willBeSentAgain = awaited.call.number > lastDeliveredRequest(from: caller, to: callee)
+                let pending: Set<UInt64> = try pendingCalls[caller]?[callee]?.get() ?? []
+                let willBeAnswered = pending.contains(awaited.call.number)
+                if !willBeSentAgain, !willBeAnswered { fail(awaited, in: caller) }
+            }
+        }
+        for partition in held { operations[Int(partition.rawValue), default: []].append(HoldItem.creation) }
     }
 
     /// Returns the number of the last request that either partition regards as delivered.
@@ -242,12 +272,9 @@ package struct MessageRepair {
     }
 
     /// Returns the numbers of the calls that `callee` is still executing, or whose responses it will send.
-    private func pendingCalls(
-        from caller: Int, at callee: Int, files: [PartitionID: String]
+    private func readPendingCalls(
+        from caller: Int, at callee: Int, in store: StateStoreCopy
     ) throws -> Set<UInt64> {
-        // A partition without a file is empty.
-        guard let path = files[PartitionID(callee)] else { return [] }
-        let store = try StateStoreCopy(path: path)
         // The ID of a call in progress starts with the caller's partition, and ends with the call's number.
         let callerPrefix = TurnOperation.itemID(UInt64(caller))
         let inProgress = try store.items(of: .partition, space: .call).filter {
@@ -272,20 +299,21 @@ package struct MessageRepair {
     }
 
     /// Adds an error response for a lost call to the outbox of the callee's partition, and reports the call.
-    private mutating func fail(_ call: SentMessage, of actor: StoredActor, in caller: Int) {
+    private mutating func fail(_ awaited: AwaitedCall, in caller: Int) {
+        let call: SentMessage = awaited.call
         let callee = Int(call.partition)
         let flow = MessageFlow.answer.rawValue
         let number = count(.sent, flow: .answer, at: callee, peer: caller) + 1
         counts[MessageCount.Key(stage: .sent, flow: flow, partition: callee, peer: caller)] = number
         // The call's number identifies the response, so any sender will do if the target is malformed.
         let response = ActorMessage(
-            sender: ActorAddress(path: call.target) ?? actor.address, target: actor.address,
-            actorID: actor.id,
+            sender: ActorAddress(path: call.target) ?? awaited.caller, target: awaited.caller,
+            actorID: awaited.callerID,
             content: .answer(to: call.number, reply: Self.lostCallReply))
         operations[callee, default: []].append(
             .put(.outbox, id: Self.outboxID(flow: flow, peer: caller, number: number), response.encoded()))
         findings.append(
-            "the call from \(actor.address) to \(call.target) was lost, and will fail")
+            "the call from \(awaited.caller) to \(call.target) was lost, and will fail")
     }
 
     /// The error of a lost call, in version 1 of `ReplyRecord`.

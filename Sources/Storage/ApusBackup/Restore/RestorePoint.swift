@@ -47,7 +47,59 @@ package struct RestorePoint: Sendable {
             return try await loadSnapshot(only: partition, into: directory)
         }
         let restore = TimelineRestore(catalog, at: time, into: directory)
-        var outcome = try await restore.run(only: partition.map { Int($0.rawValue) })
+        let outcome = try await restore.run(only: partition.map { Int($0.rawValue) })
+        return try await requireAccepted(outcome, of: catalog, at: time)
+    }
+
+    /// Finds the last record that a restore includes in each partition, without keeping any state store.
+    /// - Throws: Like `load`.
+    func findEnds(scratch directory: String) async throws -> TimelineRestore.Outcome {
+        guard let (catalog, time) = continuousBackup else {
+            let report = try requireAccepted(snapshotReport(for: nil))
+            return TimelineRestore.Outcome(report: report, ends: Self.ends(of: manifest.parts))
+        }
+        var restore = TimelineRestore(catalog, at: time, into: directory)
+        restore.goal = .ends
+        return try await requireAccepted(restore.run(), of: catalog, at: time)
+    }
+
+    /// Assembles the state stores of some partitions in `directory`, each exactly up to its end.
+    func load(
+        through ends: [Int: RestorePlan.End], into directory: String
+    ) async throws -> [PartitionID: ScratchFile] {
+        let outcome: TimelineRestore.Outcome
+        if let (catalog, time) = continuousBackup {
+            var restore = TimelineRestore(catalog, at: time, into: directory)
+            restore.goal = .storesThrough(ends)
+            outcome = try await restore.run()
+        } else {
+            outcome = try await load(
+                manifest.parts.filter { ends[Int($0.partition)] != nil }, into: directory)
+        }
+        let differing: [Int] = ends.keys.filter { outcome.ends[$0] != ends[$0] }.sorted()
+        guard differing.isEmpty else {
+            throw OperatorFailure.ended(
+                """
+                backup \(name) no longer has the planned data of \(RestoreReport.phrase(differing)); \
+                create a new plan, and stage all shares from it
+                """)
+        }
+        return outcome.files
+    }
+
+    /// The approximate size of all state stores. For a continuous backup, it omits the latest records.
+    package var stateStoreBytes: Int {
+        guard let (catalog, time) = continuousBackup else {
+            return manifest.parts.reduce(0) { $0 + $1.bytes }
+        }
+        let parts = catalog.partitions.compactMap { catalog.chain(of: $0, at: time)?.newestBase?.part }
+        return parts.reduce(0) { $0 + $1.bytes }
+    }
+
+    private func requireAccepted(
+        _ found: TimelineRestore.Outcome, of catalog: Catalog, at time: UInt64
+    ) async throws -> TimelineRestore.Outcome {
+        var outcome = found
         if !outcome.report.shortfalls.isEmpty {
             // Retention may have deleted files while they were being read.
             let marker = try await catalog.timeline.marker()
@@ -67,11 +119,24 @@ package struct RestorePoint: Sendable {
     ) async throws -> TimelineRestore.Outcome {
         let report = try requireAccepted(snapshotReport(for: partition))
         let parts = manifest.parts.filter { partition == nil || $0.partition == partition?.rawValue }
+        var outcome = try await load(parts, into: directory)
+        outcome.report = report
+        return outcome
+    }
+
+    private func load(
+        _ parts: [BackupManifest.Part], into directory: String
+    ) async throws -> TimelineRestore.Outcome {
         let files = try await parts.mapConcurrently { part in
             let file = try await folder.archive.load(part, into: directory)
             return (PartitionID(rawValue: part.partition), file)
         }
-        return TimelineRestore.Outcome(files: Dictionary(uniqueKeysWithValues: files), report: report)
+        return TimelineRestore.Outcome(
+            files: Dictionary(uniqueKeysWithValues: files), ends: Self.ends(of: parts))
+    }
+
+    private static func ends(of parts: [BackupManifest.Part]) -> [Int: RestorePlan.End] {
+        Dictionary(uniqueKeysWithValues: parts.map { (Int($0.partition), RestorePlan.End(of: $0)) })
     }
 
     /// Verifies all data by assembling it in the temporary directory. For a continuous backup, also warns
@@ -118,11 +183,7 @@ package struct RestorePoint: Sendable {
         guard let origin = manifest.origin else { throw OperatorFailure.ended("\(name) is damaged") }
         let staged = StagedBackup(directory: dataDirectory)
         let tokens = try manifest.accessTable()
-        do {
-            // The files are assembled on the data directory's volume, and then moved into place.
-            let directory = try staged.makeDownloadDirectory()
-            // A failed cleanup only wastes space, and must not replace the result of the restore.
-            defer { try? FileManager.default.removeItem(atPath: directory) }
+        return try await staged.withDownloadDirectory { directory in
             var outcome = try await load(into: directory)
             // The outcome's scratch files delete themselves when they are released.
             defer { withExtendedLifetime(outcome) {} }
@@ -134,8 +195,6 @@ package struct RestorePoint: Sendable {
             try staged.stage(origin, paths, accessTokens: tokens?.encoded(), moving: true)
             try saveMapVersion(in: dataDirectory)
             return outcome.report
-        } catch let error as StoreError {
-            throw OperatorFailure.ended("\(error)")
         }
     }
 
@@ -193,5 +252,20 @@ package struct RestorePoint: Sendable {
         let offsetSeconds: Int = sign * (hours * 3_600 + minutes * 60)
         let seconds = Int(date.timeIntervalSince1970) - offsetSeconds
         return UInt64(exactly: seconds * 1_000_000 + fraction)
+    }
+}
+
+extension StagedBackup {
+    /// Calls `body` with a temporary directory on the data directory's volume, from which files can be moved
+    /// into place.
+    func withDownloadDirectory<Value>(_ body: (String) async throws -> Value) async throws -> Value {
+        do {
+            let directory = try makeDownloadDirectory()
+            // A failed cleanup only wastes space, and must not replace the result of the restore.
+            defer { try? FileManager.default.removeItem(atPath: directory) }
+            return try await body(directory)
+        } catch let error as StoreError {
+            throw OperatorFailure.ended("\(error)")
+        }
     }
 }

@@ -13,13 +13,22 @@ struct RestoredHold {
 
     /// Holds all partitions of `ring` if that is requested, or if one of the state stores is on hold.
     init(isRequested: Bool, files: [PartitionID: String], ring: HashRing) throws(StoreError) {
-        var held: Set<PartitionID> = []
-        for (partition, path) in files {
-            if try Self.isStored(in: path) { held.insert(partition) }
-        }
+        self.init(isRequested: isRequested, held: try Self.heldPartitions(in: files), ring: ring)
+    }
+
+    /// Holds all partitions of `ring` if that is requested, or if some are `held` already.
+    init(isRequested: Bool, held: Set<PartitionID>, ring: HashRing) {
         isActive = isRequested || !held.isEmpty
         let all: [PartitionID] = (0..<ring.partitionCount).map { PartitionID($0) }
         additions = isActive ? all.filter { !held.contains($0) } : []
+    }
+
+    static func heldPartitions(in files: [PartitionID: String]) throws(StoreError) -> Set<PartitionID> {
+        var held: Set<PartitionID> = []
+        for (partition, path) in files {
+            if try isStored(in: path) { held.insert(partition) }
+        }
+        return held
     }
 
     /// Returns whether the directory has a backup that was restored with a hold.

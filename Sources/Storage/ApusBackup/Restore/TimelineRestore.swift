@@ -10,6 +10,18 @@ package struct TimelineRestore: Sendable {
         /// The state stores of the partitions that are not empty.
         package var files: [PartitionID: ScratchFile] = [:]
         package var report: RestoreReport = RestoreReport()
+        /// The last restored record of each partition that is not empty.
+        var ends: [Int: RestorePlan.End] = [:]
+    }
+
+    /// The result that a restore needs.
+    enum Goal: Sendable {
+        /// Mutually consistent state stores.
+        case stores
+        /// Only the positions at which those stores would end, which needs space for a few partitions.
+        case ends
+        /// The state stores of some partitions, up to the positions that a restore for `ends` has found.
+        case storesThrough([Int: RestorePlan.End])
     }
 
     private struct Download: Sendable {
@@ -24,8 +36,9 @@ package struct TimelineRestore: Sendable {
         /// The chain without the base backups that were found to be damaged.
         var chain: Catalog.Chain
         var damagedFiles: [String] = []
-        /// The state store, or nil if the partition was empty or no base backup is intact.
+        /// The state store, or nil if the partition was empty, no base backup is intact, or it is not needed.
         var file: ScratchFile?
+        var counts: [MessageCount] = []
     }
 
     /// The total size of the records that are applied in one batch.
@@ -36,7 +49,13 @@ package struct TimelineRestore: Sendable {
     private let catalog: Catalog
     private let time: UInt64
     private let directory: String
+    var goal: Goal = .stores
     private var timeline: Timeline { catalog.timeline }
+    private var keepsStores: Bool { if case .ends = goal { false } else { true } }
+    /// The ends that are already decided, so that the dependencies between partitions do not matter.
+    private var plannedEnds: [Int: RestorePlan.End]? {
+        if case .storesThrough(let ends) = goal { ends } else { nil }
+    }
 
     /// Prepares a restore to `time`, which must be in one of the catalog's `restorablePeriods`. The state
     /// stores are written to the local `directory`.
@@ -49,23 +68,25 @@ package struct TimelineRestore: Sendable {
     /// Restores only `partition`. If `partition` is `nil`, restores all partitions to a mutually consistent
     /// state. Missing and damaged files are not errors; the outcome reports them.
     package func run(only partition: Int? = nil) async throws -> Outcome {
-        let partitions = partition.map { [$0] } ?? catalog.partitions
+        let partitions = partition.map { [$0] } ?? plannedEnds?.keys.sorted() ?? catalog.partitions
         var chains = [Int: Catalog.Chain]()
         var damagedParts = [String]()
         for partition in partitions {
             chains[partition] = catalog.chain(of: partition, at: time)
+            if let end = plannedEnds?[partition] {
+                chains[partition]?.bases.removeAll { $0.base.position > end.position }
+            }
         }
         // Each retry has fewer base backups to choose from, so the loop ends.
         while true {
-            var cut: ConsistentCut
-            var files: [PartitionID: ScratchFile]
+            var cut = ConsistentCut(at: time)
+            var outcome: Outcome
             let damaged: [Segment.Name]
             let segments: [Segment.Name]
             do {
-                files = try await loadBases(of: &chains, damagedFiles: &damagedParts)
-                cut = try initialCut(of: chains, files: files)
+                outcome = try await loadBases(of: &chains, into: &cut, damagedFiles: &damagedParts)
                 segments = try await catalog.segments(of: chains)
-                damaged = try await replay(segments, of: chains, cut: &cut, files: &files)
+                damaged = try await replay(segments, of: chains, cut: &cut, outcome: &outcome)
             } catch let error as StoreError {
                 throw OperatorFailure.ended("\(error)")
             }
@@ -73,9 +94,8 @@ package struct TimelineRestore: Sendable {
             if needsRetry { continue }
             let review = CompletenessReview(
                 catalog: catalog, time: time, chains: chains, segments: segments, cut: cut)
-            return Outcome(
-                files: files,
-                report: review.report(on: partitions, damaged: damaged, damagedParts: damagedParts))
+            outcome.report = review.report(on: partitions, damaged: damaged, damagedParts: damagedParts)
+            return outcome
         }
     }
 
@@ -99,21 +119,25 @@ package struct TimelineRestore: Sendable {
     }
 
     /// Loads the newest intact base backup of each chain (D69). Removes the newer ones from the chain, and
-    /// removes a chain that has none. Adds the unreadable files to `damagedFiles`.
-    /// - Returns: The state stores of the partitions whose base backups are not empty.
+    /// removes a chain that has none. Starts each partition in `cut` at its base backup, and adds the
+    /// unreadable files to `damagedFiles`.
+    /// - Returns: The state stores and ends of the partitions whose base backups are not empty.
     private func loadBases(
-        of chains: inout [Int: Catalog.Chain], damagedFiles: inout [String]
-    ) async throws -> [PartitionID: ScratchFile] {
+        of chains: inout [Int: Catalog.Chain], into cut: inout ConsistentCut, damagedFiles: inout [String]
+    ) async throws -> Outcome {
         let loaded = try await Array(chains).mapConcurrently { partition, chain in
             (partition, try await loadNewestBase(of: chain))
         }
-        var files: [PartitionID: ScratchFile] = [:]
+        var outcome = Outcome()
         for (partition, base) in loaded {
             chains[partition] = base.chain.bases.isEmpty ? nil : base.chain
-            files[PartitionID(partition)] = base.file
+            outcome.files[PartitionID(partition)] = base.file
             damagedFiles += base.damagedFiles
+            guard let newest = base.chain.newestBase else { continue }
+            outcome.ends[partition] = newest.part.map(RestorePlan.End.init(of:))
+            cut.start(partition, at: initialLog(of: base.chain, at: newest), counts: base.counts)
         }
-        return files
+        return outcome
     }
 
     /// Tries a chain's base backups, the newest first. Throws only errors that no damaged file explains.
@@ -122,9 +146,9 @@ package struct TimelineRestore: Sendable {
         while let base = loaded.chain.newestBase {
             // The base backup of an empty partition has nothing to load.
             guard let part = base.part else { return loaded }
+            let file: ScratchFile
             do {
-                loaded.file = try await timeline.archive.load(part, into: directory)
-                return loaded
+                file = try await timeline.archive.load(part, into: directory)
             } catch {
                 guard let path = try await timeline.damagedFile(of: part) else { throw error }
                 loaded.damagedFiles.append(path)
@@ -133,26 +157,17 @@ package struct TimelineRestore: Sendable {
                     let files = candidate.base.part?.files ?? []
                     return files.contains { path.hasSuffix("/" + $0) }
                 }
+                continue
             }
+            defer { withExtendedLifetime(file) {} }
+            if keepsStores { loaded.file = file }
+            if plannedEnds == nil {
+                loaded.counts = try MessageCount.all(
+                    in: StateStoreCopy(path: file.path), of: Int(part.partition))
+            }
+            return loaded
         }
         return loaded
-    }
-
-    /// Returns a cut in which each partition starts at its newest base backup, which `files` contains.
-    private func initialCut(
-        of chains: [Int: Catalog.Chain], files: [PartitionID: ScratchFile]
-    ) throws -> ConsistentCut {
-        var cut = ConsistentCut(at: time)
-        for (partition, chain) in chains {
-            guard let base = chain.newestBase else { continue }
-            // An empty partition has no file, and no messages to count.
-            var counts: [MessageCount] = []
-            if let file = files[PartitionID(partition)] {
-                counts = try MessageCount.all(in: StateStoreCopy(path: file.path), of: partition)
-            }
-            cut.start(partition, at: initialLog(of: chain, at: base), counts: counts)
-        }
-        return cut
     }
 
     /// Returns a log that ends at `base`, with the marks that it must reach.
@@ -173,12 +188,12 @@ package struct TimelineRestore: Sendable {
         return log
     }
 
-    /// Replays the segments up to the restore time onto `files`, and then reads as many later segments as it
-    /// takes to decide whether each partition is complete.
+    /// Replays the segments up to the restore time onto `outcome`, and then reads as many later segments as
+    /// it takes to decide whether each partition is complete.
     /// - Returns: The damaged segments.
     private func replay(
         _ segments: [Segment.Name], of chains: [Int: Catalog.Chain], cut: inout ConsistentCut,
-        files: inout [PartitionID: ScratchFile]
+        outcome: inout Outcome
     ) async throws -> [Segment.Name] {
         var queue = SegmentQueue(segments, of: chains, in: catalog, at: time)
         let version = catalog.formatVersion(of: queue.required)
@@ -199,10 +214,10 @@ package struct TimelineRestore: Sendable {
             }
             cut.advance()
             if cut.acceptedBytes >= Self.batchBytes {
-                try await apply(cut.takeAccepted(), version: version, to: &files)
+                try await apply(cut.takeAccepted(), version: version, to: &outcome)
             }
         }
-        try await apply(cut.takeAccepted(), version: version, to: &files)
+        try await apply(cut.takeAccepted(), version: version, to: &outcome)
         return damaged
     }
 
@@ -219,7 +234,12 @@ package struct TimelineRestore: Sendable {
         let continued = chains.filter { catalog.mayContinue($0.value, in: name.generation) }
         for batch in segment.batches {
             guard let first = batch.first, continued[Int(first.partition.rawValue)] != nil else { continue }
-            result.batches.append(try batch.map { (record: $0, counts: try MessageCount.all(in: $0)) })
+            if let end = plannedEnds?[Int(first.partition.rawValue)] {
+                let planned = batch.prefix { $0.position.rawValue <= end.position }
+                result.batches.append(planned.map { (record: $0, counts: []) })
+            } else {
+                result.batches.append(try batch.map { (record: $0, counts: try MessageCount.all(in: $0)) })
+            }
         }
         for (partition, chain) in continued {
             result.marks[partition] = chain.mark(of: partition, in: segment, from: name.generation)
@@ -241,17 +261,21 @@ package struct TimelineRestore: Sendable {
 
     /// Applies records to their partitions' state stores, and creates the stores that do not exist yet.
     private func apply(
-        _ records: [Int: [SealedRecord]], version: FormatVersion?, to files: inout [PartitionID: ScratchFile]
+        _ records: [Int: [SealedRecord]], version: FormatVersion?, to outcome: inout Outcome
     ) async throws {
-        guard !records.isEmpty else { return }
+        for (partition, accepted) in records {
+            guard let last = accepted.last else { continue }
+            outcome.ends[partition] = RestorePlan.End(position: last.position.rawValue, hash: last.hash)
+        }
+        guard keepsStores, !records.isEmpty else { return }
         let empty = try StagedBackup.emptyStateStore(scratch: ScratchFile.uniquePath(in: directory))
-        let changed = try await Array(records).mapConcurrently { [files] number, records in
+        let changed = try await Array(records).mapConcurrently { [files = outcome.files] number, records in
             let partition = PartitionID(number)
             let file = try files[partition] ?? ScratchFile(in: directory)
             if files[partition] == nil { try file.write(empty, at: 0) }
             try StagedBackup.replay(records, into: file.path, version: version)
             return (partition, file)
         }
-        files.merge(changed) { _, new in new }
+        outcome.files.merge(changed) { _, new in new }
     }
 }

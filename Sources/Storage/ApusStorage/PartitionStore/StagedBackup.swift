@@ -16,6 +16,8 @@ package struct StagedBackup {
         package var ring: HashRing
         /// The cluster's replication settings as JSON, if they are known.
         package var settings: [UInt8]?
+        /// The part of the backup that is staged, or nil if all partitions are.
+        package var share: RestoreShare?
 
         package init(cluster: ClusterID, ring: HashRing, settings: [UInt8]? = nil) {
             self.cluster = cluster
@@ -24,7 +26,7 @@ package struct StagedBackup {
         }
     }
 
-    private let dataDirectory: String
+    let dataDirectory: String
     private var stagingDirectory: String { dataDirectory + "/restore" }
     private var ringPath: String { stagingDirectory + "/ring" }
     private var settingsPath: String { stagingDirectory + "/settings" }
@@ -125,8 +127,10 @@ package struct StagedBackup {
         let ring = origin.ring
         let cluster = origin.cluster
         let seed = StoreID(high: ring.seed.0, low: ring.seed.1)
+        // An earlier release rejects the words of a share, instead of serving that share as the whole backup.
+        let share: String = origin.share.map { " \($0.plan) \($0.number) \($0.count)" } ?? ""
         try StoreFile.replace(
-            ringPath, with: Array("\(ring.partitionCount) \(seed) \(cluster)\n".utf8))
+            ringPath, with: Array("\(ring.partitionCount) \(seed) \(cluster)\(share)\n".utf8))
         try StoreFile.remove(markerPath)
         try StoreFile.syncDirectory(dataDirectory)
     }
@@ -173,11 +177,20 @@ package struct StagedBackup {
         }
         guard let bytes = try StoreFile.read(ringPath) else { return nil }
         let words = String(decoding: bytes, as: UTF8.self).split { $0.isWhitespace }
-        guard words.count == 3, let cluster = ClusterID(String(words[2])), let count = Int(words[0]),
+        guard words.count >= 3, let cluster = ClusterID(String(words[2])), let count = Int(words[0]),
             let seed = StoreID(String(words[1])),
             let ring = HashRing(partitionCount: count, seed: (seed.high, seed.low))
         else { throw .damaged(what: ringPath, detail: "expected a partition count, a seed and a cluster ID") }
-        return Origin(cluster: cluster, ring: ring, settings: try StoreFile.read(settingsPath))
+        var origin = Origin(cluster: cluster, ring: ring, settings: try StoreFile.read(settingsPath))
+        if words.count > 3 { origin.share = try share(in: Array(words[3...])) }
+        return origin
+    }
+
+    private func share(in words: [Substring]) throws(StoreError) -> RestoreShare {
+        guard words.count == 3, let plan = UInt64(words[0]), let number = Int(words[1]),
+            let count = Int(words[2]), let share = RestoreShare(plan: plan, number: number, count: count)
+        else { throw .damaged(what: ringPath, detail: "expected a plan, a share and the number of shares") }
+        return share
     }
 
     /// Reads the staged backup's access token file. Returns nil if no backup is staged or it has no tokens.

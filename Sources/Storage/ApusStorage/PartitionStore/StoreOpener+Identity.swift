@@ -21,6 +21,7 @@ extension StoreOpener {
                     what: "the data directory \(directory) of node \(member.node.rawValue)",
                     detail: "the identity file is missing")
             }
+            try StagedBackup(directory: directory).requireAllPartitions()
             return try format { (ring) throws(StoreError) in
                 var generator = InjectedGenerator(next64: configuration.random)
                 return StoreIdentity(

@@ -233,7 +233,8 @@ struct BackupCommand: AsyncParsableCommand {
 
     struct Verify: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Verify that a backup is complete and not corrupt.")
+            abstract: "Verify that a backup is complete and not corrupt.",
+            discussion: "A continuous backup needs room in TMPDIR for one copy of all its data.")
 
         @Argument(help: "The backup folder, or s3://BUCKET/PREFIX.", completion: .directory) var folder:
             String
@@ -249,6 +250,11 @@ struct BackupCommand: AsyncParsableCommand {
                 try await folder.requireSingleCluster(matching: selection.cluster)
                 let point = try await folder.restorePoint(at: selection.at, of: selection.cluster)
                 Console.print(point.summary)
+                if point.continuousBackup != nil {
+                    SpaceWarning.print(
+                        needing: point.stateStoreBytes, in: NSTemporaryDirectory(),
+                        advice: "set TMPDIR to a folder on a larger disk")
+                }
                 let (count, report) = try await point.verify()
                 report.print()
                 let verdict = report.damagedFiles.isEmpty ? "is intact" : "can be restored"
@@ -264,6 +270,9 @@ struct BackupCommand: AsyncParsableCommand {
                 Afterwards, start a node with that directory. To restore a cluster, start the node \
                 with --mesh, run `apus cluster init`, and join any number of other nodes. They \
                 receive their replicas from the first node.
+
+                If the data does not fit on one node, divide it. Run the command once with --plan and \
+                --shares, copy the plan to each node, and run it there with --plan and --share.
                 """)
 
         @Argument(help: "The backup folder, or s3://BUCKET/PREFIX.", completion: .directory) var folder:
@@ -281,10 +290,19 @@ struct BackupCommand: AsyncParsableCommand {
 
         @OptionGroup var hold: HoldOption
 
+        @OptionGroup var division: ShareOptions
+
         @OptionGroup(title: "Backup storage") var s3: S3Options
 
         func validate() throws {
             try s3.validate(location: folder)
+            let choosesData: Bool =
+                selection.at != nil || selection.cluster != nil || acceptDataLoss || hold.isSet
+            if division.share != nil, choosesData {
+                throw ValidationError(
+                    "the plan decides --at, --cluster, --accept-data-loss and --hold; pass them with --shares"
+                )
+            }
             if let validationError = LocalStore.validationError(for: data) {
                 throw ValidationError(validationError)
             }
@@ -294,10 +312,21 @@ struct BackupCommand: AsyncParsableCommand {
             try await Self.perform {
                 let folder = try s3.folder(at: folder)
                 try RestorePoint.reserve(data)
+                if let file = division.plan, let number = division.share {
+                    try await stageShare(number, of: file, from: folder)
+                    return
+                }
                 try await folder.requireSingleCluster(matching: selection.cluster)
                 var point = try await folder.restorePoint(at: selection.at, of: selection.cluster)
                 point.acceptsDataLoss = acceptDataLoss
                 Console.print(point.summary)
+                if let file = division.plan, let count = division.shares {
+                    try await writePlan(for: point, shareCount: count, to: file)
+                    return
+                }
+                SpaceWarning.print(
+                    needing: point.stateStoreBytes, in: data,
+                    advice: "to divide a cluster's backup among its nodes, use --plan and --shares")
                 let name = point.name
                 let tokens = try point.manifest.accessTable()
                 let report: RestoreReport = try await point.restore(into: data, withHold: hold.isSet)
@@ -313,12 +342,12 @@ struct BackupCommand: AsyncParsableCommand {
             }
         }
 
-        private static let inheritedHoldWarning: String = """
+        static let inheritedHoldWarning: String = """
             warning: this backup was taken from a deployment on hold, which may be a copy; check that it has \
             the data that you want before you release it
             """
 
-        private static let holdAdvice: String = """
+        static let holdAdvice: String = """
             runs and schedules continue when the node starts, and call your services; for a copy that must \
             not, restore again with --hold
             """
@@ -326,7 +355,7 @@ struct BackupCommand: AsyncParsableCommand {
         /// Explains how to start a restored directory.
         static func nextStep(in directory: String) -> String { "start a node with --data \(directory)" }
 
-        private static func notes(on tokens: AccessTable?) -> [String] {
+        static func notes(on tokens: AccessTable?) -> [String] {
             guard let tokens else {
                 return ["this backup has no access tokens; create new ones with `apus tokens create`"]
             }

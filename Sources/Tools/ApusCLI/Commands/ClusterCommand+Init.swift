@@ -23,7 +23,9 @@ extension ClusterCommand {
                 node that you have restarted with --mesh. The cluster takes over that data, its access \
                 tokens and its number of partitions. After an interruption, repeat the command with --once.
 
-                On a restored directory, the defaults are the settings of the original cluster.
+                On a restored directory, the defaults are the settings of the original cluster. If the \
+                node has a share of a restore plan, the cluster serves requests only when nodes with all \
+                other shares of that plan have joined.
                 """)
 
         /// An adoption takes as long as copying the node's data.
@@ -82,8 +84,8 @@ extension ClusterCommand {
             }
             for (location, found) in seeds where found.hasData == nil {
                 Console.printError(
-                    "warning: the node at \(location) runs an older release, which does not report a restored "
-                        + "backup; check that its data directory is empty")
+                    "warning: the node at \(location) runs an older release, which does not report a "
+                        + "restored backup; check that its data directory is empty")
             }
             let settings = ClusterRequest.Initialize {
                 $0.nodes = nodes ?? (seeds.isEmpty ? nil : 1 + seeds.count)

@@ -15,8 +15,9 @@ extension ClusterCommand {
                   unproven  in sync, but a source has changes that the result may omit
                   stale     may lack acknowledged changes
                   missing   no intact copy survives; a damaged one is salvaged, if there is one
-                With --data, it writes the result to a new directory. Start a node on that directory, \
-                run `apus cluster init`, and join other nodes with empty directories.
+                With --data, it writes the result to a new directory, which needs room for one copy of all \
+                data. Start a node on that directory, run `apus cluster init`, and join other nodes with \
+                empty directories.
                 """)
 
         @Argument(help: "The surviving data directories.", completion: .directory) var directories: [String]
@@ -53,7 +54,13 @@ extension ClusterCommand {
         }
 
         private func recover() throws {
-            var recovery = Recovery(of: try ClusterRecovery(directories: directories))
+            let subject = try ClusterRecovery(directories: directories)
+            if let data {
+                SpaceWarning.print(
+                    needing: subject.sources.resultBytes, in: data,
+                    advice: "recover onto a temporary node with a larger disk, and drain that node afterward")
+            }
+            var recovery = Recovery(of: subject)
             recovery.acceptsDataLoss = acceptDataLoss
             recovery.addsHold = hold.isSet
             let report: RecoveryReport = try data.map(recovery.write(to:)) ?? recovery.examine()

@@ -88,7 +88,8 @@ package enum ClusterText {
             let isSlow: Bool = (cluster.slowNodes?.count ?? 0) * 2 > cluster.nodesUp ?? 0
             if isSlow { return ", " + style(.yellow, "all in sync, but slow") }
             let isUnreplicated: Bool = cluster.replicationFactor == 1 && (cluster.nodes ?? 1) > 1
-            return ", " + (isUnreplicated ? style(.yellow, "all available, but not replicated") : "all healthy")
+            return ", "
+                + (isUnreplicated ? style(.yellow, "all available, but not replicated") : "all healthy")
         }
         return ", " + parts.joined(separator: ", ")
     }
@@ -187,7 +188,10 @@ package enum ClusterText {
                 was changed (pass --once to treat this as success)
                 """
         }
-        if let (seed, _) = seeds.first(where: { $0.1.hasData == true || $0.1.awaitsAdoption == true }) {
+        if let reason = shareConflict(among: [(node, own)] + seeds) { return reason }
+        let wholeBackups = seeds.filter { $0.1.share == nil }
+        if let (seed, _) = wholeBackups.first(where: { $0.1.hasData == true || $0.1.awaitsAdoption == true })
+        {
             return """
                 the node at \(seed) has a restored backup or the data of a single node, so it cannot join; \
                 to keep that data, run this command with --node \(seed) (for cluster-init, list that node \
@@ -201,6 +205,28 @@ package enum ClusterText {
             with `apus cluster join \(seed) --node \(node)`, because bootstrapping again would create a \
             second cluster
             """
+    }
+
+    /// Returns the reason why the shares of these nodes cannot form a cluster with the first node, or nil.
+    private static func shareConflict(among nodes: [(NodeLocation, ClusterDocument)]) -> String? {
+        let plan: String? = nodes.first?.1.share?.plan
+        var holders: [Int: NodeLocation] = [:]
+        for (node, document) in nodes {
+            guard let share = document.share else { continue }
+            guard share.plan == plan else {
+                return """
+                    the node at \(node) has a share of the restore plan \(share.plan), but the first node \
+                    does not; stage all shares from one plan, and run this command on a node that has one
+                    """
+            }
+            if let other = holders.updateValue(node, forKey: share.number) {
+                return """
+                    the nodes at \(other) and \(node) both have share \(share.number) of the restore plan; \
+                    stage another share on one of them
+                    """
+            }
+        }
+        return nil
     }
 
     private static func spaceSeparated(_ numbers: [UInt64]) -> String {

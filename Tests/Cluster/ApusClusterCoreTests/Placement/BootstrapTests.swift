@@ -41,6 +41,23 @@ extension ControlPlane {
             group = Controller.Group(voters: [plane.instance(1).replica], learners: [])
         }
 
+        /// Creates a cluster whose only node holds `share`.
+        init(holding share: RestoreShare) {
+            plane = ControlPlane(zones: [""], version: .v10, then: [.awaitShares(share, nodeCount: 1)])
+            controller = Controller(me: plane.instance(1).replica)
+            group = Controller.Group(voters: [plane.instance(1).replica], learners: [])
+        }
+
+        /// Admits the next node with a share, and starts it unless the share is rejected.
+        @discardableResult
+        mutating func join(holding share: RestoreShare?, starts: Bool = true) -> Outcome {
+            var registration = ControlPlane.registration(store: plane.map.nodes.count + 1)
+            registration.formats = plane.map.constants.formats
+            let outcomes = plane.run([.register(registration), .holdShare(share, registration.store)])
+            if starts, outcomes[1] == .accepted { plane.run(.confirm(plane.instance(of: outcomes[0]))) }
+            return outcomes[1]
+        }
+
         mutating func run(ticks: Int) throws {
             for _ in 0..<ticks {
                 for decision in controller.tick(plane.map, group: group, isLeader: true) {
@@ -123,6 +140,63 @@ extension ControlPlane {
             Planner().targets(leader.plane.map, hints: .init()), leader.plane.map.version)
         #expect(leader.plane.run(again) == .refused(.alreadyInitialized))
         #expect(leader.plane.run(.awaitNodes(count: 3, hasData: false)) == .refused(.alreadyInitialized))
+    }
+
+    private func share(_ number: Int, plan: UInt64 = 7) throws -> RestoreShare {
+        try #require(RestoreShare(plan: plan, number: number, count: 4))
+    }
+
+    @Test("R24: nothing is served until running nodes hold all shares, and then each from its holder")
+    func missingShareBlocksStart() throws {
+        var leader = Leader(holding: try share(2))
+        for number in [1, 3] { leader.join(holding: try share(number)) }
+        leader.join(holding: nil)
+        // Node 5 is admitted, but never starts.
+        leader.join(holding: try share(4), starts: false)
+        try leader.run(ticks: 700)
+        #expect(
+            !leader.isServing && leader.plane.map.shareHolders?.missingShares(in: leader.plane.map) == [4])
+        #expect(try ClusterState.decode(leader.plane.state.encoded()) == leader.plane.state)
+        #expect(leader.plane.promote(1, to: 1) == .refused(.notInSync))
+        #expect(leader.join(holding: try share(3)) == .refused(.invalid))
+        #expect(leader.join(holding: try share(4, plan: 8)) == .refused(.invalid))
+        #expect(leader.join(holding: try share(4)) == .accepted)
+        for _ in 0..<80 where !leader.isServing { try leader.run(ticks: 1) }
+        let holders: [UInt64] = [2, 1, 3, 8]
+        for (number, partition) in leader.plane.map.partitions.enumerated() {
+            let holder: NodeIncarnation = leader.plane.instance(holders[number % 4])
+            #expect(partition.inSync == [holder.replica] && partition.owner == holder)
+        }
+        #expect(leader.join(holding: try share(4)) == .refused(.alreadyInitialized))
+    }
+
+    @Test("R24: a disk that joins again holds only its latest share", arguments: [3, nil] as [Int?])
+    func repeatedJoinWithdrawsShare(latest: Int?) throws {
+        var leader = Leader(holding: try share(1))
+        leader.join(holding: try share(2), starts: false)
+        leader.plane.run(.holdShare(try latest.map { try share($0) }, ControlPlane.store(2)))
+        leader.plane.run(.confirm(leader.plane.instance(2)))
+        let map: ClusterMap = leader.plane.map
+        #expect(map.shareHolders?.missingShares(in: map) == [2, 3, 4].filter { $0 != latest })
+    }
+
+    @Test("The commands and the stage of a restore in shares have stable bytes, and need format version 10")
+    func sharesNeedFormatVersion10() throws {
+        let plan: [UInt8] = [7, 0, 0, 0, 0, 0, 0, 0]
+        let store: [UInt8] = [0xAA, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0]
+        let commands: [Command] = [
+            .awaitShares(try share(2), nodeCount: 5), .holdShare(try share(2), ControlPlane.store(1)),
+        ]
+        let pieces: [[UInt8]] = [[1, 0, 2, 21], plan, [2, 4, 5, 22, 1], plan, [2, 4], store]
+        let entry = ClusterEntry(time: Timestamp(rawValue: 0), commands: commands)
+        #expect(entry.encoded() == Array(pieces.joined()))
+        #expect(try ClusterEntry.decode(entry.encoded()) == entry)
+        var writer = ByteWriter()
+        Leader(holding: try share(2)).plane.map.bootstrap?.encode(into: &writer)
+        let stage: [[UInt8]] = [[3, 4], plan, [4, 0, 1, 1], store, [0, 0]]
+        #expect(writer.bytes == Array(stage.joined()))
+        var old = ControlPlane(zones: [""], version: .v9)
+        #expect(old.run(commands) == [.refused(.invalid), .refused(.alreadyInitialized)])
     }
 
     @Test("The new commands have stable bytes, and need format version 5")

@@ -57,7 +57,8 @@ extension ControlPlane {
     fileprivate var bypassedNodes: [UInt64] { map.bypassedReplicas(partition(0)).map(\.node.rawValue) }
 
     fileprivate mutating func setSoleTargets(_ nodes: [UInt64]) {
-        let assignment = TargetAssignment(partition: PartitionID(0), nodes: nodes.map { NodeID(rawValue: $0) })
+        let assignment = TargetAssignment(
+            partition: PartitionID(0), nodes: nodes.map { NodeID(rawValue: $0) })
         run(.setTargets([assignment], map.version))
     }
 }

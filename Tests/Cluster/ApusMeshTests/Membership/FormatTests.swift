@@ -91,9 +91,13 @@ import Testing
         for index in answer.indices {
             #expect(throws: WireError.self) { try AdmissionDetails.decode(Array(answer[..<index])) }
         }
-        #expect(throws: WireError.version(what: "the details of a join request", found: 2, newest: 1)) {
-            try JoinDetails.decode([2])
+        #expect(throws: WireError.version(what: "the details of a join request", found: 3, newest: 2)) {
+            try JoinDetails.decode([3])
         }
+        var withShare = details
+        withShare.share = RestoreShare(plan: 7, number: 2, count: 3)
+        #expect(withShare.encoded() == [2] + bytes.dropFirst() + [7, 0, 0, 0, 0, 0, 0, 0, 2, 3])
+        #expect(try JoinDetails.decode(withShare.encoded()) == withShare)
         #expect(throws: WireError.version(what: "the details of a join response", found: 0, newest: 1)) {
             try AdmissionDetails.decode([0])
         }

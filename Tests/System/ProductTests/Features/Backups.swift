@@ -81,13 +81,9 @@ struct Backups: Feature {
         switch operation {
         case .create, .createInBucket, .markTime: break
         case .restoreAll:
-            let directory = deployment.newPath()
             // The reference run has no hold, so a released hold must leave no trace.
             let holds = !world.isReference && !backup.actors.count.isMultiple(of: 3)
-            let options = backup.options + (holds ? ["--hold"] : [])
-            try await world.runCLI(
-                ["backup", "restore", backup.folder, "--data", directory] + options, port: nil)
-            try await deployment.bootstrap(from: directory)
+            try await deployment.bootstrap(restored: restore(backup, withHold: holds, world))
             if holds { try await checkAndReleaseHold(of: backup.actors, world) }
             for (key, model) in backup.models { world.actor(key).restoreModel(from: model, .deployment) }
         case .restoreActor(let index):
@@ -101,6 +97,28 @@ struct Backups: Feature {
             try await prune(backup.folder, world)
         case .pruneFromOtherCluster: break
         }
+    }
+
+    /// Restores a backup into one directory or, for some clusters, in two shares. Returns the directories.
+    private func restore(_ backup: Backup, withHold holds: Bool, _ world: World) async throws -> [String] {
+        let deployment = world.deployment
+        let command: [String] = ["backup", "restore", backup.folder]
+        let first: String = deployment.newPath()
+        let whole: [String] = command + ["--data", first] + backup.options + (holds ? ["--hold"] : [])
+        guard deployment.isCluster, !world.isReference, backup.actors.count.isMultiple(of: 2) else {
+            try await world.runCLI(whole, port: nil)
+            return [first]
+        }
+        let plan: [String] = ["--plan", deployment.newPath()]
+        try await world.runCLI(whole + plan + ["--shares", "2"], port: nil)
+        // The plan contains the time.
+        let storage: [String] = backup.options.first == "--at" ? Array(backup.options[2...]) : backup.options
+        let directories: [String] = [first, deployment.newPath()]
+        for (index, directory) in directories.enumerated() {
+            let share: [String] = ["--data", directory, "--share", "\(2 - index)"]
+            try await world.runCLI(command + share + plan + storage, port: nil)
+        }
+        return directories
     }
 
     /// Checks that no actor runs, also after a crash and an SQL query, and then releases the hold (D310).

@@ -135,13 +135,18 @@ final class Deployment {
     /// Starts all nodes on new data directories, and bootstraps the cluster if there are several.
     /// - Parameter restored: a directory from `apus backup restore`, for the first node.
     func bootstrap(from restored: String? = nil) async throws {
+        try await bootstrap(restored: restored.map { [$0] } ?? [])
+    }
+
+    /// - Parameter restored: the directories of the first nodes, such as the shares of a restore.
+    func bootstrap(restored: [String]) async throws {
         await crash(nodes)
         shippingFolder = newPath()
-        for node in nodes { slots[node].directory = (node == 0 ? restored : nil) ?? newPath() }
+        for node in nodes { slots[node].directory = node < restored.count ? restored[node] : newPath() }
         try await start(nodes)
         guard case .member(let founder) = slots[0].running?.process else { return }
         // Pass the options only to a new cluster. A restored cluster keeps the settings of its backup.
-        let isNew: Bool = restored == nil || founder.administrator.directory.awaitsAdoption
+        let isNew: Bool = restored.isEmpty || founder.administrator.directory.awaitsAdoption
         let options =
             isNew ? #""partitions":\#(Self.clusterPartitions),"replicationFactor":3,"# : ""
         _ = try await founder.administrator.perform(

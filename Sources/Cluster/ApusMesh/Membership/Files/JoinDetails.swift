@@ -4,22 +4,28 @@ import ApusClusterCore
 /// The description of a new node in its `JoinRequest`.
 package struct JoinDetails: Hashable, Sendable {
     static let version: UInt8 = 1
+    /// The version that adds `share`. Only a node with a share writes it.
+    static let shareVersion: UInt8 = 2
 
     package var store: StoreID
     package var profile: NodeProfile
     package var formats: FormatVersions
+    /// The share of a restore that the node has staged, if any.
+    package var share: RestoreShare?
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(version: Self.version)
+        var writer = ByteWriter(version: share == nil ? Self.version : Self.shareVersion)
         writer.fields(store, profile, formats)
+        share?.encode(into: &writer)
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> JoinDetails {
-        var reader = try ByteReader(versioned: bytes, "the details of a join request", newest: version)
-        let details = JoinDetails(
+        var reader = try ByteReader(versioned: bytes, "the details of a join request", newest: shareVersion)
+        var details = JoinDetails(
             store: try StoreID(from: &reader), profile: try NodeProfile(from: &reader),
             formats: try FormatVersions(from: &reader))
+        if bytes.first == shareVersion { details.share = try RestoreShare(from: &reader) }
         try reader.finish()
         return details
     }

@@ -87,6 +87,13 @@ package struct RecoverySource {
         path + "/parts/" + StateStore.name(of: partition)
     }
 
+    /// Returns the size of a partition's state store, or 0 if this source has no readable one.
+    package func stateStoreBytes(of partition: PartitionID) -> Int {
+        let staged: String = StagedBackup(directory: path).path(of: partition)
+        let file: String = kind == .backup ? staged : home(of: partition) + "/state.db"
+        return (try? RawFile(path: file).byteCount) ?? 0
+    }
+
     /// Lists the folders of the copies that the node has kept inside this directory.
     package func keptFolders() throws(StoreError) -> [String] {
         let stores: [String] = try StoreFile.fileNames(in: path + "/damaged").sorted().filter { name in

@@ -1,0 +1,77 @@
+import ApusBackup
+import ApusBase
+import ApusProtocol
+import ApusStorage
+import ArgumentParser
+
+/// The options that divide a restore among the nodes of a new cluster.
+struct ShareOptions: ParsableArguments {
+    @Option(
+        help: ArgumentHelp("The plan that --shares writes, and that --share reads.", valueName: "file"),
+        completion: .file())
+    var plan: String?
+
+    @Option(
+        help: ArgumentHelp(
+            "Only write a plan for this many nodes. The data directory needs temporary room for one share.",
+            valueName: "count"))
+    var shares: Int?
+
+    @Option(help: ArgumentHelp("Restore this share of the plan, counting from 1.", valueName: "number"))
+    var share: Int?
+
+    func validate() throws {
+        let modeCount: Int = [shares, share].count { $0 != nil }
+        guard modeCount == (plan == nil ? 0 : 1) else {
+            throw ValidationError("pass --plan together with either --shares or --share")
+        }
+    }
+}
+
+extension BackupCommand.Restore {
+    func writePlan(for point: RestorePoint, shareCount: Int, to file: String) async throws {
+        // Fail before the download, and never replace a plan from which shares may be staged.
+        guard !StoreFile.exists(file) else {
+            throw OperatorFailure.ended("\(file) already exists; remove it, or pass a new file as --plan")
+        }
+        try Self.requireWritable(file)
+        let (plan, report) = try await point.plan(shareCount: shareCount, withHold: hold.isSet, scratch: data)
+        report.print()
+        if report.isOnHold, !hold.isSet { Console.printError(Self.inheritedHoldWarning) }
+        try Self.write(plan.encoded(), to: file)
+        Console.print(
+            [
+                "planned the restore of backup \(plan.name) in \(shareCount) shares; copy \(file) to each "
+                    + "node, and restore one share on each with --plan and --share 1 to \(shareCount)",
+                "messages and changes that were acknowledged after the backup are not included",
+                report.isOnHold ? HoldAPI.notice : Self.holdAdvice,
+            ] + Self.notes(on: try plan.manifest.accessTable()))
+    }
+
+    func stageShare(_ number: Int, of file: String, from folder: BackupFolder) async throws {
+        let plan: RestorePlan = try RestorePlan.decode(Self.read(file), path: file)
+        guard let share = plan.share(number) else {
+            throw OperatorFailure.ended("\(file) has the shares 1 to \(plan.shareCount), but not \(number)")
+        }
+        try await plan.stage(share, from: folder, into: data)
+        Console.print(
+            "restored \(share) into \(data); start a node with --data \(data) and --mesh, and bootstrap a "
+                + "cluster with the nodes of all other shares")
+    }
+
+    private static func requireWritable(_ file: String) throws(OperatorFailure) {
+        try write([], to: file)
+        do { try StoreFile.remove(file) } catch { throw .ended("\(error)") }
+    }
+
+    private static func write(_ bytes: [UInt8], to file: String) throws(OperatorFailure) {
+        do { try StoreFile.replace(file, with: bytes) } catch { throw .ended("\(error)") }
+    }
+
+    private static func read(_ file: String) throws(OperatorFailure) -> [UInt8] {
+        let bytes: [UInt8]?
+        do { bytes = try StoreFile.read(file) } catch { throw .ended("\(error)") }
+        guard let bytes else { throw .ended("\(file) does not exist; create the plan with --shares") }
+        return bytes
+    }
+}

@@ -1,0 +1,194 @@
+#!/usr/bin/env python3
+"""Restores six nodes in shares, on the small disks that held their data.
+
+Each node's disk is a tmpfs, so run this in a mount namespace: `unshare --map-root-user --mount`.
+"""
+
+import argparse
+import shutil
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from drill import LOSS_SECONDS_MAX, Drill
+from soak import Failure, Node, free_ports, wait_for
+
+NODE_COUNT: int = 6
+DISK_MIB: int = 96
+FILLED_SHARE: float = 0.7
+FILLER_BYTES: int = 1_000_000
+ACCOUNTS: range = range(12)
+# Longer than a new cluster waits for a missing node.
+MISSING_NODE_SECONDS: int = 35
+
+
+class ShareDrill(Drill):
+    """A cluster whose accounts send each other deposits."""
+
+    def __init__(self, programs: Path, folder: Path) -> None:
+        super().__init__(programs, folder, partitions=32, s3={})
+        ports = free_ports()
+        self.nodes = [Node(programs, folder / f"disk{n}" / "data", ports) for n in range(1, NODE_COUNT + 1)]
+        self.environment |= {"PLAN": str(folder / "plan"), "COUNT": str(NODE_COUNT)}
+        self.filler_count: int = 0
+        self.transfers: list[tuple[float, int]] = []
+        for node in self.nodes:
+            node.directory.parent.mkdir()
+            mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", str(node.directory.parent)]
+            subprocess.run(mount, check=True)
+
+    def launch(self, nodes: list[Node]) -> None:
+        for node in nodes:
+            options = ["--journal-mib", "1", "--no-polling", "--backup-to", self.environment["BACKUPS"]]
+            node.launch("--mesh", f"127.0.0.1:{node.mesh_port}", *options)
+        wait_for("the nodes to listen", lambda: all(node.request("GET", "/healthz")[0] for node in nodes))
+        self.environment["NODES"] = " ".join(node.url for node in self.nodes if node.process)
+
+    def call(self, path: str, body: object = None, method: str = "POST") -> Any:
+        status, response = self.nodes[0].request(method, path, body)
+        return response if status == 200 else None
+
+    def query(self, key: str, sql: str, write: bool = False) -> Any:
+        return self.call(f"/v2/actors/verifyAccount/{key}/database/query", {"sql": sql, "write": write})
+
+    def used_share(self) -> float:
+        return max(shutil.disk_usage(node.directory.parent).used for node in self.nodes) / (DISK_MIB << 20)
+
+    def fill(self) -> None:
+        self.launch(self.nodes)
+        self.shell(f"deploy/cluster-init --partitions {self.partitions} $NODES")
+        while self.used_share() < FILLED_SHARE:
+            self.add_filler(f"filler{self.filler_count}")
+            self.filler_count += 1
+
+    def add_filler(self, key: str) -> None:
+        sql = f"CREATE TABLE IF NOT EXISTS filler AS SELECT randomblob({FILLER_BYTES}) AS bytes"
+        wait_for(f"the actor {key}", lambda: self.call(f"/v2/actors/verifyAccount/{key}/actions/ledger"))
+        wait_for(f"a write to {key}", lambda: self.query(key, sql, write=True))
+
+    def send_transfers(self, client: int) -> None:
+        for number in range(client, sys.maxsize, 3):
+            if self.stopping.wait(0.02):
+                return
+            source = number % len(ACCOUNTS)
+            order = {"transfer": number, "to": (source + 1) % len(ACCOUNTS), "amount": 1}
+            response = self.call(f"/v2/actors/verifyAccount/bank,{source}/actions/transfer", order)
+            if response and response["output"]:
+                self.transfers.append((time.time(), number))
+
+    def lose_everything(self) -> float:
+        """Kills all nodes during transfers, erases their disks, and returns the time of the loss."""
+        self.clients = [threading.Thread(target=self.send_transfers, args=(n,)) for n in range(3)]
+        for client in self.clients:
+            client.start()
+        wait_for("transfers", lambda: len(self.transfers) > len(ACCOUNTS))
+        time.sleep(2 * LOSS_SECONDS_MAX)
+        print(f"  {self.filler_count} MB of data; the fullest disk is at {self.used_share():.0%}", flush=True)
+        lost_at = time.time()
+        self.kill_all()
+        for node in self.nodes:
+            shutil.rmtree(node.directory)
+        self.follow("Restore in shares", DATA=str(self.nodes[0].directory))
+        return lost_at
+
+    def stage(self, share: int, node: Node) -> None:
+        self.follow("Restore in shares", 1, DATA=str(node.directory), SHARE=str(share))
+
+    def entries(self) -> list[dict[str, int]]:
+        accounts = [self.call(f"/v2/actors/verifyAccount/bank,{key}", method="GET") for key in ACCOUNTS]
+        return [entry for account in accounts if account for entry in account["state"]["entries"]]
+
+    def verify_transfers(self, lost_at: float) -> None:
+        """Checks that each restored transfer has one withdrawal and one deposit, and that no data is lost."""
+        durable = {number for at, number in self.transfers if at < lost_at - LOSS_SECONDS_MAX}
+
+        def is_settled() -> bool:
+            entries = self.entries()
+            withdrawals = Counter(entry["transfer"] for entry in entries if entry["amount"] < 0)
+            deposits = Counter(entry["transfer"] for entry in entries if entry["amount"] > 0)
+            if repeated := [number for number, count in (withdrawals | deposits).items() if count > 1]:
+                raise Failure(f"transfers were repeated: {repeated}")
+            return withdrawals == deposits and durable <= withdrawals.keys()
+
+        wait_for("every transfer to have one deposit", is_settled)
+        for number in range(self.filler_count):
+            response = self.query(f"filler{number}", "SELECT length(bytes) FROM filler")
+            if not response or response["rows"] != [[FILLER_BYTES]]:
+                raise Failure(f"filler{number} has {response}")
+        print(f"  restored {len(self.entries()) // 2} of {len(self.transfers)} transfers, each once")
+
+    def remove(self) -> None:
+        for disk in self.folder.glob("disk*"):
+            subprocess.run(["umount", str(disk)], check=True)
+        shutil.rmtree(self.folder)
+
+
+def restore_on_same_disks(drill: ShareDrill) -> None:
+    drill.fill()
+    lost_at = drill.lose_everything()
+    for index, node in enumerate(drill.nodes):
+        drill.stage(NODE_COUNT - index, node)
+    drill.launch(drill.nodes)
+    drill.follow("Start the new cluster", APUS_NODE=drill.nodes[0].url)
+    drill.verify_transfers(lost_at)
+
+
+def restore_without_one_node(drill: ShareDrill) -> None:
+    drill.launch(drill.nodes)
+    drill.shell(f"deploy/cluster-init --partitions {drill.partitions} $NODES")
+    lost_at = drill.lose_everything()
+    *present, substitute = drill.nodes
+    for index, node in enumerate(present):
+        drill.stage(index + 1, node)
+    drill.launch(present)
+    drill.shell("! deploy/cluster-init $NODES", APUS_INIT_WAIT_SECONDS=str(MISSING_NODE_SECONDS))
+    for node in present:
+        message = node.request("GET", "/cluster")[1]["message"]
+        if node.request("GET", "/readyz")[0] != 503 or f"missing shares: {NODE_COUNT};" not in message:
+            raise Failure(f"{node.url} does not wait for the last share: {message}")
+    partitions = drill.call("/cluster/partitions", method="GET")["partitions"]
+    if any(partition.get("owner") for partition in partitions):
+        raise Failure("a partition has an owner, although a share is missing")
+    drill.stage(NODE_COUNT, substitute)
+    drill.launch([substitute])
+    drill.follow("Start the new cluster", APUS_NODE=drill.nodes[0].url)
+    drill.verify_transfers(lost_at)
+
+
+DRILLS: dict[str, Callable[[ShareDrill], None]] = {
+    "shares": restore_on_same_disks,
+    "missing-share": restore_without_one_node,
+}
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("programs", type=Path, help="the directory that contains example-node and apus")
+    parser.add_argument("--only", nargs="+", choices=DRILLS, default=list(DRILLS))
+    options = parser.parse_args()
+    for name in options.only:
+        print(name, flush=True)
+        drill = ShareDrill(options.programs.resolve(), Path(tempfile.mkdtemp(prefix="apus-drill-")))
+        try:
+            DRILLS[name](drill)
+        except Failure as failure:
+            print(f"  FAILED: {failure}\n  logs: {drill.folder}")
+            # The disks disappear with the mount namespace.
+            for node in drill.nodes:
+                if (log := node.directory.with_suffix(".log")).exists():
+                    shutil.copy(log, drill.folder / f"{node.directory.parent.name}.log")
+            return 1
+        finally:
+            drill.kill_all()
+        drill.remove()
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
