@@ -20,6 +20,8 @@ package struct NoCluster: ClusterAdministration {
         guard operation == .describe else {
             throw ActorError(.notClustered, Self.singleNodeMessage)
         }
-        return Payload(encoding: ClusterDocument(member: false, message: Self.singleNodeMessage))
+        // A single node cannot join, so a cluster that has it as a seed would start without its data (D29).
+        let document = ClusterDocument(member: false, message: Self.singleNodeMessage)
+        return Payload(encoding: document).adding(["hasData": true])
     }
 }

@@ -134,6 +134,7 @@ private final class EchoingAdministration: ClusterAdministration {
             let cluster = try await http.request("GET", "/cluster")
             #expect(
                 cluster.status == 200 && cluster.body.hasPrefix(#"{"member":false,"message":"this node is"#))
+            #expect(cluster.body.contains(#""hasData":true"#))
             let refused = try await http.request("POST", "/cluster/init", "{}")
             #expect(refused.status == 409 && refused.body.contains("start it with --mesh"))
         }
