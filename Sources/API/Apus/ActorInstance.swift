@@ -44,6 +44,7 @@ package protocol ActorKindDefinition: Sendable {
     var stateCoding: StateCoding { get }
     /// The persisted types that `declaration` does not describe, keyed by what each type is used for.
     var otherStoredTypes: [String: any (Codable & Sendable).Type] { get }
+    var runOutputType: Any.Type { get }
     /// Returns the input type of the action with this stored name, or of the actor if `action` is nil.
     func inputType(of action: String?) -> (any Codable.Type)?
     /// Returns the payload type of an event.

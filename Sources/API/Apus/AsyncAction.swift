@@ -139,15 +139,7 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     public func turn<Value: Codable & Sendable>(
         _ name: String? = nil, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
     ) async throws -> Value {
-        let (instance, caller) = (instance, caller)
-        let result = try await driver.runTurn(name) { [formTextCheck] now in
-            let (value, effects) = try instance.runTurn(now: now, caller: caller) { turn in
-                let value = try body(&turn)
-                try formTextCheck?.requireValidText()
-                return value
-            }
-            return (try RecordedValue(encoding: value), effects)
-        }
+        let result = try await driver.runTurn(name, erased(body))
         switch result {
         case .recorded(let bytes): return try PayloadCoding.decode(Value.self, from: bytes)
         // The cast is safe because `body` just returned this value as a `Value`.
@@ -172,15 +164,58 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     /// ```
     ///
     /// The condition sees the current state and the state after each later turn. The method returns when the
-    /// state that met it is committed. The wait is not recorded, so a retried request waits again.
+    /// state that met it is committed. The action's next turn records the outcome, which a retried request
+    /// then receives without waiting.
+    ///
+    /// The wait reserves nothing. To take a shared resource, use ``wait(_:within:until:commit:)``.
     /// - Parameters:
+    ///   - name: Identifies the wait within the action. Pass a name if the order of waits can vary.
     ///   - timeout: The time limit. Choose less than `ActorOptions.actionTimeout`, which still applies.
     ///   - isMet: The condition. It must be fast.
-    /// - Throws: `CancellationError` if the task is cancelled or the action ends.
+    /// - Throws: `CancellationError` if the task is cancelled or the action ends, as it does if its node stops.
     public func wait(
-        within timeout: Duration, until isMet: @escaping @Sendable (Definition.State) -> Bool
+        _ name: String? = nil, within timeout: Duration,
+        until isMet: @escaping @Sendable (Definition.State) -> Bool
     ) async throws -> Bool {
-        try await driver.wait(within: timeout) { [instance] in isMet(instance.state) }
+        let request = ActionWaitRequest(name: name, timeout: timeout) { [instance] in isMet(instance.state) }
+        return try await driver.wait(request)
+    }
+
+    /// Waits until a condition on the actor's state is true, and changes the actor while it is still true.
+    ///
+    /// ```swift
+    /// let hasSeat = try await context.wait(within: .seconds(20)) { $0.free > 0 } commit: { $0.state.free -= 1 }
+    /// ```
+    ///
+    /// `commit` is a turn of the action, with the given name, so it takes effect once for a retried request.
+    /// If another turn makes the condition false first, the wait continues.
+    /// - Returns: `false` if `timeout` passes first. Nothing is changed in that case.
+    /// - Throws: Any error that `commit` throws, or `CancellationError` if the task is cancelled.
+    public func wait(
+        _ name: String? = nil, within timeout: Duration,
+        until isMet: @escaping @Sendable (Definition.State) -> Bool,
+        commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void
+    ) async throws -> Bool {
+        var request = ActionWaitRequest(name: name, timeout: timeout) { [instance] in isMet(instance.state) }
+        request.commit = erased { turn in
+            try commit(&turn)
+            return NoOutput()
+        }
+        return try await driver.wait(request)
+    }
+
+    private func erased<Value: Codable & Sendable>(
+        _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
+    ) -> ActionTurnBody {
+        { [instance, caller, scheduledAt, formTextCheck] now in
+            let (value, effects) = try instance.runTurn(now: now, scheduledAt: scheduledAt, caller: caller) {
+                turn in
+                let value = try body(&turn)
+                try formTextCheck?.requireValidText()
+                return value
+            }
+            return (try RecordedValue(encoding: value), effects)
+        }
     }
 
     /// Calls an action or a query of another actor. Creates that actor if necessary.
@@ -213,6 +248,19 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     }
 }
 
+/// Runs the code of one turn of an asynchronous action at the given time.
+package typealias ActionTurnBody = @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects)
+
+/// The parameters of `ActionContext.wait`.
+package struct ActionWaitRequest: Sendable {
+    package let name: String?
+    package let timeout: Duration
+    /// Applies the user's condition to the latest state.
+    package var isMet: @Sendable () -> Bool
+    /// The turn to run while the condition is true.
+    package var commit: ActionTurnBody?
+}
+
 /// The host operations behind `ActionContext`, for one running asynchronous action.
 package protocol ActionDriver: AnyObject, Sendable {
     var idempotencyKey: String { get }
@@ -225,13 +273,11 @@ package protocol ActionDriver: AnyObject, Sendable {
     @concurrent func yield(_ part: ReplyPart) async throws
     /// Returns when everything that the actor has done so far is committed.
     @concurrent func waitForCommit() async throws
-    /// Waits until `isMet` returns true between two turns. Returns false after the timeout.
-    @concurrent func wait(
-        within timeout: Duration, until isMet: @escaping @Sendable () -> Bool
-    ) async throws -> Bool
+    /// Waits until the condition is true between two turns. Returns false after the timeout.
+    @concurrent func wait(_ request: ActionWaitRequest) async throws -> Bool
     /// Runs a turn, or returns its recorded result from an earlier execution of the same request.
     @concurrent func runTurn(
-        _ name: String?, _ body: @escaping @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects)
+        _ name: String?, _ body: @escaping ActionTurnBody
     ) async throws -> OperationResult
     /// Reads the database as of the latest turn, and returns when that turn is committed.
     @concurrent func rows(_ sql: SQL) async throws -> [SQLRow]

@@ -70,9 +70,9 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
         _ items: [Item], _ body: @escaping Body<Item, Value>
     ) async throws -> [Value] {
         guard let replay = try await reader.driver.recordedItems(of: reader.name, in: reader.scope) else {
-            return try await runByPosition(items, recording: ItemIdentity.identities(items), body)
+            return try await runByPosition(items, recording: identities(of: items), body)
         }
-        let identities = ItemIdentity.json(of: items, usesIDs: replay.items.usesIDs)
+        let identities = ItemIdentity.json(of: items, matching: replay.items)
         if let order = replay.items.order(of: identities) {
             return try await runByPosition(items, order: order, body)
         }
@@ -96,7 +96,20 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
             reader.driver.warn("\(reason); \(advice)")
         }
         return try await runByPosition(
-            items, order: order, recording: ItemIdentity.identities(order.map { items[$0] }), body)
+            items, order: order, recording: self.identities(of: order.map { items[$0] }), body)
+    }
+
+    private func identities<Item>(of items: [Item]) -> FanOutItems? {
+        guard var identities = ItemIdentity.identities(items) else { return nil }
+        if !RandomEncodings.fit(identities.randomEncodings) {
+            identities.randomEncodings = []
+            reader.driver.warn(
+                """
+                the encrypted items of "\(reader.name)" are too large to record, so a replay can stall; give \
+                them an unencrypted `id`, or use a paged `forEach`
+                """)
+        }
+        return identities
     }
 
     /// Runs one branch for each item. Branches are named with consecutive numbers, starting at `firstNumber`.

@@ -30,6 +30,8 @@ extension DurableStream: TypedProperty { fileprivate typealias Output = Value }
 package protocol InternalMessage {}
 
 extension KindDefinition {
+    var runOutputType: Any.Type { Definition.RunOutput.self }
+
     var otherStoredTypes: [String: any (Codable & Sendable).Type] {
         var types: [String: any (Codable & Sendable).Type] = [:]
         if Definition.RunOutput.self != NoOutput.self, Definition.RunOutput.self != Never.self {

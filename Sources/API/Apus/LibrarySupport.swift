@@ -48,7 +48,9 @@ extension Workflow {
 extension ActionCall {
     /// Creates a call of an action whose actor type is not known statically.
     package init(_ action: String, _ input: some Encodable) {
-        self.init(name: .success(action), input: Result { try PayloadCoding.encode(input) })
+        self.init(
+            name: .success(action), input: Result { try PayloadCoding.encode(input) },
+            inputType: type(of: input))
     }
 }
 

@@ -45,7 +45,7 @@ public struct ActionOfOther<Input: Codable & Sendable, Output: Codable & Sendabl
 
     /// Describes a call with `input`, without sending it.
     public func callAsFunction(_ input: Input) -> ActionCall<Output> {
-        ActionCall(name: name, input: Result { try PayloadCoding.encode(input) })
+        ActionCall(name: name, input: Result { try PayloadCoding.encode(input) }, inputType: Input.self)
     }
 }
 
@@ -59,6 +59,7 @@ public struct ActionCall<Output: Codable & Sendable>: Sendable {
     let name: Result<String, any Error>
     /// The input as JSON, or the encoding error.
     let input: Result<[UInt8], any Error>
+    var inputType: Any.Type?
 }
 
 /// A call to another actor's action, for the host to deliver.
@@ -66,6 +67,8 @@ package struct OutgoingCall: Sendable {
     package var target: ActorAddress
     package var action: String
     package var input: [UInt8]
+    /// Nil for the input of a built-in action.
+    package var inputType: Any.Type?
     package var rollback: TurnCompensation?
     /// Set if the call starts a child run.
     package var childStart: ChildStart?
@@ -81,6 +84,7 @@ package struct OutgoingCall: Sendable {
         self.target = target
         action = try call.name.get()
         input = try call.input.get()
+        inputType = call.inputType
     }
 }
 
@@ -91,6 +95,7 @@ package struct OutgoingPost: Sendable {
     package var queue: String
     package var isCall: Bool = false
     package var body: [UInt8]
+    package var bodyType: Any.Type?
     package var delay: Duration
     /// The delivery options. The delay in these options is ignored; use the more precise `delay` property.
     package var options: MessageOptions
@@ -114,6 +119,7 @@ package struct OutgoingPost: Sendable {
         self.queue = try DeclarationTable<Queues>.shared.name(queue)
         self.bodyBytesMax = DeclarationTable<Queues>.shared.group[keyPath: queue].rules.messageBytesMax
         self.body = try PayloadCoding.encode(body)
+        bodyType = Body.self
         self.delay = delay
         self.options = options
     }

@@ -15,6 +15,10 @@ package protocol RunDriver: AnyObject, Sendable {
     /// Returns a hash of the input that a branch has received so far. Idempotency keys and random numbers are
     /// derived from this hash.
     func inputDigest(in branch: WorkflowCore.Node) -> InputDigest
+    /// Returns the position of a scope's next generated value, counting from 1.
+    func nextValuePosition(
+        _ form: ValueCounter.Form, in scope: WorkflowCore.Node, after digest: InputDigest
+    ) -> UInt64
     /// Stalls the run until compatible code is deployed. No further operation of this execution is performed.
     func stall(_ reason: String, in scope: WorkflowCore.Node)
     /// Reports a non-fatal incompatibility to the deploy check that is replaying this run. It is nil in
@@ -50,7 +54,7 @@ package protocol RunDriver: AnyObject, Sendable {
         _ request: MessageWaitRequest
     ) async throws -> (node: WorkflowCore.Node, taken: [TakenMessage])
     @concurrent func enterLoop(
-        _ name: String, in scope: WorkflowCore.Node, state: [UInt8]
+        _ name: String, in scope: WorkflowCore.Node, state: TypedJSON
     ) async throws -> LoopEntryPoint
     /// Ends an iteration and enters the next one.
     @concurrent func nextIteration(

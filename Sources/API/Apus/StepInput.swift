@@ -4,21 +4,12 @@ import Synchronization
 /// The type-erased input of a local step. It is a class to keep `StepRequest` small.
 package final class StepInput: Sendable {
     private let encoding: Result<[UInt8], Unretryable>
-    private let canonicalize: @Sendable (_ stored: [UInt8], _ computed: [UInt8]) throws -> [UInt8]
-    private let isEqual: @Sendable (_ stored: [UInt8], _ computed: [UInt8]) throws -> Bool
-    /// Encodes the input again. The result differs from `json` if the encoding is random.
-    package let encodeAgain: @Sendable () throws -> [UInt8]
+    private let type: Any.Type
     /// The recorded input, if it replaces a computed one with another encoding.
     private let accepted: Mutex<[UInt8]?> = Mutex(nil)
 
     init<Input: Codable & Sendable>(_ input: Input) {
-        canonicalize = { try Self.canonical($0, addingFieldsOf: $1, as: Input.self) }
-        isEqual = { stored, computed in
-            let recorded: Input = try RecordedInput.decode(Input.self, from: stored, addingFieldsOf: computed)
-            let current: Input = try RecordedInput.decode(Input.self, from: computed, addingFieldsOf: nil)
-            return ValueEquality.areEqual(recorded, current)
-        }
-        encodeAgain = { try Self.encode(input) }
+        type = Input.self
         do {
             encoding = .success(try Self.encode(input))
         } catch {
@@ -28,6 +19,8 @@ package final class StepInput: Sendable {
 
     /// The JSON to record, or nil if the input cannot be stored. The step then fails without its effect.
     package var json: [UInt8]? { try? encoding.get() }
+
+    package var typedJSON: TypedJSON? { json.map { TypedJSON($0, as: type) } }
 
     /// Encodes the input of a local or remote step, and enforces its size limit.
     static func encode(_ input: some Encodable) throws -> [UInt8] {
@@ -61,23 +54,10 @@ package final class StepInput: Sendable {
 
     /// Whether the current type decodes `recorded` as this input. Throws if it cannot decode `recorded`.
     package func matches(_ recorded: [UInt8]) throws -> Bool {
-        guard let json else { return false }
         if json == recorded { return true }
-        if try canonicalize(recorded, json) == canonicalize(json, json) { return true }
-        guard try isEqual(recorded, json) else { return false }
+        guard try typedJSON?.matches(recorded) == true else { return false }
         // An `==` can ignore a property, so all attempts must still receive the recorded value.
         accept(recorded)
         return true
-    }
-
-    /// Encodes a stored value again with the current type, and sorts its sets and dictionaries.
-    private static func canonical<Input: Codable>(
-        _ stored: [UInt8], addingFieldsOf computed: [UInt8], as type: Input.Type
-    ) throws -> [UInt8] {
-        let value: Input = try RecordedInput.decode(type, from: stored, addingFieldsOf: computed)
-        let json: [UInt8] = try PayloadCoding.encode(value)
-        guard json.contains(UInt8(ascii: "[")) else { return json }
-        let tree: ValueTree? = try? ValueTree(encoded: json, by: type)
-        return tree?.content ?? json
     }
 }

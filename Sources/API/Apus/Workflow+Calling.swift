@@ -111,6 +111,7 @@ extension OutgoingCall {
             millis == 0 && options == MessageOptions()
             ? Self.requestPrefix : "\(Self.optionsPrefix)\(millis)/\(options.priority)/\(key)/"
         self.init(prefix + request.queue, request.body, of: request.target)
+        inputType = request.bodyType
     }
 
     /// Returns the queue name if `action` encodes a queue request, and nil otherwise.

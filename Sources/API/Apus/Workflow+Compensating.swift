@@ -6,6 +6,8 @@ import ApusWorkflowCore
 package struct TurnCompensation: Sendable {
     /// Runs the turn, given the recorded result of the operation.
     package let body: @Sendable (_ result: [UInt8], _ now: Timestamp) throws -> TurnEffects
+    /// The type of the argument of the call or message that the turn reverses.
+    package var argumentType: Any.Type?
 }
 
 /// The operations whose `rollback:` is a turn. It commits exactly once, with its changes, calls and messages.
@@ -75,7 +77,9 @@ extension Workflow {
         let post = try OutgoingPost(
             body, to: queue, of: ActorAddress.of(kind, key), delay: .zero,
             options: MessageOptions(priority: priority))
-        try await driver.send(name, in: scope, post, rollback: erasure.turnCompensation(rollback))
+        var compensation: TurnCompensation = erasure.turnCompensation(rollback)
+        compensation.argumentType = post.bodyType
+        try await driver.send(name, in: scope, post, rollback: compensation)
     }
 
     /// Changes the actor in one turn. If the run is rolled back, the turn `rollback` receives the result.

@@ -102,9 +102,10 @@ private enum RunEnd {
 }
 
 extension OutgoingCall {
-    fileprivate init(starting child: ActorAddress, input: (some Encodable)?, rollsBack: Bool) throws {
+    fileprivate init<Input: Encodable>(starting child: ActorAddress, input: Input?, rollsBack: Bool) throws {
         let json: [UInt8] = try input.map { try PayloadCoding.encode($0) } ?? Payload.null.bytes
         self.init(OperationDefinition.getOrCreate.action, json, of: child)
+        inputType = Input.self
         childStart = ChildStart(input: json, rollsBack: rollsBack)
     }
 

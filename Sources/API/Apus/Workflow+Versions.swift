@@ -49,7 +49,8 @@ extension Workflow {
     ///
     /// Keep this call in place of the operation until no run has it in its history. A run that must
     /// compensate a removed step waits for code that has the step's `rollback:` closure. A sleep that has
-    /// begun keeps its deadline.
+    /// begun keeps its deadline. Keep or delete all calls of `uuid()` and `random` directly before the
+    /// operation; later values are the same in both cases.
     ///
     /// If a deploy interrupted the removed step, the run stalls before the next step, which might repeat the
     /// effect. Rename a step with `formerly:`, or use ``removed(_:was:abandoningAttempt:)``.

@@ -24,8 +24,8 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
     /// The enclosing branch, or the root outside of joins and races.
     let branch: WorkflowCore.Node
     let path: HistoryPath
-    /// The number of random values generated in this scope.
-    var randomCount: UInt64 = 0
+    /// The number of values that `unrecordedUUID` has generated in this scope.
+    var unrecordedCount: UInt64 = 0
 
     /// The actor's key.
     public var key: ActorKey { driver.address.key }
@@ -73,23 +73,21 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
 
     /// Returns a random version 4 UUID that is the same on every replay.
     ///
+    /// If a deploy changes the calls of `uuid()` or `random` before a recorded operation, the run stalls.
     /// - Warning: The value is not secret. Generate tokens and passwords in a step instead.
-    public mutating func uuid() -> String {
-        var generator = nextGenerator()
-        return SessionID.random(using: &generator).description
+    public mutating func uuid() -> String { ValueGenerator(of: self).uuid() }
+
+    /// Returns a UUID that a deploy may add or remove without a stall. It must be the first of its scope.
+    package mutating func unrecordedUUID() -> String {
+        unrecordedCount += 1
+        return ValueGenerator(of: self).unrecordedUUID()
     }
 
     /// Returns a random integer that is the same on every replay.
-    public mutating func random(in range: ClosedRange<Int>) -> Int {
-        var generator = nextGenerator()
-        return Int.random(in: range, using: &generator)
-    }
+    public mutating func random(in range: ClosedRange<Int>) -> Int { ValueGenerator(of: self).integer(range) }
 
     /// Returns a random number in `0..<1` that is the same on every replay.
-    public mutating func random() -> Double {
-        var generator = nextGenerator()
-        return Double.random(in: 0..<1, using: &generator)
-    }
+    public mutating func random() -> Double { ValueGenerator(of: self).fraction() }
 
     /// Runs `body` with idempotency keys and random numbers that depend on `result`, which can differ after a
     /// backup is restored. Later operations are unaffected, unless `body` takes a message or throws.
@@ -101,12 +99,6 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
         let value = try await body(&self)
         try await driver.revertDigest(bytes, to: outer, in: scope)
         return value
-    }
-
-    private mutating func nextGenerator() -> SplitMix64 {
-        randomCount += 1
-        let run = driver.inputDigest(in: branch).qualifying(driver.runName)
-        return SplitMix64(seed: StableNames.seed(run: run, path: path, count: randomCount))
     }
 
     func iteration(_ number: UInt64, of loop: String, scope: WorkflowCore.Node) -> Workflow {

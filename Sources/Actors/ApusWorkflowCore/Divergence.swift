@@ -17,6 +17,8 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         case input(recorded: String, computed: String)
         /// The current type of a step's input cannot decode the recorded input.
         case undecodableInput(String)
+        /// The code calls `uuid()` or `random` differently before an operation.
+        case generatedValues(recorded: GeneratedValues, asked: GeneratedValues)
         /// The code used one name twice in a scope.
         case nameReused
         /// The code uses a name that also belongs to a removed or renamed operation in the scope.
@@ -76,6 +78,12 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
                 \(Self.determinismAdvice)
                 """
         }
+        if case .generatedValues = reason {
+            return """
+                keep the earlier calls of `uuid()` and `random` with their order and ranges, even if you no \
+                longer use their values, and guard new calls with `workflow.version`
+                """
+        }
         if case .unvisited = reason { return "if you removed an operation, \(removal)" }
         guard case .unexpected(let asked, _) = reason else { return nil }
         return """
@@ -114,6 +122,12 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
             "the name \(place) also belongs to a removed or renamed operation; choose a new name"
         case .input: "the input of the step \(place) differs from its recorded input"
         case .undecodableInput(let problem): "the recorded input of \(place) cannot be decoded: \(problem)"
+        case .generatedValues(let recorded, let asked) where recorded.count != asked.count:
+            """
+            the number of generated values at \(place) is \(recorded.count) in the history and \
+            \(asked.count) in the code
+            """
+        case .generatedValues: "the code generates other values than the history has at \(place)"
         case .limit(let what): "at \(place): \(what)"
         }
     }

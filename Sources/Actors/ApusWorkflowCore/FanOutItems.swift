@@ -25,6 +25,7 @@ package struct FanOutItems: Hashable, Sendable {
     /// The hashes of an item's scalar values, by member path.
     private typealias Row = [UInt64: UInt64]
 
+    package static let randomEncodingsMax: Int = 100_000
     private static let membersMax: Int = 1_024
     /// The path hash of the `offset` member that `enumerated()` adds. It is ignored, because it reflects an
     /// item's position rather than its identity.
@@ -38,6 +39,9 @@ package struct FanOutItems: Hashable, Sendable {
     /// For each member path, a combined hash of that member's values across all items. Used to find which
     /// members have changed.
     private var columns: [UInt64: Identity] = [:]
+    /// The JSON of the hashed values whose encoding is random, such as encrypted ones. A replay cannot
+    /// compute their hashes, so it compares these values instead. Requires format version 10.
+    package var randomEncodings: [[UInt8]] = []
 
     /// - Parameters:
     ///   - values: the compact JSON of each item.
@@ -119,7 +123,7 @@ package struct FanOutItems: Hashable, Sendable {
         return columns
     }
 
-    func write(to writer: inout ByteWriter) {
+    func write(to writer: inout ByteWriter, _ version: UInt8) {
         writer.bool(usesIDs)
         writer.optional(members) { writer, members in
             writer.varint(members.count)
@@ -134,9 +138,12 @@ package struct FanOutItems: Hashable, Sendable {
         for (path, column) in columns.sorted(by: { $0.key < $1.key }) {
             for word in [path, column.exactHash, column.unorderedHash] { writer.fixed(word) }
         }
+        guard version > 19 else { return }
+        writer.varint(randomEncodings.count)
+        for json in randomEncodings { writer.blob(json) }
     }
 
-    init(from reader: inout ByteReader) throws(WireError) {
+    init(from reader: inout ByteReader, _ version: UInt8) throws(WireError) {
         usesIDs = try reader.bool()
         members = try reader.optional { reader throws(WireError) in
             var members: Set<UInt64> = []
@@ -153,6 +160,10 @@ package struct FanOutItems: Hashable, Sendable {
         for _ in 0..<(try reader.count("item members", limit: Self.membersMax)) {
             let path: UInt64 = try reader.fixed()
             columns[path] = Identity(exactHash: try reader.fixed(), unorderedHash: try reader.fixed())
+        }
+        guard version > 19 else { return }
+        for _ in 0..<(try reader.count("encoded items", limit: Self.randomEncodingsMax)) {
+            randomEncodings.append(try reader.blob())
         }
     }
 }

@@ -10,8 +10,8 @@ package struct HistoryEntry: Hashable, Sendable {
     /// checkpoints of remote steps; 14, condition waits, job origins, tracebacks and error descriptions;
     /// 15, step inputs, and the error values of commit turns; 16, the arguments of calls, and processed
     /// messages; 17, the log lines of steps; 18, the error values of branches, and released messages;
-    /// 19, the pruned rollbacks of loops.
-    package static let version: UInt8 = 19
+    /// 19, the pruned rollbacks of loops; 20, generated values, and the fan-out items with a random encoding.
+    package static let version: UInt8 = 20
     /// How many failed attempts a step's entry keeps.
     package static let failuresMax = 20
 
@@ -23,11 +23,14 @@ package struct HistoryEntry: Hashable, Sendable {
     package var operation: HistoryOperation
     /// The digest of the input received before this operation. It is part of a step's idempotency key.
     package var inputDigest: InputDigest
+    /// The values that the code has generated before this operation and before its enclosing operations.
+    package var generatedValues: [GeneratedValues.Mark]
 
     package init(
         sequence: UInt64, path: HistoryPath, recordedAt: UInt64, operation: HistoryOperation,
-        inputDigest: InputDigest = .empty
+        inputDigest: InputDigest = .empty, generatedValues: [GeneratedValues.Mark] = []
     ) {
+        self.generatedValues = generatedValues
         self.inputDigest = inputDigest
         self.sequence = sequence
         self.path = path
@@ -70,12 +73,14 @@ package struct HistoryEntry: Hashable, Sendable {
     /// Encodes the entry into a reusable writer, replacing its contents.
     package func encode(to writer: inout ByteWriter) {
         writer.removeAll()
-        let version = max(operation.version, inputDigest == .empty ? 1 : 9)
+        var version = max(operation.version, inputDigest == .empty ? 1 : 9)
+        if !generatedValues.isEmpty { version = max(version, 20) }
         writer.byte(version)
         writer.varint(sequence)
         path.write(to: &writer)
         writer.varint(recordedAt)
         if version > 8 { writer.fixed(inputDigest.rawValue) }
+        if version > 19 { generatedValues.write(to: &writer) }
         writer.byte(operation.kind.rawValue)
         operation.write(to: &writer, version)
     }
@@ -87,6 +92,7 @@ package struct HistoryEntry: Hashable, Sendable {
         let path = try HistoryPath.read(&reader)
         let recordedAt = try reader.varint()
         let inputDigest = version > 8 ? InputDigest(rawValue: try reader.fixed()) : .empty
+        let generatedValues = version > 19 ? try [GeneratedValues.Mark](from: &reader, at: path) : []
         let rawKind = try reader.byte()
         guard let kind = OperationKind(rawValue: rawKind), kind.firstVersion <= version else {
             throw .unknown(what: "operation", value: UInt64(rawKind))
@@ -95,6 +101,6 @@ package struct HistoryEntry: Hashable, Sendable {
         try reader.finish()
         return HistoryEntry(
             sequence: sequence, path: path, recordedAt: recordedAt, operation: operation,
-            inputDigest: inputDigest)
+            inputDigest: inputDigest, generatedValues: generatedValues)
     }
 }

@@ -107,6 +107,7 @@ package enum HistoryOperation: Hashable, Sendable {
         case .step(_, _, let log, _), .rollback(_, _, let log, _): log.entryVersion
         case .join(let branches), .race(let branches): branches.contains(where: \.hasErrorValue) ? 18 : nil
         case .release: 18
+        case .items(let items): items.randomEncodings.isEmpty ? nil : 20
         default: nil
         }
     }
@@ -182,7 +183,7 @@ package enum HistoryOperation: Hashable, Sendable {
             writer.varint(startedAt)
             writer.blob(state)
         case .version(let number): writer.varint(number)
-        case .items(let items): items.write(to: &writer)
+        case .items(let items): items.write(to: &writer, version)
         case .pruned(let pruned): pruned.write(to: &writer)
         case .wait(let deadline, let state):
             writer.optional(deadline) { $0.varint($1) }
@@ -234,8 +235,8 @@ package enum HistoryOperation: Hashable, Sendable {
         case .race: return .race(try BranchRecord.readAll(&reader))
         case .checkpoint: return .checkpoint
         case .processed: return .processed
+        case .items: return .items(try FanOutItems(from: &reader, version))
         case .pruned: return .pruned(try PrunedRollbacks(from: &reader))
-        case .items: return .items(try FanOutItems(from: &reader))
         case .attempt:
             return .attempt(
                 try reader.optional { reader throws(WireError) in try FailureRecord.read(&reader) })

@@ -314,7 +314,7 @@ extension RunRecovery {
         changedEntries.append(
             HistoryEntry(
                 sequence: entry.sequence, path: entry.path, recordedAt: time, operation: operation,
-                inputDigest: entry.inputDigest))
+                inputDigest: entry.inputDigest, generatedValues: entry.generatedValues))
     }
 
     /// Deletes an operation's entry, so that the replay executes it again.

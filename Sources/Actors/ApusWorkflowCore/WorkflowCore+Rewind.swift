@@ -160,7 +160,8 @@ extension WorkflowCore {
             rewind.recovery.changedEntries.append(
                 HistoryEntry(
                     sequence: entry.sequence, path: entry.path, recordedAt: time, operation: reopened,
-                    inputDigest: (items[Int(child)].entry ?? entry).inputDigest))
+                    inputDigest: (items[Int(child)].entry ?? entry).inputDigest,
+                    generatedValues: entry.generatedValues))
         default: break
         }
     }

@@ -54,6 +54,7 @@ package struct WorkflowCore: Sendable {
     var reservedNames: [Int32: Set<String>] = [:]
     /// The restored `version` calls, oldest first, by the index of their scope. See `checkVersions`.
     var unreachedVersions: [Int32: ArraySlice<Int32>] = [:]
+    package internal(set) var generatedValues: GeneratedValueTable = GeneratedValueTable()
     package private(set) var nextSequence: UInt64 = 1
     /// The node indexes of pending compensations, by sequence number.
     var dueRollbacks: [UInt64: Int32] = [:]
@@ -113,6 +114,9 @@ package struct WorkflowCore: Sendable {
             }
         }
         items[Int(index)].entry = entry
+        if !entry.generatedValues.isEmpty {
+            generatedValues.restore(entry.generatedValues, of: index, in: items)
+        }
         indexCall(entry.operation, index)
         indexRollback(entry, index)
         restoredResultBytes += entry.operation.resultBytes
@@ -213,9 +217,12 @@ package struct WorkflowCore: Sendable {
     package mutating func record(_ operation: HistoryOperation, at node: Node, time: UInt64) -> HistoryEntry {
         let index = Int(node.index)
         let old = items[index].entry
-        let entry = HistoryEntry(
+        var entry = HistoryEntry(
             sequence: old?.sequence ?? nextSequence, path: old?.path ?? path(of: node), recordedAt: time,
             operation: operation, inputDigest: inputDigest(toRecord: operation.kind, at: node))
+        if !generatedValues.isEmpty {
+            entry.generatedValues = generatedValues.takeMarks(of: node.index, in: items)
+        }
         if old == nil {
             nextSequence += 1
             entryCount += 1
@@ -244,50 +251,6 @@ package struct WorkflowCore: Sendable {
         guard case .call(let sent, _, let state) = operation else { return }
         let call = Call(partition: sent.partition, number: sent.number)
         waitingCalls[call] = state == .waiting ? index : nil
-    }
-
-    /// Returns the messages received directly in a scope, in order. Each is paired with the `next` operation
-    /// that received it and its index in that operation's batch.
-    package func takenMessages(in scope: Node) -> [(next: Node, index: Int, message: TakenMessage)] {
-        if isHandled(scope.index) { return [] }
-        let taken = items[Int(scope.index)].children.values.compactMap { child in
-            guard let entry = items[Int(child)].entry, case .next(_, let messages?) = entry.operation
-            else { return nil as (sequence: UInt64, next: Node, messages: [TakenMessage])? }
-            return (entry.sequence, node(child), messages)
-        }
-        return taken.sorted { $0.sequence < $1.sequence }.flatMap { taken in
-            taken.messages.enumerated().map { (taken.next, $0.offset, $0.element) }
-        }
-    }
-
-    /// The location of each received but uncompleted message, by message number.
-    package var uncompletedMessages: [UInt64: (next: Node, index: Int)] {
-        var found: [UInt64: (next: Node, index: Int)] = [:]
-        for (place, item) in items.enumerated() {
-            guard case .next(_, let messages?)? = item.entry?.operation else { continue }
-            for (index, message) in messages.enumerated()
-            where item.children[.iteration(UInt64(index))].flatMap({ items[Int($0)].entry }) == nil {
-                found[message.number] = (node(Int32(place)), index)
-            }
-        }
-        return found
-    }
-
-    /// Sets the request that awaits a received message's completion, and returns the updated entry to store.
-    /// The change does not affect replay.
-    package mutating func setRequester(
-        _ requester: [UInt8], of index: Int, at next: Node
-    ) -> HistoryEntry {
-        guard var entry = items[Int(next.index)].entry,
-            case .next(let deadline, var messages?) = entry.operation
-        else {
-            // Callers obtain `next` from `uncompletedMessages`, so it always has messages.
-            preconditionFailure("\(path(of: next)) has not received a message")
-        }
-        messages[index].requester = requester
-        entry.operation = .next(deadline: deadline, taken: messages)
-        items[Int(next.index)].entry = entry
-        return entry
     }
 
     /// Returns the node of the named operation in a scope, if it has been visited or recorded.
@@ -446,6 +409,7 @@ package struct WorkflowCore: Sendable {
             if !items[Int(index)].isVisited, entry.isVisitedByCode { unvisitedEntryCount -= 1 }
         }
         close(branch: index)
+        if !generatedValues.isEmpty { generatedValues.remove(index) }
         if !reservedNames.isEmpty { reservedNames[index] = nil }
         if !unreachedVersions.isEmpty { unreachedVersions[index] = nil }
         items[Int(index)] = Item(

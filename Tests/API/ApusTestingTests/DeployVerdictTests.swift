@@ -396,8 +396,9 @@ struct DeployVerdictTests {
         let found = try await old.check("parent/a", with: next)
         let parent = try await old.deploy(switchingTo: next).client.parent("a")
         try await parent.send(true, to: \.go)
-        #expect(await (try? parent.awaitRun()) == (added == 0 ? 7 : nil))
-        #expect(found.map(\.severity) == (added == 0 ? [] : [.undecided("start")]))
+        try await old.settle()
+        #expect(try await parent.snapshot().run?.status == (added == 0 ? "completed" : "stalled"))
+        #expect(added == 0 ? found.isEmpty : found.contains { $0.severity == .problem })
     }
 
     @Test("W83: a changed error type passes exactly if a caught error keeps its value", arguments: 0..<6)

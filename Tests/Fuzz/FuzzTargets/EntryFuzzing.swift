@@ -106,7 +106,9 @@ extension FuzzTarget {
                 sequence: index == operations.count - 1 ? .max : UInt64(index),
                 path: HistoryPath([.name("loop"), .iteration(7), .name("é")]),
                 recordedAt: 1_800_000_000_000_000, operation: operation,
-                inputDigest: InputDigest(rawValue: index % 5 == 4 ? 77 : 0))
+                inputDigest: InputDigest(rawValue: index % 5 == 4 ? 77 : 0),
+                generatedValues: index % 7 == 6
+                    ? [.init(depth: 3, GeneratedValues(count: 2, signature: 5))] : [])
         }
     }()
 

@@ -91,7 +91,11 @@ extension FuzzTarget {
 
     /// Checks that a decoded action turn is unchanged after encoding and decoding again.
     package static let actionTurn = FuzzTarget(
-        "ActionTurn", corpus: [ActionTurn(time: 1 << 50, value: Array("[1]".utf8)).encoded()]
+        "ActionTurn",
+        corpus: [
+            ActionTurn(time: 1 << 50, value: Array("[1]".utf8)).encoded(),
+            ActionTurn(time: 1, value: [], waits: [ActionTurn.Wait(name: [0, 1], wasMet: true)]).encoded(),
+        ]
     ) { bytes in
         guard let turn = try? ActionTurn.decode(bytes) else { return nil }
         return (try? ActionTurn.decode(turn.encoded())) == turn ? nil : "a turn changed on its way: \(turn)"

@@ -114,6 +114,21 @@ struct ProductTests {
         if let finding = try await ScriptRunner.run(script) { Issue.record("\(finding)") }
     }
 
+    /// The outages of random scripts last minutes, so that the features' models need not expire their keys.
+    @Test("A213: a call in progress takes effect once despite an outage of several days", arguments: [1, 3])
+    func longOutageKeepsInvariants(nodes: Int) async throws {
+        let scripts = try (UInt64(1)...20).map { try Script(seed: $0, nodes: nodes, only: []) }
+        var script = try #require(scripts.first { $0.actors.contains("a") })
+        script.lines = [
+            try Script.Line(Actions.self, .appendAsync(1), target: "a"),
+            try Script.Line(Actions.self, .beginCall(2), target: "a"),
+            try Script.Line(Time.self, .downtime(seconds: 3 * 86_400), target: ActorKeys.deployment),
+            try Script.Line(Actions.self, .endCall, target: "a"),
+            try Script.Line(Actions.self, .appendAsync(3), target: "a"),
+        ]
+        if let finding = try await ScriptRunner.run(script) { Issue.record("\(finding)") }
+    }
+
     /// Adding a feature changes the script of every seed, so the failure message suggests seeds to add.
     @Test("The fixed seeds use every feature, and crash a cluster")
     func fixedSeedsUseEveryFeature() throws {

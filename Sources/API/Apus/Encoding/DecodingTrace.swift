@@ -59,6 +59,7 @@ final class DecodingTrace {
         guard let new = encoded ?? encodedValue, new != stored, stored != Payload.null.bytes else {
             return []
         }
+        if isSourceOfRandomEncoding, survivesEncoding { return [] }
         guard let before = JSONContainer(stored), let after = JSONContainer(new),
             Self.canCompareByParts(before, after)
         else {
@@ -84,6 +85,24 @@ final class DecodingTrace {
     private var encodedValue: [UInt8]? {
         guard let value = value as? any Encodable else { return nil }
         return try? PayloadCoding.encode(value)
+    }
+
+    private var hasRandomEncoding: Bool {
+        guard let value = value as? any Encodable, let json = encodedValue else { return false }
+        return RandomEncodings.isRandom(json, of: value)
+    }
+
+    /// Whether the value encrypts itself, or is random in another way, so that its JSON cannot be compared.
+    private var isSourceOfRandomEncoding: Bool {
+        hasRandomEncoding && !children.values.contains(where: \.hasRandomEncoding)
+    }
+
+    /// Whether a new encoding of the value decodes as an equal value.
+    private var survivesEncoding: Bool {
+        guard let value, let type = Swift.type(of: value) as? any Decodable.Type, let json = encodedValue,
+            let decoded = try? RecordedInput.decode(type, from: json, addingFieldsOf: nil)
+        else { return false }
+        return ValueEquality.areEqual(value, decoded)
     }
 
     /// Whether both values are objects, or arrays of the same length.

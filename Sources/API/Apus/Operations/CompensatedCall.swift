@@ -9,6 +9,7 @@ struct CompensatedCall<Definition: DurableActor, Output: Codable & Sendable>: Se
     func perform(in workflow: borrowing Workflow<Definition>) async throws -> Output {
         var call = call
         call.rollback = workflow.erasure.turnCompensation(rollback, of: name)
+        call.rollback?.argumentType = self.call.inputType
         // The result is never nil, because the call has no timeout.
         let output = try await workflow.driver.call(name, in: workflow.scope, call, within: nil) ?? []
         return try workflow.recordReader(for: name).read(Output.self, from: output)

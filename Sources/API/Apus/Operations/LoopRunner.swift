@@ -6,7 +6,7 @@ enum LoopRunner {
         _ name: String, in workflow: borrowing Workflow<Definition>,
         _ body: (inout Workflow<Definition>) async throws -> Void
     ) async throws -> Never {
-        var place = try await workflow.driver.enterLoop(name, in: workflow.scope, state: [])
+        var place = try await workflow.driver.enterLoop(name, in: workflow.scope, state: TypedJSON([]))
         while true {
             var iteration = workflow.iteration(place.iteration, of: name, scope: place.scope)
             do {
@@ -29,7 +29,7 @@ enum LoopRunner {
     ) async throws -> Result {
         var coding = EvolvingValue<LoopState>()
         var place = try await workflow.driver.enterLoop(
-            name, in: workflow.scope, state: try coding.encode(state))
+            name, in: workflow.scope, state: TypedJSON(try coding.encode(state), as: LoopState.self))
         let record = workflow.recordReader(for: name)
         if let result = place.result { return try record.read(Result.self, from: result) }
         var state = try record.read(LoopState.self) { try coding.load(place.state) }

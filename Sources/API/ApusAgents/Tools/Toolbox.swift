@@ -143,7 +143,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         let call = site.call
         let endDelegation = functions[site.call.name]?.endDelegation
         var prepared = site
-        if endDelegation != nil { prepared.delegationID = "\(workflow.uuid())" }
+        if endDelegation != nil { prepared.delegationID = workflow.unrecordedUUID() }
         let site = prepared
         let recorded = try await workflow.remainingOperations()
         let hasBegun = ["tool", "tool-or-stop", "call", "tool-changed"].contains { recorded[$0] != nil }

@@ -5,8 +5,11 @@ import ApusBase
 ///
 /// A session's outcomes are kept until the client acknowledges all responses up to a sequence number (Ongaro,
 /// "Consensus: bridging theory and practice", 6.3). A request below that watermark is rejected. Idempotency
-/// keys are kept for 24 hours of partition time.
+/// keys are kept for 24 hours of partition time, and for as long as the host will repeat their request (A213).
 package struct DeduplicationCore: Sendable {
+    /// Returns whether the host has stored a request, and will repeat it until it ends.
+    package typealias IsUnfinished = (RequestIdentityID) -> Bool
+
     /// The stored outcome of a request.
     package enum Outcome: Hashable, Sendable {
         /// A recorded reply, as encoded by the host.
@@ -135,9 +138,10 @@ package struct DeduplicationCore: Sendable {
 
     /// Returns the deletions of the expired keys among `items` that are not in memory.
     package func sweep(
-        unloaded items: [PagedItems.Item], at time: UInt64
+        unloaded items: [PagedItems.Item], at time: UInt64,
+        keeping isUnfinished: IsUnfinished = { _ in false }
     ) throws(WireError) -> [Change] {
-        try deletions(ofUnloaded: items) { Self.isObsolete($0, $1, at: time) }
+        try deletions(ofUnloaded: items) { Self.isObsolete($0, $1, at: time) && !isUnfinished($0) }
     }
 
     private static func isObsolete(_ key: RequestIdentityID, _ entry: Entry, at time: UInt64) -> Bool {
@@ -187,7 +191,8 @@ package struct DeduplicationCore: Sendable {
     /// - Returns: the changes to store in the same record as the request's effects.
     package mutating func record(
         _ identity: RequestIdentityID, _ outcome: Outcome, acknowledged: UInt64 = 0,
-        fingerprint: RequestFingerprint? = nil, at time: UInt64
+        fingerprint: RequestFingerprint? = nil, at time: UInt64,
+        keeping isUnfinished: IsUnfinished = { _ in false }
     ) -> [Change] {
         var entry = Entry(outcome: outcome, recordedAt: time)
         if case .key = identity { entry.fingerprint = fingerprint ?? keys[identity]?.fingerprint }
@@ -212,7 +217,7 @@ package struct DeduplicationCore: Sendable {
             }
             sessions[id] = session
         }
-        changes += sweep(time)
+        changes += sweep(time, keeping: isUnfinished)
         return changes
     }
 
@@ -238,7 +243,9 @@ package struct DeduplicationCore: Sendable {
     /// hour.
     ///
     /// One call deletes at most `sweepBytesMax` of identifiers, and later calls continue.
-    package mutating func sweep(_ time: UInt64) -> [Change] {
+    package mutating func sweep(
+        _ time: UInt64, keeping isUnfinished: IsUnfinished = { _ in false }
+    ) -> [Change] {
         // Wait until all keys are loaded, because a later load could resurrect a deleted key.
         guard time >= nextSweep || !pendingSweep.isEmpty, firstUnloadedID == nil else { return [] }
         let cutoff = time > Self.retentionMicros ? time - Self.retentionMicros : 0
@@ -265,9 +272,10 @@ package struct DeduplicationCore: Sendable {
                         from: id, through: RequestIdentityID.session(session, sequence: .max).encoded))
                 bytes += 96
             } else if keys[identity]?.recordedAt ?? cutoff < cutoff {
+                bytes += 8 + id.count
+                if isUnfinished(identity) { continue }
                 keys[identity] = nil
                 changes.append(.delete(id: id))
-                bytes += 8 + id.count
             }
         }
         if pendingSweep.isEmpty { pendingSweep = [] }
@@ -280,6 +288,10 @@ package struct DeduplicationCore: Sendable {
             guard case .message = identity else { return false }
             return Self.outlivesRetention(identity, entry, at: max(time, entry.recordedAt))
         }
+    }
+
+    package func containsKey(where predicate: (RequestIdentityID) -> Bool) -> Bool {
+        keys.keys.contains(where: predicate)
     }
 
     /// Whether the last `sweep` stopped at `sweepBytesMax` and has more entries to delete.

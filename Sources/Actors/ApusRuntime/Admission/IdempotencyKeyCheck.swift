@@ -29,6 +29,12 @@ extension ActorRequest {
         return .key(key)
     }
 
+    /// The key of a scheduled action or of a call between actors.
+    var hostKey: RequestIdentityID? {
+        guard case .key(let key) = identity, key.utf8.first == 0 else { return nil }
+        return .key(key)
+    }
+
     /// A digest of the request's operation, input and caller. It excludes timeouts, which may differ in a
     /// retry.
     func fingerprint(numbers: RequestFingerprint.NumberForm) -> RequestFingerprint {

@@ -111,7 +111,7 @@ struct RecordAdmission {
         case .set(.run, let value) where value.first == 13: return (.v7, .runs)
         case .set(.run, let value) where value.first == 12: return (.v6, .runs)
         case .set(.run, let value): return format(value, v1: 1, v2: 6, v3: 11)
-        case .put(.history, _, let value) where value.first == 19: return (.v10, .runs)
+        case .put(.history, _, let value) where value.first == 19 || value.first == 20: return (.v10, .runs)
         case .put(.history, _, let value) where value.first == 18: return (.v9, .runs)
         case .put(.history, _, let value) where value.first == 16 || value.first == 17: return (.v8, .runs)
         case .put(.history, _, let value) where value.first == 15: return (.v7, .runs)
@@ -140,6 +140,7 @@ struct RecordAdmission {
             return ActorRequest.Operation.isCallableByRuns(action) ? (.v2, .runs) : nil
         case .put(.outbox, _, let value), .put(.call, _, let value):
             return format(value, v1: 1, v2: 1, v3: 3, v4: 5)
+        case .put(.actionTurn, _, let value) where value.first == 2: return (.v10, .runs)
         case .put(.undelivered, _, let value) where value.first == 2: return (.v6, .runs)
         case .put(.deduplication, _, let value): return format(value, v1: 1, v2: 1, v3: 2)
         case .put(_, _, let value): return format(value, v1: 1, v2: 1, v3: 1)

@@ -119,8 +119,10 @@ final class KeySweep: BackgroundTask {
         }
         var page = Page(nextID: core.firstUnloadedID)
         core.firstUnloadedID = nil
+        let unfinished = UnfinishedRequests(ofStored: id, in: partition)
         repeat {
-            page.deletions.append(core.sweep(partition.now(shard.reading).rawValue))
+            page.deletions.append(
+                core.sweep(partition.now(shard.reading).rawValue, keeping: unfinished.contains))
         } while core.isSweeping
         return page
     }

@@ -56,16 +56,22 @@ struct Tombstone {
         return deduplication
     }
 
-    /// Deletes the tombstone. If it still holds unexpired webhook event IDs, only its expired entries are
-    /// deleted.
+    /// Deletes the tombstone. If it still holds unexpired webhook event IDs or the key of an unfinished call,
+    /// only its expired entries are deleted.
     /// - Returns: The operations for each record to write, and the time of the next check.
-    func expire() throws -> (records: [[TurnOperation]], next: UInt64?) {
+    func expire(
+        keeping isUnfinished: DeduplicationCore.IsUnfinished
+    ) throws -> (records: [[TurnOperation]], next: UInt64?) {
         let now: UInt64 = now.rawValue
         var memory = try allEntries()
-        guard memory.hasWebhookEvents(at: now) else { return ([[.destroy]], nil) }
+        guard memory.hasWebhookEvents(at: now) || memory.containsKey(where: isUnfinished) else {
+            return ([[.destroy]], nil)
+        }
         var records: [[TurnOperation]] = []
         // Add 1, because `sweep` keeps entries that are exactly as old as the retention period.
-        repeat { records.append(memory.sweep(now + 1).map(TurnOperation.init)) } while memory.isSweeping
+        repeat {
+            records.append(memory.sweep(now + 1, keeping: isUnfinished).map(TurnOperation.init))
+        } while memory.isSweeping
         let next = Self.expiry(destroyedAt: now)
         records[records.count - 1].append(.wake(at: next))
         return (records, next)

@@ -18,8 +18,7 @@ final class ActionPart: ActorPart, ActionOwner {
     /// The running asynchronous actions, in start order, which is also deadline order.
     private(set) var runningActions: [RunningAction] = []
     private var startCount: UInt64 = 0
-    /// The stored turn results of unfinished actions, keyed by request ID and then by turn ID. Loaded lazily.
-    private var turnResults: [[UInt8]: [[UInt8]: ActionTurn]]?
+    let recordedTurns: RecordedTurns = RecordedTurns()
     private let deduplication: DeduplicationPart
     /// Nil until an action waits for a condition.
     private(set) var conditions: ActionConditions?
@@ -109,7 +108,7 @@ final class ActionPart: ActorPart, ActionOwner {
     func admit(_ action: RunningAction, _ input: Payload, _ host: any TurnHost) -> Bool {
         let request = action.requests[0]
         do {
-            if action.identity != nil { try loadTurnResults(host) }
+            if action.identity != nil { try recordedTurns.load(host) }
             // Validate the input first, so that an invalid request does not consume its idempotency key.
             if request.request.clientKey != nil || request.isStoredCall, action.httpRequest == nil {
                 try host.turns.validate { try host.kind.validate(input: input.bytes, of: action.name) }
@@ -127,7 +126,9 @@ final class ActionPart: ActorPart, ActionOwner {
     /// external calls, even after a failure or a crash.
     private func bindKey(of action: RunningAction, _ host: any PartHost) throws(ActorError) {
         let binding = try deduplication.bindKey(of: action.requests[0].request, host)
-        if !binding.isEmpty { host.record(deleteExpiredTurnResults(of: action.identity, host) + binding) {} }
+        if !binding.isEmpty {
+            host.record(recordedTurns.deleteExpired(of: action.identity, host) + binding) {}
+        }
         guard let identity = action.identity else { return }
         action.keyBoundAt = try deduplication.bindingTime(of: identity, host)
     }
@@ -141,7 +142,7 @@ final class ActionPart: ActorPart, ActionOwner {
             remove(action, cancelling: false, host)
             let memory = deduplication.storeOutcome(
                 action.requests[0].request, .result(.success(reply)), host)
-            host.record(memory + deleteTurnResults(of: action.identity)) { action.reply(.success(reply)) }
+            host.record(memory + recordedTurns.delete(of: action.identity)) { action.reply(.success(reply)) }
         case .success: fail(action, .tooLarge("the action's output", limit: RecordedValue.bytesMax), host)
         case .failure(let cause):
             // Keep the stored turn results, so that a retry does not repeat committed turns.
@@ -224,34 +225,78 @@ final class ActionPart: ActorPart, ActionOwner {
         _ host: any TurnHost, _ resume: @escaping (Result<OperationResult, any Error>) -> Void
     ) {
         guard !action.hasEnded else { return resume(.failure(CancellationError())) }
-        guard let place = action.nextTurn(name) else {
-            return resume(.failure(TurnNameReused(name: name ?? "")))
-        }
-        let key = action.identity.map { (request: $0.encoded, id: ActionTurn.id($0, place)) }
-        if let key, let value = turnResults?[key.request]?[key.id]?.value {
-            return host.whenCommitted { resume(.success(.recorded(value))) }
-        }
         do {
-            let place = name.map(TurnSite.turn) ?? .ofAction(action.name)
-            let isOneWay = action.requests.first?.isOneWay == true
-            let now = host.now
-            let (value, turn) = try host.turns.perform(
-                place, in: action.trace, mayExceedOutboxLimit: isOneWay
-            ) {
-                try body(now)
+            let id: ActionTurn.Name = try action.progress.turns.next(name, of: "turn")
+            if let turn = recordedTurn(id, of: action) {
+                host.whenCommitted { resume(.success(.recorded(turn.value))) }
+                return
             }
-            var extra: [TurnOperation] = []
-            if let key {
-                // Use the time at which the idempotency key was bound, so that the result expires with the
-                // key.
-                let time = action.keyBoundAt ?? host.now.rawValue
-                let result = ActionTurn(time: time, value: value.bytes)
-                turnResults?[key.request, default: [:]][key.id] = result
-                extra = [.put(.actionTurn, id: key.id, result.encoded())]
-            }
-            host.touch()
-            host.record(turn, also: extra) { resume(.success(.fresh(value.value))) }
+            try performTurn(id, of: action, body, host) { resume(.success(.fresh($0))) }
         } catch { host.whenCommitted { resume(.failure(error)) } }
+    }
+
+    private func recordedTurn(_ id: ActionTurn.Name, of action: RunningAction) -> ActionTurn? {
+        action.identity.flatMap { recordedTurns.turn(id, of: $0) }
+    }
+
+    /// Runs a new turn, and records it together with the waits that have led to it.
+    private func performTurn(
+        _ id: ActionTurn.Name, of action: RunningAction,
+        _ body: (Timestamp) throws -> (RecordedValue, TurnEffects), _ host: any TurnHost,
+        committed: @escaping (any Sendable) -> Void
+    ) throws {
+        var site: TurnSite = .ofAction(action.name)
+        if case .given(let name) = id { site = .turn(name) }
+        let isOneWay = action.requests.first?.isOneWay == true
+        let now = host.now
+        let (value, turn) = try host.turns.perform(site, in: action.trace, mayExceedOutboxLimit: isOneWay) {
+            try body(now)
+        }
+        // Use the time at which the idempotency key was bound, so that the result expires with the key.
+        let time = action.keyBoundAt ?? host.now.rawValue
+        var result = ActionTurn(time: time, value: value.bytes, waits: action.progress.takeEndedWaits())
+        if !host.admission.version.supports(.recordedActionWaits) { result.waits = [] }
+        var extra: [TurnOperation] = []
+        if let identity = action.identity {
+            extra = [recordedTurns.add(result, named: id, to: identity)]
+        } else {
+            action.progress.keep(result, named: id)
+        }
+        host.touch()
+        host.record(turn, also: extra) { committed(value.value) }
+    }
+
+    /// Begins a wait, or returns the outcome that an earlier execution of the request has recorded.
+    func begin(
+        _ wait: ActionConditions.Wait, _ host: any TurnHost,
+        _ resume: @escaping (Result<Bool, any Error>) -> Void
+    ) throws {
+        let action: RunningAction = wait.action
+        guard !action.hasEnded else { throw CancellationError() }
+        let id: ActionTurn.Name = try action.progress.waits.next(wait.request.name, of: "wait")
+        if action.progress.recordedWaits == nil {
+            action.progress.recordedWaits = action.identity.map(recordedTurns.waits) ?? [:]
+        }
+        var outcome: Bool? = action.progress.recordedWaits?[id.encoded]
+        var commit: ActionConditions.Commit?
+        if let body = wait.request.commit {
+            // Take the turn's position even if the wait times out, so that later turns never shift.
+            let turn: ActionTurn.Name = try action.progress.turns.next(wait.request.name, of: "turn")
+            commit = { committed in try self.performTurn(turn, of: action, body, host) { _ in committed() } }
+            // Only the turn shows success, because a deploy can add `commit` to a recorded wait.
+            if outcome == true { outcome = nil }
+            if recordedTurn(turn, of: action) != nil { outcome = true }
+        }
+        if let outcome {
+            host.whenCommitted { resume(.success(outcome)) }
+            return
+        }
+        action.waitCount += 1
+        makeConditions().begin(wait, commit: commit, host) { result in
+            action.waitCount -= 1
+            if case .success(let wasMet) = result { action.progress.waitEnded(id, wasMet: wasMet) }
+            resume(result)
+        }
     }
 
     func read(
@@ -264,50 +309,14 @@ final class ActionPart: ActorPart, ActionOwner {
         host.whenCommitted { resume(rows) }
     }
 
-    private func loadTurnResults(_ host: any PartHost) throws {
-        guard turnResults == nil else { return }
-        var results: [[UInt8]: [[UInt8]: ActionTurn]] = [:]
-        for item in try host.storage.items(in: .actionTurn) {
-            let turn = try ActionTurn.decode(item.body)
-            if turn.committedAt &+ DeduplicationCore.retentionMicros < host.now.rawValue {
-                host.recordInBatches([.delete(.actionTurn, id: item.id)])
-            } else {
-                results[try ActionTurn.request(inID: item.id), default: [:]][item.id] = turn
-            }
-        }
-        turnResults = results
-    }
-
-    /// Returns the operations that delete the stored results of a request's turns.
-    func deleteTurnResults(of identity: RequestIdentityID?) -> [TurnOperation] {
-        guard let identity, turnResults?.removeValue(forKey: identity.encoded) != nil else { return [] }
-        let range = ActionTurn.range(of: identity)
-        return [.deleteRange(.actionTurn, from: range.from, through: range.through)]
-    }
-
-    /// Returns the operations that delete a request's expired turn results, so that its idempotency key can
-    /// be reused. Unexpired results are kept. They come from an earlier attempt of the same request that ran
-    /// before format version 3, when running actions did not reserve keys.
-    private func deleteExpiredTurnResults(
-        of identity: RequestIdentityID?, _ host: any PartHost
-    ) -> [TurnOperation] {
-        guard let identity, let oldest = turnResults?[identity.encoded]?.values.map(\.committedAt).min(),
-            oldest &+ DeduplicationCore.retentionMicros < host.now.rawValue
-        else { return [] }
-        return deleteTurnResults(of: identity)
-    }
-
     // MARK: Retention
 
-    static func expiryHold(on actor: DescribedActor) -> ExpiryHold? {
-        actor.liveActor?.parts.actions.isBusy(at: actor.now) == true ? .request(at: actor.now) : nil
+    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
+        if actor.liveActor?.parts.actions.isBusy(at: actor.now) == true { return .request(at: actor.now) }
+        // An interrupted call can wait for a deploy or for the release of a hold.
+        let interrupted = try actor.unfinishedRequests.requests(with: actor.storedItems(.actionTurn))
+        return interrupted.isEmpty ? nil : .request(at: actor.now)
     }
-}
-
-/// The error thrown when an action uses the same turn name twice.
-private struct TurnNameReused: Error, CustomStringConvertible {
-    var name: String
-    var description: String { "the action already has a turn named \"\(name)\"" }
 }
 
 extension ActorError {

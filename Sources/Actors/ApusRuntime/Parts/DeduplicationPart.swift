@@ -99,7 +99,7 @@ final class DeduplicationPart: ActorPart {
     func sweepUnloadedKeys(from first: [UInt8], _ host: any PartHost) throws -> KeySweep.Page {
         guard core.hasUnloadedKeys else { return KeySweep.Page() }
         let page = try readPage(from: first, host)
-        let deletions = try core.sweep(unloaded: page.items, at: host.now.rawValue)
+        let deletions = try core.sweep(unloaded: page.items, at: host.now.rawValue) { host.isUnfinished($0) }
         return KeySweep.Page(deletions: [deletions], nextID: page.nextID)
     }
 
@@ -193,6 +193,11 @@ final class DeduplicationPart: ActorPart {
                 host.replyToRead(request, with: .failure(.idempotencyKeyReused))
                 return .answered
             }
+            if case .message = identity, let call = request.request.hostKey,
+                case .known(let outcome) = try lookUp(call, host)
+            {
+                return repeatResponse(outcome, to: request, host)
+            }
             switch try lookUp(identity, host) {
             case .new: return .new
             case .known(let outcome): return repeatResponse(outcome, to: request, host)
@@ -233,10 +238,25 @@ final class DeduplicationPart: ActorPart {
     ) -> [TurnOperation] {
         // Load the existing entry first, so that its fingerprint is preserved. After a failed read, the
         // outcome must still be stored, or a retry would repeat the request.
-        if case .key = identity { try? load(identity, host) }
-        let changes = core.record(identity, outcome, at: host.now.rawValue)
+        try? load(identity, host)
+        let calls: [RequestIdentityID] = storedCalls(awaitingMessageWith: identity, host)
+        var changes: [DeduplicationCore.Change] = []
+        for request in [identity] + calls {
+            changes += core.record(request, outcome, at: host.now.rawValue) { host.isUnfinished($0) }
+        }
         if identity.isKey { unloadIfFull(host) }
         return changes.map(TurnOperation.init)
+    }
+
+    /// Returns the calls that need the reply under their own keys, because a message's key expires by its age
+    /// alone (A210).
+    private func storedCalls(
+        awaitingMessageWith key: RequestIdentityID, _ host: any PartHost
+    ) -> [RequestIdentityID] {
+        guard case .message = key, case .message(let number)? = core.entry(for: key)?.outcome else {
+            return []
+        }
+        return host.storedCalls(awaiting: number)
     }
 
     /// Stores the outcome of a request under its identity, and binds its idempotency key.
@@ -249,11 +269,16 @@ final class DeduplicationPart: ActorPart {
             case .message: true
             default: false
             }
+        let outcome: DeduplicationCore.Outcome = outcome()
         let changes = core.record(
-            identity, outcome(), acknowledged: request.identity?.acknowledgedSequence ?? 0,
-            fingerprint: isMessageKey ? nil : storableFingerprint(of: request, host), at: host.now.rawValue)
+            identity, outcome, acknowledged: request.identity?.acknowledgedSequence ?? 0,
+            fingerprint: isMessageKey ? nil : storableFingerprint(of: request, host), at: host.now.rawValue
+        ) { host.isUnfinished($0) }
         if identity.isKey { unloadIfFull(host) }
         guard isMessageKey else { return changes.map(TurnOperation.init) }
+        if let call = request.hostKey, case .reply = outcome {
+            return changes.map(TurnOperation.init) + storeOutcome(call, outcome, host)
+        }
         // Bind nothing after a failed read. The message's own key already identifies a retry.
         let binding = try? bindKey(of: request, host)
         return changes.map(TurnOperation.init) + (binding ?? [])

@@ -56,6 +56,10 @@ protocol PartHost: AnyObject {
     var isLowOnDisk: Bool { get }
     /// The actor's remote steps, whose streams and blobs outlast an activation.
     var jobs: [JobRecord] { get }
+    /// Whether the host will repeat a stored call or a firing, whose records must therefore not expire (A213).
+    func isUnfinished(_ request: RequestIdentityID) -> Bool
+    /// Returns the keys of the stored calls that await the reply to a message.
+    func storedCalls(awaiting message: UInt64) -> [RequestIdentityID]
 
     /// Writes a record that also contains the pending operations, and calls `then` when it is committed. If
     /// the epoch ends first, `then` is never called.
@@ -90,6 +94,8 @@ extension PartHost {
     var loader: ActorLoader? { nil }
     var readWaitTime: Duration { .zero }
 
+    func isUnfinished(_ request: RequestIdentityID) -> Bool { false }
+    func storedCalls(awaiting message: UInt64) -> [RequestIdentityID] { [] }
     func markUsedByAction() {}
     func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { increment(counter, by: 1) }
 

@@ -51,8 +51,11 @@ final class RunningAction: @unchecked Sendable {
     var span: TraceSpan?
     /// Whether the action has ended. If its code is still running, it can no longer change the actor.
     private(set) var hasEnded = false
-    private var unnamedTurnCount: UInt64 = 0
-    private var turnNames: Set<[UInt8]> = []
+    var progress: ActionProgress = ActionProgress()
+    /// The number of `ActionContext.wait` calls that have not returned.
+    var waitCount: Int = 0
+    /// The idempotency key that a request without an identity receives if a handover interrupts its wait.
+    var forwardingKey: String?
 
     init(
         _ name: String, for request: ShardRequest, number: UInt64, stream: StreamStart? = nil,
@@ -82,7 +85,9 @@ final class RunningAction: @unchecked Sendable {
     var subject: String { httpRequest == nil ? "action \(name)" : name }
     /// The parent trace context for the action's turns and calls.
     var trace: TraceContext? { span?.trace }
-    var hasTurns: Bool { unnamedTurnCount > 0 || !turnNames.isEmpty }
+    var hasTurns: Bool { !progress.turns.isEmpty }
+    /// Whether the action waits for a condition. A stop or a handover then interrupts it without delay.
+    var isWaiting: Bool { waitCount > 0 }
 
     /// Returns whether the action has timed out, after extending its deadline by pauses and waits for reads.
     func isOverdue(at time: Timestamp, _ host: any PartHost) -> Bool {
@@ -91,15 +96,6 @@ final class RunningAction: @unchecked Sendable {
         let waited = ReadWaits.timeoutExtension(for: host.readWaitTime - readBaseline)
         deadline = originalDeadline + (.microseconds(paused) + waited)
         return deadline <= time
-    }
-
-    /// Assigns an identifier to the next turn. Returns nil if the action has already used `name`.
-    func nextTurn(_ name: String?) -> ActionTurn.Name? {
-        guard let name else {
-            unnamedTurnCount += 1
-            return .ordinal(unnamedTurnCount)
-        }
-        return turnNames.insert(Array(name.utf8)).inserted ? .given(name) : nil
     }
 
     /// Ends the action and releases its task, which breaks their retain cycle.

@@ -43,8 +43,10 @@ final class StreamingPart: ActorPart, ActionOwner {
 
     init(_ actions: ActionPart) { self.actions = actions }
 
-    /// Whether any handler has not started its reply. A handover waits only for these handlers.
-    var hasUnstartedReply: Bool { !unstartedStreams.isEmpty }
+    /// The handlers that have not started their reply. A handover waits only for these handlers.
+    var unstartedActions: [RunningAction] {
+        unstartedStreams.filter { !$0.hasStarted && !$0.action.hasEnded }.map(\.action)
+    }
 
     // MARK: Starting
 
@@ -86,7 +88,7 @@ final class StreamingPart: ActorPart, ActionOwner {
             first.time.rawValue &+ DeduplicationCore.retentionMicros < host.now.rawValue
         {
             finishedRequests.removeFirst()
-            host.recordInBatches(actions.deleteTurnResults(of: first.identity))
+            host.recordInBatches(actions.recordedTurns.delete(of: first.identity))
         }
     }
 

@@ -2,6 +2,7 @@ import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
+import ApusStorage
 import ApusWorkflowCore
 import DequeModule
 import Logging
@@ -88,6 +89,7 @@ struct Deactivation: ActorProcedure {
     /// takes effect if it is committed before the epoch ends.
     func unloadForHandover() {
         guard actor.lifecycle.isActive, actor.turnSite == nil else { return }
+        WaitInterruption(actor: actor).forwardRequests()
         parts.stop(with: .moved, actor)
         if actor.slot.queue.senderCount > 0 { redirectSenders() }
         hibernate(mustLeave: true)
@@ -234,6 +236,7 @@ struct Deactivation: ActorProcedure {
                 extra += parts.deduplication.storeOutcome(identity, .destroyed, actor)
             }
         }
+        for call in interruptedCalls() { extra += parts.deduplication.storeOutcome(call, .destroyed, actor) }
         let ended = RunRecord(status: .destroyed, since: actor.now.rawValue, startedAt: run.record.startedAt)
         run.replaceRecord(by: ended)
         parts.outbox.actorWillBeDestroyed(actor)
@@ -256,6 +259,15 @@ struct Deactivation: ActorProcedure {
             partition.actors.runEnded(ended, at: address)
         }
         beginUnload()
+    }
+
+    /// Returns the stored calls that have committed turns and no outcome. They are not running if the actor is
+    /// parked or has just been loaded, but must not repeat those turns in a new actor.
+    private func interruptedCalls() -> [RequestIdentityID] {
+        // A failed read must not prevent the deletion of a damaged actor.
+        let turns: [StoredItem] = (try? actor.storage.items(in: .actionTurn)) ?? []
+        let calls: [RequestIdentityID] = (try? UnfinishedRequests(of: actor).requests(with: turns)) ?? []
+        return calls.filter { (try? parts.deduplication.lookUp($0, actor)) == .new }
     }
 
     /// Writes a tombstone as the first record of an actor that was never created. It stores that `request`

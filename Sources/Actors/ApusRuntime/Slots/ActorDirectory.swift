@@ -133,7 +133,8 @@ final class ActorDirectory {
             partition.timers.schedule(stored.id, atPartitionTime: expiry)
             return
         }
-        let (records, next) = try Tombstone(stored, in: partition).expire()
+        let unfinished = UnfinishedRequests(ofStored: stored.id, in: partition)
+        let (records, next) = try Tombstone(stored, in: partition).expire(keeping: unfinished.contains)
         for operations in records {
             _ = shard.append(ActorCommit.record(of: stored.id, nil, operations), to: partition)
         }

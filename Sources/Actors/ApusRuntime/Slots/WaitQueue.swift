@@ -110,6 +110,7 @@ final class WaitQueue {
         senders?.add(sender)
     }
 
+    func senders(of message: UInt64) -> [Sender] { senders?.senders(of: message) ?? [] }
     func takeSenders() -> [Sender] { senders?.takeAll() ?? [] }
     func takeSenders(of message: UInt64) -> [Sender] { senders?.take(of: message) ?? [] }
     func takeSenders(timedOutAt time: UInt64) -> [Sender] { senders?.take(timedOutAt: time) ?? [] }

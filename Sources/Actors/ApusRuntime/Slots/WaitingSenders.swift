@@ -19,6 +19,10 @@ final class WaitingSenders {
         if let timeout = sender.timeout { timeouts.schedule(id, at: timeout) }
     }
 
+    func senders(of message: UInt64) -> [Sender] {
+        sendersByMessage[message]?.compactMap { senders[$0] } ?? []
+    }
+
     func take(_ request: ShardRequest) -> Sender? { take(ObjectIdentifier(request)) }
 
     func take(of message: UInt64) -> [Sender] {

@@ -28,8 +28,14 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         self.action = action
         self.actor = actor
         let work = action.requests[0].workID
+        if action.requests[0].request.identity == nil, action.stream?.position == nil {
+            action.forwardingKey =
+                "moved \(actor.logPosition.rawValue) \(action.number) \(action.deadline.rawValue)"
+        }
+        // A forwarded request keeps its idempotency key.
+        let identity: RequestIdentityID? = action.identity ?? action.forwardingKey.map { .key($0) }
         let own =
-            work ?? action.identity?.encoded
+            work ?? identity?.encoded
             ?? TurnOperation.itemID(action.number) + TurnOperation.itemID(action.deadline.rawValue)
         // Omit the actor ID for stored calls and schedule firings, so that their keys stay the same after a
         // restore changes the ID.
@@ -106,15 +112,19 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     }
 
     /// The end of an action cancels its task, and thereby this wait.
-    @concurrent func wait(
-        within timeout: Duration, until isMet: @escaping @Sendable () -> Bool
-    ) async throws -> Bool {
-        let wait = ActionConditions.Wait(of: action) { self.owningTraps(isMet) }
+    @concurrent func wait(_ request: ActionWaitRequest) async throws -> Bool {
+        var owned: ActionWaitRequest = request
+        owned.isMet = { self.owningTraps(request.isMet) }
+        if let commit = request.commit { owned.commit = { now in try self.owningTraps { try commit(now) } } }
+        let wait = ActionConditions.Wait(owned, of: action) { [actor] in
+            WaitInterruption(actor: actor).failRequestsIfStopping()
+        }
         return try await withTaskCancellationHandler {
             try await onShard { [actor] (call: OpenOperation<Bool>) in
                 actor.whenOutsideTurn {
-                    actor.parts.actions.makeConditions().begin(
-                        wait, within: timeout, actor, resume: call.resume)
+                    do { try actor.parts.actions.begin(wait, actor, call.resume) } catch {
+                        call.resume(.failure(error))
+                    }
                 }
             }
         } onCancel: { [actor] in
@@ -201,7 +211,16 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
             actor.shard.sendRequest(request) { result in
                 executor.perform {
                     actor.parts.actions.callTimeouts.removeAll { $0.call === call }
-                    call.resume(result.mapError { $0 })
+                    guard case .failure(let error) = result, error == .stopping,
+                        actor.shard.gracefulStop.interruptsWaits, actor.isActive, !action.hasEnded
+                    else {
+                        call.resume(result.mapError { $0 })
+                        return
+                    }
+                    // This node's stop has interrupted the callee's wait, so this action waits too. The error
+                    // would otherwise become the final response to a stored call.
+                    action.waitCount += 1
+                    actor.whenOutsideTurn { WaitInterruption(actor: actor).failRequestsIfStopping() }
                 }
             }
         }

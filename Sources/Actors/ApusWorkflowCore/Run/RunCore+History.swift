@@ -118,6 +118,11 @@ extension RunCore {
             name, kind, in: scope, abandonsAttempts: abandonsAttempts || rollbackCause != nil)
     }
 
+    /// Notes the values that precede an operation. Its entries store them.
+    package mutating func add(_ values: GeneratedValues, at point: GeneratedValueTable.Point, of node: Node) {
+        history.generatedValues.add(values, at: point, of: node)
+    }
+
     /// Reserves both names of a renamed step. Throws if the history has two steps with them.
     package mutating func reserve(_ step: String, formerly: String, in scope: Node) throws(Divergence) {
         let used = name(ofStep: step, formerly: formerly, in: scope)

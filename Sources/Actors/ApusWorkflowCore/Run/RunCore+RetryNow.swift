@@ -74,7 +74,7 @@ extension WorkflowCore {
             else { continue }
             let entry = HistoryEntry(
                 sequence: old.sequence, path: old.path, recordedAt: time, operation: operation,
-                inputDigest: old.inputDigest)
+                inputDigest: old.inputDigest, generatedValues: old.generatedValues)
             items[Int(index)].entry = entry
             changed.append(entry)
         }

@@ -45,6 +45,7 @@ extension RunCore {
             at: node, in: scope, retry, isRollback: isRollback, compensatesFailure: compensatesFailure,
             recorded: recorded)
         step.isRenamed = isRenamed
+        step.followsNewValue = history.generatedValues.hasUnstoredValues(at: node, in: history.items)
         // A recorded input stays as it is, unless the code no longer declares one.
         if let input {
             step.log.input = step.log.input ?? input
@@ -118,7 +119,7 @@ extension RunCore {
         }
         if step.recordsStart {
             // Record the start first, so that a crash cannot hide an attempt that must not be repeated, must
-            // be compensated, has an input, or belongs to a renamed step.
+            // be compensated, has an input or a generated value, or belongs to a renamed step.
             step.startedAt = time.rawValue
             step.attemptState = .committing
             steps[ticket] = step

@@ -34,6 +34,8 @@ package struct StepProgress: Hashable, Sendable {
     /// Whether the step was renamed. If so, its first attempt is recorded before it starts, so that the
     /// history shows which name was used.
     var isRenamed: Bool = false
+    /// Whether the effect can use a generated value that the history does not have yet.
+    var followsNewValue: Bool = false
     /// Whether workers run the attempts, so that a crash of this node cannot interrupt one.
     let isRemote: Bool
     /// Whether this retries a deferred rollback, which stays deferred until an attempt succeeds.
@@ -101,7 +103,8 @@ package struct StepProgress: Hashable, Sendable {
 
     /// Whether the start of the next attempt must be committed before the step's body runs.
     var recordsStart: Bool {
-        isSingleAttempt || (attempts == 0 && (compensatesFailure || isRenamed || log.input != nil))
+        if isSingleAttempt { return true }
+        return attempts == 0 && (compensatesFailure || isRenamed || followsNewValue || log.input != nil)
     }
 
     /// Returns the history operation for this step in the given state.

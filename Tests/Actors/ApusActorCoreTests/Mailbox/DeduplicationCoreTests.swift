@@ -32,6 +32,18 @@ struct DeduplicationCoreTests {
     static let session = SessionID(high: 1, low: 2)
     static func request(_ sequence: UInt64) -> RequestIdentityID { .session(session, sequence: sequence) }
 
+    @Test("A213: a sweep keeps the key of a request until that request has ended")
+    func unfinishedRequestKeepsItsKey() {
+        var core = DeduplicationCore()
+        let call: RequestIdentityID = .key(RequestIdentityID.callKeyPrefix + "1 2")
+        let day: UInt64 = DeduplicationCore.retentionMicros
+        _ = core.record(call, .reply([1]), at: 1)
+        _ = core.record(.key("other"), .reply([2]), at: 3 * day) { $0 == call }
+        #expect(core.check(call, at: 3 * day) == .known(.reply([1])))
+        _ = core.sweep(4 * day)
+        #expect(core.check(call, at: 4 * day) == .new)
+    }
+
     @Test("A13: requests are new, known or expired, and are trimmed after 64 acknowledgements")
     func requestsAreClassifiedAndTrimmed() throws {
         var core = DeduplicationCore()
@@ -254,7 +266,10 @@ struct DeduplicationCoreTests {
     func actionTurnEncodingIsStable() throws {
         #expect(ActionTurn(time: 300, value: [7, 8]).encoded() == [1, 0xAC, 2, 2, 7, 8])
         #expect(try ActionTurn.decode([1, 0xAC, 2, 2, 7, 8]) == ActionTurn(time: 300, value: [7, 8]))
-        #expect(throws: WireError.self) { try ActionTurn.decode([2, 0xAC, 2, 2, 7, 8]) }
+        let afterWait = ActionTurn(time: 300, value: [7, 8], waits: [.init(name: [0, 1], wasMet: true)])
+        #expect(afterWait.encoded() == [2, 0xAC, 2, 2, 7, 8, 1, 2, 0, 1, 1])
+        #expect(try ActionTurn.decode(afterWait.encoded()) == afterWait)
+        #expect(throws: WireError.self) { try ActionTurn.decode([3, 0xAC, 2, 2, 7, 8, 0]) }
         #expect(throws: WireError.self) { try ActionTurn.decode([1, 0xAC, 2, 2, 7, 8, 9]) }
         let key = RequestIdentityID.key("k")
         #expect(ActionTurn.id(key, .ordinal(3)) == [2, 2, 0x6B, 0, 3])

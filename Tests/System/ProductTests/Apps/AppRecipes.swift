@@ -72,7 +72,7 @@ struct ExportWatcher: DurableActor {
 }
 
 struct Purchase: DurableActor {
-    enum Card: String, Codable { case pending, authorized, declined, failed }
+    enum Card: String, Codable { case pending, authorized, declined, failed, cancelled }
     struct State: DurableState { var card = Card.pending }
     struct Actions: Declarations {
         let authorization = AsyncAction<NoInput, Card> { context in
@@ -95,7 +95,11 @@ struct Purchase: DurableActor {
     }
 
     func onFailure(_ turn: inout Turn<Self>, _ failure: RunFailure) throws {
-        if turn.state.card == .pending { turn.state.card = .failed }
+        if failure.subject == .run, turn.state.card == .pending { turn.state.card = .failed }
+    }
+
+    func onCancel(_ turn: inout Turn<Self>, _ cancellation: RunCancellation) throws {
+        if turn.state.card == .pending { turn.state.card = .cancelled }
     }
 }
 

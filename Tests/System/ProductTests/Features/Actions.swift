@@ -12,7 +12,15 @@ struct Actions: Feature {
         case appendAndThrow(Int)
         /// Pads the state. Above a size threshold, the host stores edits instead of the whole state.
         case pad(bytes: Int)
+        /// Makes the actor call its own asynchronous action with `appendAndWait`. Random scripts omit this and
+        /// the next two operations, because the action would time out.
+        case beginCall(Int)
+        case appendAndWait(Int)
+        /// Lets the waiting action return.
+        case endCall
     }
+
+    fileprivate static let endedCalls: String = "endedCalls"
 
     private var expectedValues: [Int] = []
 
@@ -27,7 +35,8 @@ struct Actions: Feature {
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         switch operation {
-        case .append(let id):
+        case .endCall: _ = try await actor.call(Self.self, operation)
+        case .append(let id), .beginCall(let id), .appendAndWait(let id):
             if try await actor.call(Self.self, operation) { expectedValues.append(id) }
         case .appendAsync(let id):
             if try await actor.call(Self.self, operation, action: "performAsync") {
@@ -78,11 +87,24 @@ struct Actions: Feature {
 
     static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         switch operation {
-        case .append(let id), .appendAsync(let id), .appendAsTool(let id): turn.append(id, to: name)
+        case .append(let id), .appendAsync(let id), .appendAsTool(let id), .appendAndWait(let id):
+            turn.append(id, to: name)
+        case .beginCall(let id):
+            let call = try Call(Self.self, .appendAndWait(id))
+            turn.call(\Program.subject, turn.key) { $0.performAsync(call) }
+        case .endCall: turn.append(0, to: endedCalls)
         case .appendAndThrow(let id):
             turn.append(id, to: name)
             throw ActorError("expected", "the action fails on purpose")
         case .pad(let bytes): turn.state.padding = filler(bytes)
         }
+    }
+}
+
+extension Call {
+    /// Keeps the action of `Actions.Operation.appendAndWait` in progress until `endCall`.
+    func waitIfHeld(in context: ActionContext<Subject>) async throws {
+        guard feature == Actions.name, case .appendAndWait = try decoded(for: Actions.self) else { return }
+        _ = try await context.wait(within: .seconds(50)) { $0.lists[Actions.endedCalls] != nil }
     }
 }

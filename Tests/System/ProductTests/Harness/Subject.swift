@@ -42,6 +42,7 @@ struct Subject: DurableActor {
         let perform = Action<Call, NoOutput> { turn, call in try call.runTurn(&turn) }
         let performAsync = AsyncAction<Call, NoOutput> { context, call in
             try await context.turn { try call.runTurn(&$0) }
+            try await call.waitIfHeld(in: context)
         }
         let performAndList = StreamAction<Call, Int> { context, call, stream in
             try await context.turn { try call.runTurn(&$0) }

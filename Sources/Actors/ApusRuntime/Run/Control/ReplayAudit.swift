@@ -1,11 +1,12 @@
 import Apus
+import ApusBase
 import ApusWorkflowCore
 
 /// Finds nondeterministic workflows in tests. When the code reaches a new operation, the run replays, and
 /// must reach the same operation with the same arguments.
 struct ReplayAudit {
     /// Describes the arguments of an operation, or the effects of a turn, as JSON values.
-    typealias Probe = @Sendable () throws -> [[UInt8]]
+    typealias Probe = @Sendable () throws -> [TypedJSON]
 
     final class State {
         /// The operation at which the previous execution stopped, by scope.
@@ -40,6 +41,18 @@ struct ReplayAudit {
         _ name: String, in scope: WorkflowCore.Node, probe: @escaping Probe = { [] }
     ) async throws {
         try await run.scheduler.performImmediately { try compareOrReplay(name, in: scope, probe: probe) }
+    }
+
+    /// Checks a message or a call to another actor.
+    @concurrent func check(
+        _ name: String, in scope: WorkflowCore.Node, sending value: TypedJSON, to target: ActorAddress
+    ) async throws {
+        try await check(name, in: scope) { [TypedJSON(Array("\"\(target)\"".utf8)), value] }
+    }
+
+    /// Checks the result of the run.
+    @concurrent func check(_ name: String, in scope: WorkflowCore.Node, output: [UInt8]) async throws {
+        try await check(name, in: scope) { [TypedJSON(output, as: host.kind.runOutputType)] }
     }
 
     /// Remembers a wait whose condition was met, to check the turn that follows it.
@@ -92,14 +105,18 @@ struct ReplayAudit {
     private func difference(between first: Probe, and second: Probe) -> String? {
         // A probe that throws has no values. The operation itself passes the error to the workflow.
         guard let before = try? first(), let after = try? second() else { return nil }
-        guard let index = before.indices.first(where: { !AuditedJSON.same(before[$0], after[$0]) }) else {
+        guard let index = before.indices.first(where: { !isSame(before[$0], after[$0]) }) else {
             return nil
         }
         // Repeat the first probe, to find out whether the value varies even without a replay.
         for _ in 0..<Self.stabilityChecks {
-            guard let again = try? first(), AuditedJSON.same(again[index], before[index]) else { return nil }
+            guard let again = try? first(), isSame(again[index], before[index]) else { return nil }
         }
-        return Self.describeChange(from: before[index], to: after[index])
+        return Self.describeChange(from: before[index].json, to: after[index].json)
+    }
+
+    private func isSame(_ earlier: TypedJSON, _ later: TypedJSON) -> Bool {
+        AuditedJSON.same(earlier.json, later, host)
     }
 
     /// Quotes two JSON values around their first difference.
@@ -126,7 +143,7 @@ struct ReplayAudit {
                 throw ProbeRollback()
             }
             guard let valuesToCompare else { throw FailedTurn() }
-            return valuesToCompare
+            return valuesToCompare.map { TypedJSON($0) }
         }
     }
 

@@ -84,6 +84,7 @@ struct RunExecution: ExecutionControl {
         }
         shared.core.begin()
         shared.traces = RunTraces.State()
+        shared.valueCounters.removeAll()
         run.outbox.refresh()
         if host.settings.replayCheck != nil { shared.core.restrictToReplay() }
         shared.name = host.runName(shared.core.record.lineage)
@@ -101,7 +102,7 @@ struct RunExecution: ExecutionControl {
             let result: Result<[UInt8], any Error>
             do {
                 let output = try await instance.run(driver)
-                try await driver.audit?.check("(the result of the run)", in: .root) { [output] }
+                try await driver.audit?.check("(the result of the run)", in: .root, output: output)
                 result = .success(output)
             } catch {
                 result = .failure(error)

@@ -40,6 +40,10 @@ final class WorkflowDriver: RunDriver {
 
     func inputDigest(in branch: Node) -> InputDigest { shared.positions.position(of: branch).inputDigest }
 
+    func nextValuePosition(_ form: ValueCounter.Form, in scope: Node, after digest: InputDigest) -> UInt64 {
+        shared.valueCounters.next(form, in: scope, after: digest)
+    }
+
     func stall(_ reason: String, in scope: Node) {
         // Do not wait for the stall. The shard runs this job before the workflow's next operation.
         run.scheduler.report(from: execution) { [run] in
@@ -63,7 +67,7 @@ final class WorkflowDriver: RunDriver {
 
     @concurrent func waitUntilAllowed(_ request: StepRequest) async throws {
         try await audit?.check(request.name, in: request.scope) {
-            [try request.input?.encodeAgain() ?? Array("null".utf8)]
+            [request.input?.typedJSON ?? TypedJSON(Payload.null.bytes)]
         }
         if run.outbox.isClosed, request.commit != nil || run.outbox.gatesAllSteps {
             try await run.outbox.waitUntilOpen(request.name, in: request.scope)
@@ -143,11 +147,12 @@ final class WorkflowDriver: RunDriver {
         }
     }
 
-    @concurrent func enterLoop(_ name: String, in scope: Node, state: [UInt8]) async throws -> LoopEntryPoint
-    {
+    @concurrent func enterLoop(
+        _ name: String, in scope: Node, state: TypedJSON
+    ) async throws -> LoopEntryPoint {
         try await audit?.check(name, in: scope) { () in [state] }
         return try await run.scheduler.performImmediately { [self] in
-            try run.scopes.enterLoop(name, in: scope, state: state)
+            try run.scopes.enterLoop(name, in: scope, state: state.json)
         }
     }
 
@@ -254,7 +259,7 @@ final class WorkflowDriver: RunDriver {
     }
 
     @concurrent func endIfQueuesAreEmpty(_ name: String, in scope: Node, output: [UInt8]) async throws {
-        try await audit?.check(name, in: scope) { [output] }
+        try await audit?.check(name, in: scope, output: output)
         try await run.scheduler.performOperation { [self] in
             try run.leftovers.endRunIfEmpty(name, in: scope, output: output, resuming: $0)
         }
@@ -263,6 +268,9 @@ final class WorkflowDriver: RunDriver {
     @concurrent func fork(_ request: ForkRequest) async throws -> [BranchResult] {
         try await audit?.check(request.name, in: request.scope)
         let end = try await run.scheduler.performOperation { [self] in
+            var request = request
+            // The encodings need the same version of history entries as generated values.
+            if !host.formatVersion.supports(.generatedValueCounts) { request.items?.randomEncodings = [] }
             try run.forks.start(request, resuming: $0)
         }
         // Compensate the steps that the fork interrupted, because their outcomes will never be known.
@@ -282,7 +290,8 @@ final class WorkflowDriver: RunDriver {
         _ name: String, in scope: Node, _ post: OutgoingPost, rollback: TurnCompensation?
     ) async throws {
         try ActorError.checkSize(post.body.count, "the message", limit: ActorMessage.payloadBytesMax)
-        try await audit?.check(name, in: scope) { [Array("\"\(post.target)\"".utf8), post.body] }
+        try await audit?.check(
+            name, in: scope, sending: TypedJSON(post.body, as: post.bodyType), to: post.target)
         try await run.stopGate.performUnlessStopped(name, in: scope) { [self] in
             try run.calls.send(name, in: scope, post: post, rollback: rollback, resuming: $0)
         }
@@ -292,7 +301,8 @@ final class WorkflowDriver: RunDriver {
         _ name: String, in scope: Node, _ call: OutgoingCall, within: Duration?
     ) async throws -> [UInt8]? {
         try ActorError.checkSize(call.input.count, "the input", limit: ActorMessage.payloadBytesMax)
-        try await audit?.check(name, in: scope) { [Array("\"\(call.target)\"".utf8), call.input] }
+        try await audit?.check(
+            name, in: scope, sending: TypedJSON(call.input, as: call.inputType), to: call.target)
         return try await run.calls.call(name, in: scope, outgoing: call, within: within)
     }
 
@@ -300,7 +310,8 @@ final class WorkflowDriver: RunDriver {
         _ name: String, in scope: Node, _ call: OutgoingCall, endsWithParent: Bool
     ) async throws {
         try ActorError.checkSize(call.input.count, "the input", limit: ActorMessage.payloadBytesMax)
-        try await audit?.check(name, in: scope) { [Array("\"\(call.target)\"".utf8), call.input] }
+        try await audit?.check(
+            name, in: scope, sending: TypedJSON(call.input, as: call.inputType), to: call.target)
         try await run.children.start(name, in: scope, call: call, endsWithParent: endsWithParent)
     }
 

@@ -242,7 +242,10 @@ struct ScopeRunner {
     /// Ends an `attempt` scope, and records its outcome unless it is being replayed.
     func endAttempt(_ scope: Node, failure: (any Error)?) throws {
         try recorder.leave(scope)
-        if failure == nil { try recorder.requireUnreversed(scope) }
+        if failure == nil {
+            try recorder.requireUnreversed(scope)
+            do { try recorder.generatedValues.end(scope) } catch { throw recorder.stall(error) }
+        }
         guard shared.core.history.recordedOperation(at: scope) == nil else {
             recorder.leaveRecordedScope(scope)
             return
@@ -300,6 +303,9 @@ struct ScopeRunner {
         try recorder.requireOpen(scope)
         let abandonsImplicitly = kind != .sleep && !abandonsAttempts
         recorder.review?.declaration(of: name, in: scope, abandons: abandonsImplicitly)
+        do { try recorder.generatedValues.skipValues(ofRemoved: name, in: scope) } catch {
+            throw recorder.stall(error)
+        }
         // A sleep that has begun keeps its deadline, so that its end does not depend on the next wake (W107).
         if kind == .sleep, shared.core.isInProgress(name, in: scope) {
             // The recorded deadline replaces this duration.
@@ -311,6 +317,7 @@ struct ScopeRunner {
         } catch {
             throw recorder.stall(error)
         }
+        recorder.generatedValues.passRemoved(name, in: scope)
         let history: WorkflowCore = shared.core.history
         if let removed = history.node(named: name, in: scope), !history.isReplayOnly(scope) {
             // No code remains that could run a due rollback, such as that of an unfinished reversible step.

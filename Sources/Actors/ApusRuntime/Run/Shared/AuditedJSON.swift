@@ -1,3 +1,4 @@
+import Apus
 import ApusWorkflowCore
 
 /// Compares and quotes the JSON values of two executions of a run.
@@ -5,6 +6,12 @@ enum AuditedJSON {
     /// Compares JSON values. Ignores the order of array elements, because equal sets can encode differently.
     static func same(_ one: [UInt8], _ other: [UInt8]) -> Bool {
         one == other || FanOutItems([one]).order(of: [other]) != nil
+    }
+
+    /// Also compares the decoded values, as for the input of a step.
+    static func same(_ recorded: [UInt8], _ computed: TypedJSON, _ host: any RunHost) -> Bool {
+        if same(recorded, computed.json) { return true }
+        return host.runUserCode(.value) { (try? computed.matches(recorded)) == true }
     }
 
     /// Quotes a JSON value for a message. A long one is cut around its first difference from `other`.

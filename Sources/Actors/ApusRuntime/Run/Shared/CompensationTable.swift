@@ -99,13 +99,16 @@ struct CompensationTable {
             let operation = shared.core.history.node(named: name, in: scope)
         else { return }
         register(.turn(name: name, rollback, argument: argument), for: operation)
-        if let argument { reportIfChanged(argument, of: name, at: operation) }
+        if let argument {
+            reportIfChanged(TypedJSON(argument, as: rollback.argumentType), of: name, at: operation)
+        }
     }
 
     /// Reports an argument that differs from the recorded one, because a rollback may have captured it.
-    private func reportIfChanged(_ argument: [UInt8], of name: String, at operation: Node) {
+    private func reportIfChanged(_ argument: TypedJSON, of name: String, at operation: Node) {
         guard let recorded = shared.core.history.recordedOperation(at: operation)?.recordedInput,
-            !AuditedJSON.same(recorded, argument), shared.core.history.lastRollback(under: operation) != nil
+            shared.core.history.lastRollback(under: operation) != nil,
+            !AuditedJSON.same(recorded, argument, host)
         else { return }
         let reason =
             "\"\(name)\" changes its argument, so its rollback may reverse another value than was sent"
@@ -113,7 +116,8 @@ struct CompensationTable {
         if let check = host.replayCheck {
             check.report(DeployFinding(reason, .undecided(name), advice: advice))
         } else {
-            let values = "recorded: \(AuditedJSON.excerpt(recorded)), now: \(AuditedJSON.excerpt(argument))"
+            let values =
+                "recorded: \(AuditedJSON.excerpt(recorded)), now: \(AuditedJSON.excerpt(argument.json))"
             recorder.warnOnce(about: "argument of \(name)", "\(reason) (\(values)); \(advice)")
         }
     }

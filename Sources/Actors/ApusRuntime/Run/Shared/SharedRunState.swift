@@ -4,7 +4,8 @@ import ApusWorkflowCore
 ///
 /// It does not refer to its host, so the host can own it without a cycle.
 ///
-/// `@unchecked Sendable`: except for `positions` and `outbox`, it is used only on the shard's thread.
+/// `@unchecked Sendable`: except for `positions`, `valueCounters` and `outbox`, it is used only on the shard's
+/// thread.
 final class SharedRunState: @unchecked Sendable {
     // Do not wrap this in a `_read` accessor, which Swift 6.3 miscompiles in debug builds. Release builds
     // skip exclusivity checks, because each step accesses it about twenty times.
@@ -16,6 +17,7 @@ final class SharedRunState: @unchecked Sendable {
     var name: [UInt8] = []
     var lateCalls: LateCalls = LateCalls()
     let positions: BranchPositions = BranchPositions()
+    let valueCounters: ValueCounters = ValueCounters()
     var scheduler: RunScheduler.State = RunScheduler.State()
     var waits: RunWaits.State = RunWaits.State()
     var conditions: ConditionChecks.State = ConditionChecks.State()
@@ -29,6 +31,9 @@ final class SharedRunState: @unchecked Sendable {
     let outbox: OutboxGate.State = OutboxGate.State()
     var traces: RunTraces.State = RunTraces.State()
     var catchUp: CatchUp.State?
+
+    /// Whether the code has generated a value, or the history has recorded one.
+    var hasGeneratedValues: Bool { !valueCounters.isEmpty || !core.history.generatedValues.isEmpty }
 
     init(_ core: consuming RunCore) { self.core = core }
 }

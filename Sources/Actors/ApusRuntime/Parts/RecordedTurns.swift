@@ -1,0 +1,68 @@
+import ApusActorCore
+import ApusBase
+import ApusStorage
+
+/// The stored turns of an actor's unfinished asynchronous actions, which a retried request does not execute
+/// again (A13).
+final class RecordedTurns {
+    /// The turns by request ID and then by turn ID. Nil until an action with an identity starts.
+    private var turns: [[UInt8]: [[UInt8]: ActionTurn]]?
+
+    /// Loads the turns, and deletes those of requests that can no longer be retried.
+    func load(_ host: any PartHost) throws {
+        guard turns == nil else { return }
+        var loaded: [[UInt8]: [[UInt8]: ActionTurn]] = [:]
+        for item in try host.storage.items(in: .actionTurn) {
+            let turn = try ActionTurn.decode(item.body)
+            let request: [UInt8] = try ActionTurn.request(inID: item.id)
+            if Self.hasExpired(turn, host), !host.isUnfinished(try RequestIdentityID.decode(request)) {
+                host.recordInBatches([.delete(.actionTurn, id: item.id)])
+            } else {
+                loaded[request, default: [:]][item.id] = turn
+            }
+        }
+        turns = loaded
+    }
+
+    func turn(_ name: ActionTurn.Name, of request: RequestIdentityID) -> ActionTurn? {
+        turns?[request.encoded]?[ActionTurn.id(request, name)]
+    }
+
+    /// Returns whether each recorded wait of a request was met, by the wait's encoded name.
+    func waits(of request: RequestIdentityID) -> [[UInt8]: Bool] {
+        var outcomes: [[UInt8]: Bool] = [:]
+        for turn in turns?[request.encoded]?.values.map({ $0 }) ?? [] {
+            for wait in turn.waits { outcomes[wait.name] = wait.wasMet }
+        }
+        return outcomes
+    }
+
+    /// Adds a turn, and returns the operation that stores it.
+    func add(_ turn: ActionTurn, named name: ActionTurn.Name, to request: RequestIdentityID) -> TurnOperation
+    {
+        let id: [UInt8] = ActionTurn.id(request, name)
+        turns?[request.encoded, default: [:]][id] = turn
+        return .put(.actionTurn, id: id, turn.encoded())
+    }
+
+    /// Returns the operations that delete a request's turns.
+    func delete(of request: RequestIdentityID?) -> [TurnOperation] {
+        guard let request, turns?.removeValue(forKey: request.encoded) != nil else { return [] }
+        let range = ActionTurn.range(of: request)
+        return [.deleteRange(.actionTurn, from: range.from, through: range.through)]
+    }
+
+    /// Returns the operations that delete a request's expired turns, so that its idempotency key can be
+    /// reused. Unexpired turns are kept. They come from an earlier attempt of the same request that did not
+    /// reserve the key, because it was forwarded or ran before format version 3.
+    func deleteExpired(of request: RequestIdentityID?, _ host: any PartHost) -> [TurnOperation] {
+        guard let request, let stored = turns?[request.encoded],
+            stored.values.contains(where: { Self.hasExpired($0, host) })
+        else { return [] }
+        return delete(of: request)
+    }
+
+    private static func hasExpired(_ turn: ActionTurn, _ host: any PartHost) -> Bool {
+        turn.committedAt &+ DeduplicationCore.retentionMicros < host.now.rawValue
+    }
+}

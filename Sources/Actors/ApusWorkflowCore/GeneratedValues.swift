@@ -1,0 +1,111 @@
+import ApusBase
+
+/// The calls of `uuid()` and `random` that one scope has made before an operation (W8).
+///
+/// A value depends on its position among these calls, so a replay that repeats them gets the same values.
+package struct GeneratedValues: Hashable, Sendable {
+    /// The values of an operation's scope or of an enclosing scope, as its entry stores them.
+    package struct Mark: Hashable, Sendable {
+        /// The length of the path of the operation that follows the values. A depth below the entry's own
+        /// operation stands for the end of its scope.
+        let depth: Int
+        let values: GeneratedValues
+
+        package init(depth: Int, _ values: GeneratedValues) {
+            self.depth = depth
+            self.values = values
+        }
+    }
+
+    package fileprivate(set) var count: UInt64 = 0
+    /// The count at the scope's previous operation.
+    fileprivate(set) var earlierCount: UInt64 = 0
+    /// A hash of the form and the input digest of each call.
+    fileprivate var signature: UInt64 = 0
+
+    package init(count: UInt64 = 0, earlierCount: UInt64 = 0, signature: UInt64 = 0) {
+        self.count = count
+        self.earlierCount = earlierCount
+        self.signature = signature
+    }
+
+    /// The number of values since the scope's previous operation.
+    var newCount: UInt64 { count - earlierCount }
+}
+
+/// Numbers the generated values of one scope in one execution.
+package struct ValueCounter: Sendable {
+    /// The kind of a generated value.
+    package enum Form: Sendable {
+        case uuid
+        case integer(ClosedRange<Int>)
+        case fraction
+    }
+
+    package private(set) var values: GeneratedValues = GeneratedValues()
+    /// The position of the last value that the code has received.
+    private var lastPosition: UInt64 = 0
+
+    package init() {}
+
+    /// Returns the position of the next value, counting from 1. The hash is stored, so it must not change.
+    package mutating func next(_ form: Form, after digest: InputDigest) -> UInt64 {
+        var writer = ByteWriter(capacity: 32)
+        writer.fixed(digest.rawValue)
+        switch form {
+        case .uuid: writer.byte(0)
+        case .fraction: writer.byte(1)
+        case .integer(let range):
+            writer.byte(2)
+            writer.fixed(UInt64(truncatingIfNeeded: range.lowerBound))
+            writer.fixed(UInt64(truncatingIfNeeded: range.upperBound))
+        }
+        values.signature = XXH64.hash(writer.bytes, seed: values.signature)
+        values.count += 1
+        lastPosition = values.count
+        return lastPosition
+    }
+
+    /// Returns the values before the operation that the code has reached.
+    package mutating func reachOperation() -> GeneratedValues {
+        let reached: GeneratedValues = values
+        values.earlierCount = values.count
+        return reached
+    }
+
+    /// Skips the values that were removed together with an operation.
+    /// - Returns: `false` if the code has kept only some of them, which cannot be identified.
+    package mutating func skip(to recorded: GeneratedValues) -> Bool {
+        guard values == recorded || lastPosition <= recorded.earlierCount else { return false }
+        if recorded.count >= values.count { values = recorded }
+        return true
+    }
+}
+
+extension [GeneratedValues.Mark] {
+    func write(to writer: inout ByteWriter) {
+        writer.varint(count)
+        for mark in self {
+            writer.varint(mark.depth)
+            writer.varint(mark.values.count)
+            writer.varint(mark.values.earlierCount)
+            writer.fixed(mark.values.signature)
+        }
+    }
+
+    init(from reader: inout ByteReader, at path: HistoryPath) throws(WireError) {
+        self.init()
+        let depthMax: Int = path.components.count + 1
+        for _ in 0..<(try reader.count("scopes with generated values", limit: depthMax)) {
+            let depth: UInt64 = try reader.varint()
+            let count: UInt64 = try reader.varint().validatedCounter("a count of generated values")
+            let earlierCount: UInt64 = try reader.varint()
+            guard (1...UInt64(depthMax)).contains(depth), earlierCount <= count else {
+                throw .invalid("the generated values do not fit their entry")
+            }
+            let values = GeneratedValues(
+                count: count, earlierCount: earlierCount, signature: try reader.fixed())
+            append(GeneratedValues.Mark(depth: Int(depth), values))
+        }
+    }
+}
