@@ -41,14 +41,20 @@ export function activityOf({ commands, decisions, firings, entries }, now) {
         mark(startedAt, `Schedule “${brief(schedule, 40)}”: ${action} ${status}`, reason ?? "")),
     ...decisions.flatMap(({ at, command, by }) =>
       mark(at, `Decision “${brief(command, 60)}”${by ? ` by ${by}` : ""}`, command)),
-    ...entries.flatMap(entry => interruptionsOf(entry).flatMap(at => mark(at,
-      `Crash, restart or failover during “${entry.path.split("/").at(-1)}”, noticed`, entry.path))),
+    ...entries.flatMap(entry => interruptionsOf(entry).flatMap(({ at, cause }) =>
+      mark(at, `${cause} during “${entry.path.split("/").at(-1)}”, noticed`, entry.path))),
   ].sort((a, b) => a.time - b.time).slice(-marksMax)
 }
 
-/** @param {any} entry @returns {any[]} the times at which a step's interrupted attempts were recorded */
+/**
+ * The causes of interruptions, by error type. A lost race or a command also interrupts an attempt.
+ * @type {Map<string, string>}
+ */
+const causes = new Map([["ProcessDied", "Crash, restart or failover"], ["Interrupted", "Interruption"]])
+
+/** @param {any} entry @returns {{ at: any, cause?: string }[]} a step's interrupted attempts */
 function interruptionsOf({ at, failures = [], value }) {
-  if (value?.result?.failure?.reason?.isInterruption) return [at]
-  return failures.filter((/** @type {any} */ { type }) => ["Interrupted", "ProcessDied"].includes(type))
-    .map((/** @type {any} */ { endedAt }) => endedAt)
+  if (value?.result?.failure?.reason?.isInterruption) return [{ at, cause: causes.get("ProcessDied") }]
+  return failures.filter((/** @type {any} */ { type }) => causes.has(type))
+    .map((/** @type {any} */ { type, endedAt }) => ({ at: endedAt, cause: causes.get(type) }))
 }

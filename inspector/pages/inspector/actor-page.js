@@ -284,7 +284,8 @@ export class ActorPage extends View {
   }
 }
 
-const waiting = ({ queues }) => {
+/** The description for a token with only the `follow` scope has no queues. */
+const waiting = ({ queues = {} }) => {
   const sum = Object.keys(queues).filter(name => !isInternal(name))
     .reduce((total, name) => total + Number(queues[name]), 0)
   return sum > 0 && h("span.count", { title: "Queued messages" }, count(sum))

@@ -135,17 +135,18 @@ export async function openCommand(actor, name, values, known) {
     return [
       h("h2", command.title),
       h("p.address", String(actor), typed.from && `, queue “${typed.from}”`,
-        name !== "rewind" && typed.step && `, step “${typed.step}”`,
+        name !== "rewind" && typed.step && `, ${stepText(typed.step)}`,
         typed.contents && ` with ${typed.contents}`,
         typed.message !== undefined && `, message ${typed.message}`),
       h("p", command.says),
+      !part && typed.body !== undefined && [h("h3", "Message"), json(typed.body)],
+      fieldsOf(command, typed, set, names, draft && { ...draft, hidden: decision }, edit),
+      // This button follows the fields, because the first control of a dialog receives the focus.
       typed.canPause && h("p.preview.first-step",
         "The rollback is still being retried. Stop that first, so that the operation is not reversed twice.",
         confirmButton("Pause the run", { disabled: isBusy, onclick: pause })),
       typed.resume !== undefined
         && h("p.preview", "The run is paused, so you can reverse the operation now."),
-      !part && typed.body !== undefined && [h("h3", "Message"), json(typed.body)],
-      fieldsOf(command, typed, set, names, draft && { ...draft, hidden: decision }, edit),
       plan.text && !error && h("p.preview.plan", { role: "status" }, plan.text),
       error && h("p.error", { role: "alert" }, error),
       answer && [h("h3", "Result"), json(answer.value ?? null)],
@@ -181,6 +182,10 @@ function askPlan(command, actor, typed, draw) {
     })
   return plan
 }
+
+/** @param {string} path of a step or a rollback @returns {string} */
+const stepText = path =>
+  path.endsWith("/#0") ? `rollback of “${path.slice(0, -"/#0".length)}”` : `step “${path}”`
 
 /** What the queues or actions take, if the command is for one of them. */
 const membersOf = (name, types) => ({ send: types?.queues, call: types?.actions })[name]

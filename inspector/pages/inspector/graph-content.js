@@ -20,12 +20,22 @@ const indent = 40
 /** An upper estimate for a label, and the width of the monospaced font. */
 const characterWidths = { label: 7.6, line: 6.7 }
 /** @type {Record<string, number>} */
-const rowsMax = { label: 3, target: 1, input: 1, output: 2, note: 2, error: 3 }
+const rowsMax = { label: 3, target: 1, input: 1, output: 2, note: 2, error: 4 }
 const targetsMax = 2
 
-/** @param {string} text @param {number} width @param {number} characterWidth @param {number} most */
-const rowsOf = (text, width, characterWidth, most) =>
-  Math.min(most, Math.ceil(text.length / Math.floor((width - indent) / characterWidth)) || 1)
+/**
+ * The rows that a text needs if it wraps at spaces, and inside longer words.
+ * @param {string} text
+ * @param {number} width
+ * @param {number} characterWidth
+ * @param {number} most
+ * @returns {number}
+ */
+function rowsOf(text, width, characterWidth, most) {
+  const columns = Math.floor((width - indent) / characterWidth)
+  const rows = text.match(new RegExp(`.{1,${columns}}(?: |$)|.{${columns}}`, "gs")) ?? [text]
+  return Math.min(most, rows.length)
+}
 
 /**
  * @param {({ type: string, text: string } | undefined)[]} excerpts

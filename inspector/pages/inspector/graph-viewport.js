@@ -17,6 +17,7 @@ export class GraphViewport {
   size = { width: 0, height: 0 }
   /** @type {import("./view.js").View} */
   #view
+  #isZoomed = false
   /** The position after the last drawing. Any other position is the result of the user's scrolling. */
   #position = { left: 0, top: 0 }
   /** Scrolls after the next drawing. @type {(() => void) | undefined} */
@@ -49,9 +50,9 @@ export class GraphViewport {
     return Math.min(1, clientWidth / this.size.width, (clientHeight - 1) / this.size.height)
   }
 
-  /** Shows the whole graph, unless its text would be too small to read. */
+  /** Shows the whole graph, unless the user has zoomed, or its text would be too small to read. */
   fitIfLegible() {
-    if (this.#fittingZoom >= zooms.legibleMin) this.zoom = this.#fittingZoom
+    if (!this.#isZoomed && this.#fittingZoom >= zooms.legibleMin) this.zoom = this.#fittingZoom
   }
 
   /**
@@ -124,6 +125,7 @@ export class GraphViewport {
     const { area } = this
     const point = { x: area.x + pivot.x / this.zoom, y: area.y + pivot.y / this.zoom }
     this.zoom = clampZoom(zoom)
+    this.#isZoomed = true
     this.isFollowing = false
     this.#pendingScroll =
       () => this.#element.scrollTo(point.x * this.zoom - pivot.x, point.y * this.zoom - pivot.y)

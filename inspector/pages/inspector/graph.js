@@ -37,6 +37,7 @@ export class RunGraph extends View {
    */
   #cache = { inputs: [] }
   #width = 0
+  #height = 0
   /** The key of the box that the graph last scrolled to. @type {string} */
   #anchor = ""
   /** The key of a box that receives the focus after the next drawing. @type {string | undefined} */
@@ -58,6 +59,9 @@ export class RunGraph extends View {
     const viewport = this.#viewport
     viewport.noticeScrolling()
     const graph = this.#layOut(this.tree)
+    // The header can grow when its remedies arrive.
+    if (this.clientHeight !== this.#height) viewport.fitIfLegible()
+    this.#height = this.clientHeight
     const focused = this.querySelector(".node:focus")?.getAttribute("data-path") ?? ""
     const pinned = [this.#anchor, this.selected, focused, this.#nextFocus ?? ""].filter(Boolean)
     const { boxIndices, edges } = partToDraw(graph, viewport.area, pinned)
@@ -103,7 +107,6 @@ export class RunGraph extends View {
 
   /** Starts at the selected operation, or else at a failure or one in progress. @param {Layout} graph */
   #open(graph) {
-    this.#viewport.fitIfLegible()
     this.#viewport.isFollowing = !this.selected && !this.tree?.ending
     this.#scrollTo(graph.boxes.findLast(({ operation }) => isFocusOf(operation, this.selected)), "center")
   }

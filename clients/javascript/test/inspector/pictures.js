@@ -117,7 +117,7 @@ try {
       () => page.evaluate("document.querySelectorAll('.problems tbody tr').length === 5"))
     await photograph(() => visit(places.overview), layouts.light, join(docs, "inspector.png"))
     await startPurchases(nodes)
-    await photograph(() => visit(places.refunded), { width: 1_280, height: 1_010 },
+    await photograph(() => visit(places.refunded), { width: 1_280, height: 1_040 },
       join(docs, "run-graph.png"))
   }
 } finally {

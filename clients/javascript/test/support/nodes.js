@@ -104,7 +104,8 @@ export class Nodes {
   }
 
   async #found() {
-    await ask(`${this.urls[0]}/cluster/init`, "POST", { partitions: 16 }, this.token)
+    const size = this.count === 1 ? { nodes: 1, replicationFactor: 1, voters: 1 } : {}
+    await ask(`${this.urls[0]}/cluster/init`, "POST", { partitions: 16, ...size }, this.token)
     const { token } = await ask(`${this.urls[0]}/cluster/tokens`, "POST", { uses: this.count }, this.token)
     for (const url of this.urls.slice(1)) {
       await ask(`${url}/cluster/join`, "POST", { seed: new URL(this.urls[0]).host, token }, this.token)
