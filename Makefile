@@ -90,6 +90,7 @@ lint: ## Check the Swift, Python and shell sources without changing files
 	for script in $(POSIX_SCRIPTS); do dash -n $$script || exit 1; done
 	shellcheck Scripts/arm64-toolchain Scripts/check-arm64-demo Scripts/test-containers Scripts/test-deploy \
 		Scripts/check-arm64 Scripts/simulate Scripts/test-newer-libraries Scripts/test-quietly Tests/Deploy/local-cluster
+	shellcheck Scripts/build-packages Scripts/test-packages
 	shellcheck --external-sources Examples/Library/run deploy/chaos/remote-steps deploy/chaos/scale
 	swift format lint --strict --parallel --recursive $(SWIFT_SOURCES)
 	./Scripts/check-tuples $(SWIFT_SOURCES)
@@ -211,13 +212,17 @@ bench-peers: deps ## Compare durable steps with DBOS and Temporal (needs tempora
 	Benchmarks/peers/compare "$(RELEASE)"
 
 ##@ Documentation
-.PHONY: docs reference recording pictures guide
+.PHONY: docs site reference recording pictures guide
 
 docs: deps ## Build the API reference in .build/docs
 	@mkdir -p .build
 	APUS_DOCS=1 $(SWIFT) package $(TEST_BUILD) --allow-writing-to-directory .build/docs generate-documentation \
 		$(addprefix --target ,$(PUBLIC_MODULES)) --enable-experimental-combined-documentation \
 		--warnings-as-errors --output-path .build/docs
+
+site: ## Build the manual as a site with search in .build/site/html (option: REPOSITORY=URL)
+	@./Scripts/install-missing git python3 python3-venv
+	@./Scripts/build-site $(REPOSITORY)
 
 reference: build ## Regenerate the generated pages and contents lists in docs/reference
 	APUS_UPDATE_REFERENCE="$(CURDIR)/docs/reference" $(TEST) --filter '^ProjectTests\.\w+PageTests'
@@ -271,10 +276,16 @@ deploy-check: ## Validate the files in deploy/ with the installed tools
 	@deploy/check
 
 ##@ Release
-.PHONY: dist tag-releases
+.PHONY: dist packages tag-releases
 
 dist: deps ## Build the release artifacts in dist/ and test them in a clean Debian (needs root; PROGRAMS)
 	@./Scripts/dist $(PROGRAMS)
+
+packages: $(if $(PROGRAMS),,deps) ## Build and test the client packages and the chart (needs helm and npm; PROGRAMS, REPOSITORY)
+	@./Scripts/install-missing git python3 python3-venv
+	@./Scripts/build-packages $(REPOSITORY)
+	@$(if $(PROGRAMS),,$(call build_products,example-node apus))
+	@./Scripts/test-packages "$(or $(PROGRAMS),$(TEST_FOLDER)/debug)"
 
 tag-releases: ## Create a Git tag for each release in the changelog
 	@./Scripts/tag-releases

@@ -19,6 +19,7 @@ LOAD =
 SCENARIO = mix
 CONFIGURATION = release
 PORT =
+REPOSITORY =
 
 PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting ApusAgents ApusModels ApusProviders
 # The programs in Tests/Released must stay exactly as they were written for their releases.

@@ -147,11 +147,85 @@ jobs:
       # The chaos run mounts disks and changes firewall rules.
       - run: sudo env "PATH=$PATH" make ${{ matrix.goal }}
 
-  publish:
-    # Remove the notice here and in docs/internals/releases.md when the job has passed.
+  site:
+    name: make site
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: make site REPOSITORY="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      - uses: actions/upload-pages-artifact@v5
+        with:
+          path: .build/site/html
+          # The default of one day is too short to repeat a failed upload.
+          retention-days: 14
+
+  archives:
+    name: make dist
+    # Every push to main rehearses a release, up to the uploads.
+    if: github.event_name == 'push'
+    runs-on: ubuntu-24.04
+    container:
+      image: swift:6.3-bookworm
+      # `make dist` mounts /proc in the Debian installation in which it tests the archives.
+      options: --privileged
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: Scripts/install-missing make pkg-config
+      - run: make dist
+      - uses: actions/upload-artifact@v7
+        with:
+          name: archives
+          path: dist
+          if-no-files-found: error
+          retention-days: 14
+
+  packages:
+    name: make packages
+    needs: archives
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - uses: azure/setup-helm@v4
+      - uses: actions/download-artifact@v8
+        with:
+          name: archives
+          path: dist
+      - name: Unpack the programs
+        run: |
+          Scripts/install-missing libsqlite3-0 libuv1t64
+          tar -C "$RUNNER_TEMP" -xzf dist/apus-*-linux-x86_64.tar.gz --strip-components 1
+      - name: Check that the tag is the programs' version
+        if: github.ref_type == 'tag'
+        run: test "$("$RUNNER_TEMP/bin/apus" --version)" = "$GITHUB_REF_NAME"
+      - run: make packages PROGRAMS="$RUNNER_TEMP/bin" REPOSITORY="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      - run: cp -R .build/packages "$RUNNER_TEMP/packages"
+      - uses: actions/upload-artifact@v7
+        with:
+          name: packages
+          # The action can skip files below a hidden folder such as .build.
+          path: ${{ runner.temp }}/packages
+          if-no-files-found: error
+          retention-days: 14
+
+  # Each destination has its own job, so that you can repeat one failed upload. The other uploads wait for
+  # this job, because it is the last one that builds anything. When a job has passed, remove its notice here
+  # and in docs/internals/releases.md.
+  publish-images:
     name: Publish the images (has not run yet)
     if: github.ref_type == 'tag'
-    needs: [linux, newest-swift, containers]
+    needs: [linux, newest-swift, containers, site, packages]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:
@@ -179,6 +253,97 @@ jobs:
           docker tag apus:tools "$image-tools"
           docker push "$image"
           docker push "$image-tools"
+
+  publish-python:
+    name: Publish the Python client (has not run yet)
+    needs: publish-images
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    environment: pypi
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v8
+        with:
+          name: packages
+      # The action uploads the folder dist.
+      - run: mv python dist
+      - uses: pypa/gh-action-pypi-publish@release/v1
+
+  publish-javascript:
+    name: Publish the JavaScript client (has not run yet)
+    needs: publish-images
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    environment: npm
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/setup-node@v6
+        with:
+          # Trusted publishing needs npm 11.5.1 or later.
+          node-version: 24
+      - uses: actions/download-artifact@v8
+        with:
+          name: packages
+      - run: npm publish ./javascript/*.tgz --access public
+
+  publish-chart:
+    name: Publish the chart (has not run yet)
+    needs: publish-images
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      packages: write
+    steps:
+      - uses: azure/setup-helm@v4
+      - uses: actions/download-artifact@v8
+        with:
+          name: packages
+      - name: Push the chart
+        env:
+          IMAGE: ${{ vars.IMAGE }}
+          TOKEN: ${{ github.token }}
+        run: |
+          image=${IMAGE,,}
+          helm registry login "${image%%/*}" --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
+          helm push chart/*.tgz "oci://${image%/*}/charts"
+
+  publish-archives:
+    name: Publish the archives (has not run yet)
+    needs: publish-images
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v8
+        with:
+          name: archives
+          path: dist
+      - name: Create the release
+        env:
+          GH_REPO: ${{ github.repository }}
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          changelog=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md
+          gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --title "Apus $GITHUB_REF_NAME" \
+            --notes "Read the upgrade steps in the [changelog]($changelog) first."
+
+  publish-site:
+    name: Publish the manual (has not run yet)
+    needs: publish-images
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    environment:
+      name: github-pages
+      url: ${{ steps.deployment.outputs.page_url }}
+    permissions:
+      id-token: write
+      pages: write
+    steps:
+      - uses: actions/deploy-pages@v5
+        id: deployment
 
   macos:
     name: macOS (not yet verified)

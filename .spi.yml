@@ -1,0 +1,7 @@
+version: 1
+builder:
+  configs:
+    # Keep this list equal to PUBLIC_MODULES in Scripts/variables.mk. The first module is the start page.
+    - platform: linux
+      documentation_targets:
+        [Apus, ApusNode, ApusClient, ApusHTTP, ApusTesting, ApusAgents, ApusModels, ApusProviders]
