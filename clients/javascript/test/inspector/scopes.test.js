@@ -81,7 +81,7 @@ test("a card that cannot be drawn shows its error, and the page continues", asyn
     server.close().closeAllConnections()
     await nodes.stop()
   })
-  await page.shows("Healthy")
+  await page.shows("Single node")
   await page.evaluate(`{
     const real = fetch
     window.fetch = (url, options) =>
@@ -90,6 +90,6 @@ test("a card that cannot be drawn shows its error, and the page continues", asyn
   }`)
   await page.shows("The inspector cannot show the cluster's health: TypeError")
   await ask(`${nodes.urls[0]}/actors/order/a`, "PUT")
-  await page.shows("All is well with 1 actor")
+  await page.shows(/^1 actor$/m)
   assert.equal(page.complaints.length, 1)
 })
