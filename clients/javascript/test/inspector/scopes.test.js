@@ -75,21 +75,20 @@ for (const isCluster of [false, true]) {
 test("a card that cannot be drawn shows its error, and the page continues", async context => {
   const nodes = await Nodes.start()
   const server = await serveInspector(nodes.urls[0])
-  const page = await browser.open(server.url)
+  const page = await browser.open("about:blank")
   context.after(async () => {
     await page.close()
     server.close().closeAllConnections()
     await nodes.stop()
   })
-  await page.shows("Single node")
-  await page.evaluate(`{
+  await ask(`${nodes.urls[0]}/actors/order/intact`, "PUT")
+  await page.call("Page.addScriptToEvaluateOnNewDocument", { source: `{
     const real = fetch
-    window.fetch = (url, options) =>
-      url.pathname === "/cluster"
-        ? Promise.resolve(Response.json({ member: true, nodes: 1 })) : real(url, options)
-  }`)
+    window.fetch = (url, options) => url.pathname === "/cluster"
+      ? Promise.resolve(Response.json({ member: true, nodes: 1 })) : real(url, options)
+  }` })
+  await page.call("Page.navigate", { url: server.url })
   await page.shows("The inspector cannot show the cluster's health: TypeError")
-  await ask(`${nodes.urls[0]}/actors/order/a`, "PUT")
-  await page.shows(/^1 actor$/m)
-  assert.equal(page.complaints.length, 1)
+  await page.shows("intact")
+  assert.equal(page.complaints.length, 1, String(page.complaints))
 })
