@@ -24,7 +24,7 @@ extension Workflow {
     ///
     /// Every attempt and the rollback receive `input`, which can have up to 512 KiB of JSON. Both wait for
     /// `limit`. `retry`, `retryIf` and `timeout` apply only to the effect, as in `step`.
-    /// - Throws: ``StepFailure`` when no retries remain, after the rollback has ended.
+    /// - Throws: ``StepFailure`` when no retries remain, after the rollback has ended or is owed.
     @discardableResult
     public mutating func reversible<Input: Codable & Sendable, Value: Codable & Sendable>(
         _ name: String, formerly: String? = nil, input: Input, limit: StepLimit? = nil,
@@ -52,7 +52,7 @@ extension Workflow {
     /// Performs a reversible step on a worker. Its rollback runs in the node.
     ///
     /// The rollback receives the input of the first job. The other parameters are those of a remote `step`.
-    /// - Throws: ``StepFailure`` when no retries remain, after the rollback has ended.
+    /// - Throws: ``StepFailure`` when no retries remain, after the rollback has ended or is owed.
     @discardableResult
     public mutating func reversible<Input, Output>(
         _ name: String, formerly: String? = nil, on task: RemoteTask<Input, Output>, input: Input,

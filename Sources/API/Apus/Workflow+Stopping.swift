@@ -21,8 +21,8 @@ extension Workflow {
     /// }
     /// ```
     ///
-    /// A stop cancels the work, whose finished operations stay in effect. Once the sender of the stop has received its
-    /// acknowledgement, the work starts no further step, turn or call, even after a crash.
+    /// A stop cancels the work, whose finished operations stay in effect. Once the sender of the stop has
+    /// received its acknowledgement, the work starts no further step, turn or call, even after a crash.
     ///
     /// Stop messages that were queued before the message `number` are discarded. `isStop` selects the
     /// messages that stop this work; the others stay in `queue`.
