@@ -67,6 +67,12 @@ struct FormatFeatureTests {
         .holds: "held copies",
         .closedProblems: "Closing a failed run",
         .compensatedChildren: "closed children",
+        .slowReplicasLeave: "do not wait for a slow replica",
+        .runEditions: "recording a run's [edition]",
+        .prunedRollbacks: "the rollbacks that a loop has pruned",
+        .generatedValueCounts: "recording generated values",
+        .recordedActionWaits: "recording the waits of actions",
+        .restoreShares: "restoring in shares",
     ]
 
     private var versions: [String] { (1...FormatVersion.current.rawValue).map { String($0) } }
