@@ -172,7 +172,8 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     ///   - name: Identifies the wait within the action. Pass a name if the order of waits can vary.
     ///   - timeout: The time limit. Choose less than `ActorOptions.actionTimeout`, which still applies.
     ///   - isMet: The condition. It must be fast.
-    /// - Throws: `CancellationError` if the task is cancelled or the action ends, as it does if its node stops.
+    /// - Throws: `CancellationError` if the task is cancelled or the action ends, as it does if its node
+    ///   stops.
     public func wait(
         _ name: String? = nil, within timeout: Duration,
         until isMet: @escaping @Sendable (Definition.State) -> Bool
@@ -184,7 +185,9 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     /// Waits until a condition on the actor's state is true, and changes the actor while it is still true.
     ///
     /// ```swift
-    /// let hasSeat = try await context.wait(within: .seconds(20)) { $0.free > 0 } commit: { $0.state.free -= 1 }
+    /// let hasSeat = try await context.wait(within: .seconds(20)) { $0.free > 0 } commit: {
+    ///     $0.state.free -= 1
+    /// }
     /// ```
     ///
     /// `commit` is a turn of the action, with the given name, so it takes effect once for a retried request.

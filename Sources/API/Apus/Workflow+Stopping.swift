@@ -72,16 +72,10 @@ extension Workflow {
         _ name: String, in duration: Duration,
         _ work: @escaping @Sendable (inout Workflow<Definition>) async throws -> Value
     ) async throws -> Value {
-        let timer = Branch<Definition, WorkEnd<Value, NoOutput>>("timer") { branch in
-            try await branch.sleep("deadline", for: duration)
-            return .stopped(NoOutput())
-        }
+        let timer: Branch<Definition, WorkEnd<Value, NoOutput>> = WorkDeadline.timer(for: duration)
         let end = try await race(name, WorkEnd<Value, NoOutput>.branch(work), timer)
         if case .finished(let value) = try end.outcome(driver: driver) { return value }
-        throw StepFailure(
-            step: "\(HistoryPath(path.components + [.name(name)]))", type: FailureRecord.timedOut,
-            message: "the deadline passed after \(duration)", attempts: 1, timedOut: true, history: [],
-            value: nil)
+        throw WorkDeadline.failure(at: HistoryPath(path.components + [.name(name)]), after: duration)
     }
 
     /// Runs work that has no result with a time limit.
@@ -94,6 +88,24 @@ extension Workflow {
             try await work(&branch)
             return NoOutput()
         }
+    }
+}
+
+/// The timer branch of `Workflow.withDeadline`, and the error when that branch wins.
+private enum WorkDeadline {
+    static func timer<Definition: DurableActor, Value: Codable & Sendable>(
+        for duration: Duration
+    ) -> Branch<Definition, WorkEnd<Value, NoOutput>> {
+        Branch<Definition, WorkEnd<Value, NoOutput>>("timer") { branch in
+            try await branch.sleep("deadline", for: duration)
+            return .stopped(NoOutput())
+        }
+    }
+
+    static func failure(at path: HistoryPath, after duration: Duration) -> StepFailure {
+        StepFailure(
+            step: "\(path)", type: FailureRecord.timedOut, message: "the deadline passed after \(duration)",
+            attempts: 1, timedOut: true, history: [], value: nil)
     }
 }
 

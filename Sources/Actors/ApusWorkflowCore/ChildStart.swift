@@ -21,36 +21,6 @@ package struct ChildStart: Sendable {
     }
 }
 
-extension WorkflowCore {
-    /// Returns the address of the child run that the operation at `node` starts.
-    package func child(startedAt node: Node) -> String? {
-        guard let operation = recordedOperation(at: node), operation.startsChild,
-            case .call(let sent, _, _) = operation
-        else { return nil }
-        return sent.target
-    }
-
-    /// Returns the addresses of the child runs that some of these rollbacks reverse.
-    package func children(reversedBy rollbacks: [Node]) -> [String] {
-        rollbacks.compactMap(parent).compactMap(child(startedAt:))
-    }
-
-    /// Whether one of the scopes around `node` has started `address` with a rollback that is still pending.
-    package func reversesChild(_ address: String, around node: Node) -> Bool {
-        var inner: Node = node
-        for scope in ancestors(of: node) {
-            defer { inner = scope }
-            // Skip a fork, which can have thousands of branches, and starts no child itself.
-            if branch(of: inner) == inner { continue }
-            for index in items[Int(scope.index)].children.values {
-                let start: Node = self.node(index)
-                if child(startedAt: start) == address, lastRollback(under: start) != nil { return true }
-            }
-        }
-        return false
-    }
-}
-
 extension HistoryOperation {
     /// Whether this call starts a child run. Starts that release 0.8 or earlier recorded are not recognized.
     package var startsChild: Bool {

@@ -40,20 +40,18 @@ package struct FanOutReplay: Sendable {
             return positions.compactMap { matches[$0] ?? remaining.next() }
         }
     }
-}
-
-extension WorkflowCore {
-    /// The path component of the entry that stores a fork's items. It cannot collide with a branch, because
-    /// branch names are never empty.
-    static let itemsComponent: PathComponent = .name("")
 
     /// Returns the recorded items of a `forEach` that the code is about to visit.
-    package func recordedItems(of name: String, in scope: Node) -> FanOutReplay? {
-        guard let fork = node(named: name, in: scope), !items[Int(fork.index)].isVisited,
-            let index = items[Int(fork.index)].children[Self.itemsComponent],
-            case .items(let fanOut)? = items[Int(index)].entry?.operation
+    package static func recorded(
+        for name: String, in scope: WorkflowCore.Node, of history: WorkflowCore
+    ) -> FanOutReplay? {
+        guard let fork = history.node(named: name, in: scope), !history.items[Int(fork.index)].isVisited,
+            let index = history.items[Int(fork.index)].children[WorkflowCore.itemsComponent],
+            case .items(let fanOut)? = history.items[Int(index)].entry?.operation
         else { return nil }
-        if case .join(let branches)? = recordedOperation(at: fork), lastRollback(under: fork) == nil {
+        if case .join(let branches)? = history.recordedOperation(at: fork),
+            history.lastRollback(under: fork) == nil
+        {
             let differ = branches.contains { $0.outcome != branches[0].outcome }
             let hasResults = branches.contains { $0.outcome != .completed(value: Array("null".utf8)) }
             return FanOutReplay(
@@ -61,10 +59,16 @@ extension WorkflowCore {
         }
         // After a crash, treat every branch as started, because an interrupted attempt may have no entry.
         let started =
-            crashCount(at: scope) > 0 || recordedOperation(at: fork) != nil
-            ? Set(0..<fanOut.count) : Set(recordedBranches(of: fork).compactMap { Int($0) })
+            history.crashCount(at: scope) > 0 || history.recordedOperation(at: fork) != nil
+            ? Set(0..<fanOut.count) : Set(history.recordedBranches(of: fork).compactMap { Int($0) })
         return FanOutReplay(items: fanOut, progress: .started(started))
     }
+}
+
+extension WorkflowCore {
+    /// The path component of the entry that stores a fork's items. It cannot collide with a branch, because
+    /// branch names are never empty.
+    static let itemsComponent: PathComponent = .name("")
 
     /// Records or updates the items of a `forEach`. Unlike other entries, this does not advance the replay
     /// time or reset the crash count.

@@ -22,18 +22,16 @@ package struct HeldMessages {
         default: return item.children.values.flatMap(messages(under:))
         }
     }
-}
 
-extension WorkflowCore {
     /// Returns a taken message, and the entry of its `next` or `batch` without it. Returns nil if the run has
     /// recorded anything later in that scope, because a replay without the message could then diverge.
     package func removingUnusedMessage(_ number: UInt64) -> (message: TakenMessage, entry: HistoryEntry)? {
-        for item in items where item.children.isEmpty {
+        for item in history.items where item.children.isEmpty {
             guard var entry = item.entry, case .next(let deadline, var taken?) = entry.operation,
                 let index = taken.firstIndex(where: { $0.number == number }),
-                HeldMessages(in: self).all.contains(where: { $0.number == number }),
-                items[Int(item.parent)].children.values.allSatisfy({
-                    firstSequence(under: $0) <= entry.sequence
+                all.contains(where: { $0.number == number }),
+                history.items[Int(item.parent)].children.values.allSatisfy({
+                    history.firstSequence(under: $0) <= entry.sequence
                 })
             else { continue }
             let message = taken.remove(at: index)

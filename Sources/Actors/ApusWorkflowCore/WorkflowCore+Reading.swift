@@ -5,22 +5,6 @@ extension WorkflowCore {
 
     package func hasChildren(_ node: Node) -> Bool { !items[Int(node.index)].children.isEmpty }
 
-    /// Returns the unanswered calls below `scope`, oldest first, except for those in finished forks.
-    package func unansweredCalls(under scope: Node) -> [(node: Node, entry: HistoryEntry)] {
-        guard !waitingCalls.isEmpty else { return [] }
-        var calls: [(node: Node, entry: HistoryEntry)] = []
-        var unvisited: [Int32] = [scope.index]
-        while let index = unvisited.popLast() {
-            let item = items[Int(index)]
-            if let entry = item.entry, case .call(_, _, .waiting) = entry.operation {
-                calls.append((node(index), entry))
-            }
-            let kind = item.entry?.operation.kind
-            if kind != .join, kind != .race { unvisited += item.children.values }
-        }
-        return calls.sorted { $0.entry.sequence < $1.entry.sequence }
-    }
-
     /// Returns the recorded operations of a scope that the code has not reached, by name.
     package func unvisitedOperations(in scope: Node) -> [String: OperationKind] {
         guard items[Int(scope.index)].unvisitedChildCount > 0 else { return [:] }

@@ -5,7 +5,8 @@ import ApusBase
 ///
 /// A session's outcomes are kept until the client acknowledges all responses up to a sequence number (Ongaro,
 /// "Consensus: bridging theory and practice", 6.3). A request below that watermark is rejected. Idempotency
-/// keys are kept for 24 hours of partition time, and for as long as the host will repeat their request (A213).
+/// keys are kept for 24 hours of partition time, and for as long as the host will repeat their request
+/// (A213).
 package struct DeduplicationCore: Sendable {
     /// Returns whether the host has stored a request, and will repeat it until it ends.
     package typealias IsUnfinished = (RequestIdentityID) -> Bool

@@ -32,8 +32,8 @@ struct ChangeCursor: Hashable, LosslessStringConvertible {
     /// The modification time up to which the observer has received entries. `sequence` breaks ties.
     var time: UInt64 = 0
     var sequence: UInt64 = 0
-    /// A new phase changes the states of rollbacks without rewriting their entries, so an observer that missed
-    /// it also receives the full history.
+    /// A new phase changes the states of rollbacks without rewriting their entries, so an observer that
+    /// missed it also receives the full history.
     var rollbackPhase: RollbackPhase = .proceeding
 
     init(actorID: UInt64 = 0, lastCommandTime: UInt64 = 0) {

@@ -19,7 +19,8 @@ final class ActionConditions {
         fileprivate var commit: Commit?
         /// Nil before the wait begins and after it ends.
         fileprivate var resume: Resume?
-        /// Whether the condition was met, and `commit` is scheduled or running. Nothing else ends the wait then.
+        /// Whether the condition was met, and `commit` is scheduled or running. Nothing else ends the wait
+        /// then.
         fileprivate var isCommitting: Bool = false
         fileprivate var isCancelled: Bool = false
 
@@ -98,7 +99,8 @@ final class ActionConditions {
         host.runUserCode(.ofAction(wait.action.name), wait.request.isMet)
     }
 
-    /// Runs a wait's turn if its condition is still true. No other turn can run between the check and the turn.
+    /// Runs a wait's turn if its condition is still true. No other turn can run between the check and the
+    /// turn.
     private func tryCommit(_ commit: Commit, of wait: Wait, _ host: any TurnHost) {
         guard let resume = wait.resume else { return }
         let isStillMet: Bool = !wait.action.hasEnded && isMet(wait, host)

@@ -56,7 +56,8 @@ protocol PartHost: AnyObject {
     var isLowOnDisk: Bool { get }
     /// The actor's remote steps, whose streams and blobs outlast an activation.
     var jobs: [JobRecord] { get }
-    /// Whether the host will repeat a stored call or a firing, whose records must therefore not expire (A213).
+    /// Whether the host will repeat a stored call or a firing, whose records must therefore not expire
+    /// (A213).
     func isUnfinished(_ request: RequestIdentityID) -> Bool
     /// Returns the keys of the stored calls that await the reply to a message.
     func storedCalls(awaiting message: UInt64) -> [RequestIdentityID]

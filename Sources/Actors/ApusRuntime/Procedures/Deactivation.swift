@@ -261,8 +261,8 @@ struct Deactivation: ActorProcedure {
         beginUnload()
     }
 
-    /// Returns the stored calls that have committed turns and no outcome. They are not running if the actor is
-    /// parked or has just been loaded, but must not repeat those turns in a new actor.
+    /// Returns the stored calls that have committed turns and no outcome. They are not running if the actor
+    /// is parked or has just been loaded, but must not repeat those turns in a new actor.
     private func interruptedCalls() -> [RequestIdentityID] {
         // A failed read must not prevent the deletion of a damaged actor.
         let turns: [StoredItem] = (try? actor.storage.items(in: .actionTurn)) ?? []

@@ -12,8 +12,8 @@ struct WaitInterruption: ActorProcedure {
 
     var hasBusyAction: Bool { actions.contains { !$0.isWaiting } }
 
-    /// Fails the waiting requests of clients with a retryable error, if the node is stopping. Stored calls and
-    /// firings keep waiting until the host stops, and continue after its next start.
+    /// Fails the waiting requests of clients with a retryable error, if the node is stopping. Stored calls
+    /// and firings keep waiting until the host stops, and continue after its next start.
     func failRequestsIfStopping() {
         guard shard.gracefulStop.interruptsWaits, actor.lifecycle.isActive else { return }
         for action in actions where action.isWaiting && action.requests[0].request.hostKey == nil {
@@ -21,8 +21,8 @@ struct WaitInterruption: ActorProcedure {
         }
     }
 
-    /// Gives each waiting request without an identity an idempotency key, and stores its turns under that key,
-    /// so that the partition's next owner can continue it.
+    /// Gives each waiting request without an identity an idempotency key, and stores its turns under that
+    /// key, so that the partition's next owner can continue it.
     func forwardRequests() {
         for action in actions where action.isWaiting {
             guard let key = action.forwardingKey, let turns = action.progress.unstoredTurns else { continue }

@@ -22,10 +22,11 @@ struct ReversibleChildren {
             let entries: [HistoryEntry] = try items().map { try HistoryEntry.decode($0.body) }
             history.restore(all: entries.filter { $0.sequence >= record.lineage.firstSequence })
             let pending: [WorkflowCore.Node] = history.rollbacks(under: .root)
-            let owed: [String] = history.children(reversedBy: Rollbacks(in: history).failed)
-            reversedChildren = hasEnded ? owed : owed + history.children(reversedBy: pending)
+            let started: StartedChildren = StartedChildren(in: history)
+            let owed: [String] = started.children(reversedBy: Rollbacks(in: history).failed)
+            reversedChildren = hasEnded ? owed : owed + started.children(reversedBy: pending)
             awaitsParent = hasEnded && record.parent != nil && !pending.isEmpty
-            dependentChildren = awaitsParent ? history.children(reversedBy: pending) : []
+            dependentChildren = awaitsParent ? started.children(reversedBy: pending) : []
             guard awaitsParent || !reversedChildren.isEmpty else { return nil }
         }
     }

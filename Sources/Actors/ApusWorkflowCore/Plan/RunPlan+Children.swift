@@ -4,7 +4,8 @@ extension RunPlan {
         let registered = Set(run.record.children + run.record.startingChildren)
         guard !registered.isEmpty else { return }
         func isCancelled(_ start: HistoryPath) -> Bool {
-            let child: String? = run.history.node(at: start).flatMap(run.history.child(startedAt:))
+            let started: StartedChildren = StartedChildren(in: run.history)
+            let child: String? = run.history.node(at: start).flatMap(started.child(startedAt:))
             return child.map(registered.contains) == true
         }
         let starts: [HistoryPath] = run.history.entries.filter(\.operation.startsChild).map(\.path)

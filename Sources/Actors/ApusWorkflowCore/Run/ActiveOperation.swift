@@ -13,8 +13,8 @@ package struct ActiveOperation: Hashable, Sendable {
 
     /// The facts that depend on the kind of operation.
     package enum Detail: Hashable, Sendable {
-        /// The size of a join or race. If it has too many branches to list, `completed` counts those that have
-        /// completed. It is nil if there are none, or if an earlier release wrote the record.
+        /// The size of a join or race. If it has too many branches to list, `completed` counts those that
+        /// have completed. It is nil if there are none, or if an earlier release wrote the record.
         case branches(count: UInt64, completed: UInt64? = nil)
         /// The running attempt of a step or compensation, and its start in microseconds since 1970.
         case attempt(number: UInt64, startedAt: UInt64)
@@ -124,11 +124,19 @@ extension RunCore {
         record.openOperations = []
         record.diagnosis = RunDiagnosis()
     }
+}
+
+/// Builds the list of active operations that a run record stores.
+struct ActiveOperationList {
+    let steps: TicketTable<StepProgress>
+    let waits: WaitTable
+    let forks: ForkTable
+    let history: WorkflowCore
 
     /// Lists unfinished joins and races, their branches, and the steps and waits in progress.
     ///
     /// If the list is too large, all steps and waits are dropped first, and then branches.
-    var openOperations: [ActiveOperation] {
+    var all: [ActiveOperation] {
         guard !forks.isEmpty else { return listedWaits }
         // A run with this many forks stores no position, and relies on its history alone.
         guard forks.count <= ActiveOperation.countMax else { return [] }
@@ -148,9 +156,9 @@ extension RunCore {
             }
         }
         let listsLeaves = steps.count + waits.count <= ActiveOperation.countMax
-        let all = listsLeaves ? operations + runningSteps + listedWaits : operations
-        let fitting = Self.fittingCount(of: all)
-        return fitting == all.count ? all : Array(operations.prefix(fitting))
+        let complete = listsLeaves ? operations + runningSteps + listedWaits : operations
+        let fitting = Self.fittingCount(of: complete)
+        return fitting == complete.count ? complete : Array(operations.prefix(fitting))
     }
 
     /// Returns how many of the first operations fit in a run record.
@@ -177,8 +185,8 @@ extension RunCore {
     }
 
     /// Describes a wait, or returns nil if it need not be stored. `step` is nil unless a step is waiting.
-    private func describe(_ wait: Wait, of step: StepProgress?) -> ActiveOperation? {
-        let node: Node = step?.node ?? wait.node
+    private func describe(_ wait: RunCore.Wait, of step: StepProgress?) -> ActiveOperation? {
+        let node: WorkflowCore.Node = step?.node ?? wait.node
         switch wait.goal {
         case .message(let queues, _):
             // `.next` marks a receive that has no history entry.

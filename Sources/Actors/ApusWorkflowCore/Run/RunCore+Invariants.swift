@@ -7,6 +7,20 @@ extension RunCore {
         assert((0...record.children.count).contains(record.linkedChildCount), "linked children are children")
         guard !isClosed else { return }
         assert(heldStepCount == steps.count { $0.value.attemptState == .held }, "every held step is counted")
+        RunInvariants(steps: steps, stepIndex: stepIndex, waits: waits, forks: forks, history: history)
+            .check()
+    }
+}
+
+/// The rules that relate the steps, waits, forks and history of an open execution.
+private struct RunInvariants {
+    let steps: TicketTable<StepProgress>
+    let stepIndex: StepIndex
+    let waits: WaitTable
+    let forks: ForkTable
+    let history: WorkflowCore
+
+    func check() {
         assertIndexes()
         for (ticket, step) in steps {
             assert(step.log.failures.count <= HistoryEntry.failuresMax, "the failures of a step are bounded")
@@ -32,14 +46,15 @@ extension RunCore {
     /// Checks that each index gives the same result as a scan.
     private func assertIndexes() {
         let running = steps.filter { $0.value.attemptState == .running }.map(\.key).sorted()
-        assert(running == Array(stepIndex.running) && running.count == runningAttemptCount)
+        assert(running == Array(stepIndex.running) && running.count == stepIndex.runningCount)
         assert(steps.compactMap(\.value.deadline).sorted() == stepIndex.deadlines.map(\.time))
         assert(waits.all.compactMap(\.value.deadline).sorted() == waits.deadlines.map(\.time))
         assert(waits.stepCount == steps.count { waits[$0.key] != nil })
         let topLevelCount: Int = forks.hasBackgroundStep ? 2 : 1
         assert(forks.activeBranchCount == forks.all.values.reduce(topLevelCount) { $0 + $1.runningCount - 1 })
         assert(history.crashedBranches == Set(history.branches.filter { $0.value.crashCount > 0 }.keys))
-        let nodes: [Node] = steps.map(\.value.scope) + waits.all.map(\.value.node) + Array(forks.all.keys)
+        let nodes: [WorkflowCore.Node] =
+            steps.map(\.value.scope) + waits.all.map(\.value.node) + Array(forks.all.keys)
         assert(nodes.allSatisfy(history.isOpen), "a closed branch has no operations")
     }
 }

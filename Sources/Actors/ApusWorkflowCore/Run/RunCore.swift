@@ -360,7 +360,8 @@ package struct RunCore: ~Copyable, Sendable {
         if hasReplayedAllBranches { storedPosition = StoredPosition() }
         // Keep the stored position until a replay has reached it.
         guard storedPosition.unreachedWaits.isEmpty, !isClosed, !needsReplay else { return }
-        record.openOperations = openOperations
+        record.openOperations =
+            ActiveOperationList(steps: steps, waits: waits, forks: forks, history: history).all
     }
 }
 

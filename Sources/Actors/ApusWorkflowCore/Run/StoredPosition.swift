@@ -38,7 +38,8 @@ package struct StoredPosition: Sendable {
 extension StoredPosition {
     init(_ record: RunRecord, _ history: WorkflowCore) {
         operations = record.openOperations
-        unreachedWaits = operations.filter { $0.status == .waiting && history.isUnrecorded($0.path) }
+        let unreached: UnreachedWork = UnreachedWork(in: history)
+        unreachedWaits = operations.filter { $0.status == .waiting && unreached.isUnrecorded($0.path) }
         // Release 0.4 stored only a description of a sequential wait. It is outdated after a crash.
         if operations.isEmpty, record.status == .waiting, record.crashWakeCount == 0,
             case .message? = record.activity
@@ -72,10 +73,11 @@ extension RunCore {
     /// Returns whether a branch has passed everything that earlier executions have stored for it.
     package func isAtNewCode(in branch: Node) -> Bool {
         guard isOpen(branch), !history.isReplayOnly(branch) else { return false }
-        if history.hasUnvisitedOperations(in: branch) { return false }
+        let unreached: UnreachedWork = UnreachedWork(in: history)
+        if unreached.hasUnvisitedOperations(in: branch) { return false }
         let path: HistoryPath = history.path(of: branch)
         let hasUnreachedWait: Bool = storedPosition.unreachedWaits.contains {
-            $0.mayBeUnder(path) && history.isUnrecorded($0.path)
+            $0.mayBeUnder(path) && unreached.isUnrecorded($0.path)
         }
         return !hasUnreachedWait && !storedPosition.hasFinished(path)
     }
@@ -93,33 +95,4 @@ extension ActiveOperation {
     /// Whether release 0.4 stored the wait, without a path. It can then be in any scope.
     fileprivate var isUnnamed: Bool { path.components.isEmpty }
     fileprivate func mayBeUnder(_ scope: HistoryPath) -> Bool { isUnnamed || path.isUnder(scope) }
-}
-
-extension WorkflowCore {
-    /// Returns whether the code has yet to reach a recorded operation in a scope or in its nested scopes.
-    fileprivate func hasUnvisitedOperations(in scope: Node) -> Bool {
-        guard isReplaying else { return false }
-        let item: Item = items[Int(scope.index)]
-        if item.unvisitedChildCount > 0 { return true }
-        return item.children.values.contains { index in
-            let child: Item = items[Int(index)]
-            // The branches of a join or race replay independently.
-            guard !child.children.isEmpty, child.branch == item.branch else { return false }
-            return hasUnvisitedOperations(in: node(index))
-        }
-    }
-
-    /// Returns whether an operation has no entry, and none of its scopes has ended.
-    fileprivate func isUnrecorded(_ path: HistoryPath) -> Bool {
-        var item: Item? = items[Int(Node.root.index)]
-        for component in path.components {
-            if item?.entry?.operation.isOpen == false { return false }
-            // All iterations but the current one have ended.
-            if case .loop(let current, _, _)? = item?.entry?.operation, component != .iteration(current) {
-                return false
-            }
-            item = item?.children[component].map { items[Int($0)] }
-        }
-        return item?.entry == nil
-    }
 }

@@ -12,8 +12,8 @@ struct Actions: Feature {
         case appendAndThrow(Int)
         /// Pads the state. Above a size threshold, the host stores edits instead of the whole state.
         case pad(bytes: Int)
-        /// Makes the actor call its own asynchronous action with `appendAndWait`. Random scripts omit this and
-        /// the next two operations, because the action would time out.
+        /// Makes the actor call its own asynchronous action with `appendAndWait`. Random scripts omit this
+        /// and the next two operations, because the action would time out.
         case beginCall(Int)
         case appendAndWait(Int)
         /// Lets the waiting action return.

@@ -222,7 +222,7 @@ struct RunCommands {
     ) throws -> RunCommandResult? {
         guard status == .stalled else { return nil }
         try execution.loadHistory()
-        guard let (message, entry) = shared.core.history.removingUnusedMessage(number),
+        guard let (message, entry) = HeldMessages(in: shared.core.history).removingUnusedMessage(number),
             host.kind.storedNames.queue(message.queue) == queue
         else { return nil }
         if isPreview {

@@ -252,7 +252,7 @@ final class WorkflowDriver: RunDriver {
 
     @concurrent func recordedItems(of name: String, in scope: Node) async throws -> FanOutReplay? {
         try await run.scheduler.performImmediately { [self] in
-            let replay = shared.core.history.recordedItems(of: name, in: scope)
+            let replay = FanOutReplay.recorded(for: name, in: scope, of: shared.core.history)
             if let replay { run.scheduler.countReplayedItems(replay.items.count) }
             return replay
         }

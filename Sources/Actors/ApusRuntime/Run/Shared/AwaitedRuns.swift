@@ -25,7 +25,7 @@ struct AwaitedRuns {
     /// Returns the unanswered calls below `scope` that may await a run.
     /// - Parameter selection: The sequence numbers of the entries to consider, or nil for all.
     func calls(under scope: WorkflowCore.Node, among selection: Set<UInt64>? = nil) -> [SentMessage] {
-        shared.core.history.unansweredCalls(under: scope).compactMap { node, entry in
+        UnansweredCalls(in: shared.core.history).all(under: scope).compactMap { node, entry in
             if let selection, !selection.contains(entry.sequence) { return nil }
             let goal = shared.core.waitTicket(at: node).flatMap { shared.core.waits[$0]?.goal }
             if case .answer(_, needsRun: false)? = goal { return nil }

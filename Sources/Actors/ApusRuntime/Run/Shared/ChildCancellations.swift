@@ -44,7 +44,7 @@ struct ChildCancellations {
     func closeIfFailed(_ target: String, given reply: [UInt8], at call: WorkflowCore.Node) -> [TurnOperation]
     {
         guard shared.core.history.lastRollback(under: .root) != nil, ReplyRecord.isRunFailure(reply),
-            shared.core.history.reversesChild(target, around: call)
+            StartedChildren(in: shared.core.history).reversesChild(target, around: call)
         else { return [] }
         return close([target])
     }

@@ -4,8 +4,8 @@ import ApusWorkflowCore
 ///
 /// It does not refer to its host, so the host can own it without a cycle.
 ///
-/// `@unchecked Sendable`: except for `positions`, `valueCounters` and `outbox`, it is used only on the shard's
-/// thread.
+/// `@unchecked Sendable`: except for `positions`, `valueCounters` and `outbox`, it is used only on the
+/// shard's thread.
 final class SharedRunState: @unchecked Sendable {
     // Do not wrap this in a `_read` accessor, which Swift 6.3 miscompiles in debug builds. Release builds
     // skip exclusivity checks, because each step accesses it about twenty times.
