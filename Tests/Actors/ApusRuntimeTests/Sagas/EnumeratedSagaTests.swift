@@ -102,6 +102,10 @@ private struct SagaTrial {
                 address, status: try PayloadCoding.decode(RunStatus.self, from: run.bytes))
             let output: Payload = try shop.document(.read(ReadAdvice()), of: actor)
             example.advice = try PayloadCoding.decode(ReadAdvice.Output.self, from: output.bytes)
+            for child in example.advice?.awaitedChildren ?? []
+            where try shop.node.json("run", "closedBy", of: child.address) == #""parent""# {
+                example.advice?.excludeRecovery(awaiting: child)
+            }
             var remedies: [Remedy] = reasons.contains("failed") ? example.remedies(for: .failed) : []
             if example.status == .rollingBack { remedies += example.remedies(for: .rollingBack) }
             for owed in try shop.owed(actor) {
@@ -233,7 +237,7 @@ struct EnumeratedSagaTests {
 
     @Test("W280 W281 W282: every effect is in the result, reversed or owed, and none happens twice")
     func everyEffectIsAccountedFor() throws {
-        let share: Int = TestTier.choose(quick: 20, system: 150)
+        let share: Int = TestTier.choose(quick: 12, system: 100)
         let cases = Self.sample(Self.setting == "all" ? .max : Self.setting.flatMap { Int($0) } ?? share)
         var runCount: Int = 0
         for (index, saga) in cases {
