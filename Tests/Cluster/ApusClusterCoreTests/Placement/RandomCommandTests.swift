@@ -157,6 +157,8 @@ struct RandomCommandTests {
         case .awaitNodes: 18
         case .placePartitions: 19
         case .markSlow: 20
+        case .awaitShares: 21
+        case .holdShare: 22
         }
     }
 }
