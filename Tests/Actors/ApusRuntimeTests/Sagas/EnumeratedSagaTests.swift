@@ -79,6 +79,8 @@ private struct SagaTrial {
         try work()
         try advance()
         for _ in 1...Self.ticksMax where !hasEnded { try advance() }
+        // The end of the run can interrupt a round of retries, whose successor follows within a minute.
+        try shop.node.run(for: .minutes(2))
         if !hasEnded { violations.append("the run has not ended after the faults") }
         try check("at the end")
         let owed: [String] = try owedRollbacks().compactMap { $0["operation"]?.string }
