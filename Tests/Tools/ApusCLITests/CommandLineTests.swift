@@ -135,7 +135,11 @@ struct CommandLineTests {
     @Test("Help lists the exit codes")
     func helpListsTheExitCodes() {
         let help = OperatorCommand.helpMessage()
-        for text in ["0   success", "1   the request failed", "64  invalid", "69  the node is unreachable"] {
+        let lines = [
+            "0   success", "1   the work failed", "64  invalid", "69  the node is unreachable",
+            "141 the reader",
+        ]
+        for text in lines {
             #expect(help.contains(text))
         }
     }
