@@ -46,6 +46,8 @@ struct Page {
         let declaration = /((?:@\w+(?:\(.*\))? )*)((?:final class|struct|enum|actor|protocol|func|let) .*)/
         return examples.map { line in
             if line == "@main" { return "" }
+            // An extension with a conformance cannot have an access level.
+            if line.wholeMatch(of: /extension \w+ \{/) != nil { return "private " + line }
             return line.wholeMatch(of: declaration).map { "\($0.1)private \($0.2)" } ?? line
         }.joined(separator: "\n")
     }
