@@ -84,7 +84,18 @@ struct RollbackStates {
         }
         guard entry.operation == .unstartedRollback else { return due }
         if case .step(.failed, _, _, _) = operation { return .notRolledBack }
-        return .kept
+        return operation.startsChild ? state(ofChildReversedBy: entry) : .kept
+    }
+
+    /// A child can fail, or be cancelled by the end of its parent, without a trace in the parent's history.
+    private func state(ofChildReversedBy rollback: HistoryEntry) -> RollbackState {
+        guard let call = unstarted.lastCallToChild(of: rollback) else { return .unknown }
+        if case .call(_, _, .answered(let reply)) = call.operation {
+            return ReplyRecord.isFailure(reply) ? .unknown : .kept
+        }
+        let isAwaited: Bool =
+            call.operation.isOpen && !BranchCancellation.isInside(call, of: cancelledBranches)
+        return isAwaited ? .kept : .unknown
     }
 }
 

@@ -1,12 +1,14 @@
 import ApusWorkflowCore
 
-/// Keeps the entries on which the state of a rollback without attempts depends: its operation, and the marks
-/// of unused branches. An observer's notification has only the entries that have changed.
+/// Keeps the entries on which the state of a rollback without attempts depends: its operation, the marks of
+/// unused branches, and the last call to a child. An observer's notification has only the changed entries.
 struct UnstartedRollbacks {
     private struct Pair {
         var rollback: HistoryEntry
         /// Nil during the first attempt of a step.
         var operation: HistoryEntry?
+        /// The last call to the child run that the operation has started.
+        var lastCall: HistoryEntry?
     }
 
     /// The pairs by the path of the operation.
@@ -15,12 +17,20 @@ struct UnstartedRollbacks {
     private var marks: [HistoryPath: HistoryEntry] = [:]
     /// The keys of `pairs` and `marks` by sequence number.
     private var paths: [UInt64: HistoryPath] = [:]
+    /// The keys of the `pairs` that start a child run, by the child's address.
+    private var starts: [String: Set<HistoryPath>] = [:]
 
     init(in history: [HistoryEntry]) { _ = update(with: history) }
 
     func operation(of rollback: HistoryEntry) -> HistoryEntry? {
         guard rollback.operation.kind == .rollback, let path = paths[rollback.sequence] else { return nil }
         return pairs[path]?.operation
+    }
+
+    /// Returns the last call to the child run that a rollback reverses, such as `awaitRun`.
+    func lastCallToChild(of rollback: HistoryEntry) -> HistoryEntry? {
+        guard rollback.operation.kind == .rollback, let path = paths[rollback.sequence] else { return nil }
+        return pairs[path]?.lastCall
     }
 
     /// Returns the mark that has made a rollback due, if there is one.
@@ -32,11 +42,13 @@ struct UnstartedRollbacks {
 
     /// The time of the last change that can have affected an entry's description.
     func changeTime(of entry: HistoryEntry) -> UInt64 {
-        max(entry.recordedAt, operation(of: entry)?.recordedAt ?? 0, mark(around: entry)?.recordedAt ?? 0)
+        max(
+            entry.recordedAt, operation(of: entry)?.recordedAt ?? 0, mark(around: entry)?.recordedAt ?? 0,
+            lastCallToChild(of: entry)?.recordedAt ?? 0)
     }
 
     /// Adds new and changed entries.
-    /// - Returns: The unstarted rollbacks whose operations or marks are among `entries`.
+    /// - Returns: The unstarted rollbacks whose operations, marks or calls to children are among `entries`.
     mutating func update(with entries: some Collection<HistoryEntry>) -> [HistoryEntry] {
         var newMarks: Set<UInt64> = []
         for entry in entries {
@@ -51,7 +63,7 @@ struct UnstartedRollbacks {
                 continue
             }
             let path = HistoryPath(entry.path.components.dropLast())
-            pairs[path] = Pair(rollback: entry, operation: pairs[path]?.operation)
+            pairs[path, default: Pair(rollback: entry)].rollback = entry
             paths[entry.sequence] = path
         }
         guard !pairs.isEmpty else { return [] }
@@ -60,7 +72,9 @@ struct UnstartedRollbacks {
             guard let rollback = pairs[entry.path]?.rollback else { continue }
             pairs[entry.path]?.operation = entry
             affected.append(rollback)
+            if let child = entry.startedChild { starts[child, default: []].insert(entry.path) }
         }
+        affected += updateCallsToChildren(with: entries)
         guard !newMarks.isEmpty else { return affected }
         let marked: [HistoryEntry] = pairs.values.map(\.rollback).filter { rollback in
             mark(around: rollback).map { newMarks.contains($0.sequence) } == true
@@ -68,9 +82,41 @@ struct UnstartedRollbacks {
         return affected + marked
     }
 
+    /// - Returns: The unstarted rollbacks whose children are called in `entries`.
+    private mutating func updateCallsToChildren(with entries: some Collection<HistoryEntry>) -> [HistoryEntry]
+    {
+        guard !starts.isEmpty else { return [] }
+        var affected: [HistoryEntry] = []
+        for entry in entries {
+            guard case .call(let sent, _, _) = entry.operation, !entry.operation.startsChild else { continue }
+            for path in starts[sent.target] ?? [] {
+                guard let pair = pairs[path], let latest = pair.lastCall ?? pair.operation,
+                    entry.sequence >= latest.sequence
+                else { continue }
+                pairs[path]?.lastCall = entry
+                affected.append(pair.rollback)
+            }
+        }
+        return affected
+    }
+
+    private mutating func removePair(at path: HistoryPath) {
+        guard let child = pairs.removeValue(forKey: path)?.operation?.startedChild else { return }
+        starts[child]?.remove(path)
+        if starts[child]?.isEmpty == true { starts[child] = nil }
+    }
+
     mutating func remove(_ sequence: UInt64) {
         guard let path = paths.removeValue(forKey: sequence) else { return }
-        if pairs[path]?.rollback.sequence == sequence { pairs[path] = nil }
+        if pairs[path]?.rollback.sequence == sequence { removePair(at: path) }
         if marks[path]?.sequence == sequence { marks[path] = nil }
+    }
+}
+
+extension HistoryEntry {
+    /// The address of the child run that this entry starts.
+    fileprivate var startedChild: String? {
+        guard operation.startsChild, case .call(let sent, _, _) = operation else { return nil }
+        return sent.target
     }
 }

@@ -125,4 +125,16 @@ struct ChildSagaTests {
         let shop = try SagaShop([:], format: .v8, Self.parent)
         #expect(try shop.status() == "stalled" && shop.provider.balance == 0)
     }
+
+    @Test("A parent reports a child as kept only if it has received a result", arguments: [false, true])
+    func unawaitedChildIsUnknown(awaits: Bool) throws {
+        let shop = try SagaShop(["card": awaits ? .up : .losesResponses]) { workflow, _ in
+            try await workflow.start("pay", \Sales.sale, "child", endOfParent: .cancels, rollback: true)
+            if awaits { try await workflow.awaitRun("paid", \Sales.sale, "child") }
+        }
+        try shop.node.run(for: .minutes(1))
+        #expect(try shop.status() == "completed" && shop.provider.balance == (awaits ? 100 : 0))
+        let states: [String] = try shop.entries().compactMap { $0["rollbackState"]?.string }
+        #expect(states == [awaits ? "kept" : "unknown"])
+    }
 }
