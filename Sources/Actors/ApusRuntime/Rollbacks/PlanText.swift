@@ -42,6 +42,11 @@ struct PlanText {
                 these loops will repeat their pruned iterations, whose work is not rolled back, even if it \
                 precedes a checkpoint
                 """, plan.repeatedLoops),
+            Self.clause(
+                """
+                these child runs will be started again, and repeat any work before a checkpoint, which is \
+                not rolled back
+                """, plan.restartedChildren),
             Self.clause("these turns keep their changes and will run again", plan.repeatedTurns),
             redeliveries(.returned, ""), redeliveries(.returnedAfterRollback, " if the rollback succeeds"),
             messages(.deadLetter, "these messages are kept as dead letters"),

@@ -64,6 +64,8 @@ package struct RunPlan: Sendable {
     package var unreversedChildren: [HistoryPath] = []
     /// The starts of the child runs that end with this run, and are rolled back unless they have completed.
     package var cancelledChildren: [HistoryPath] = []
+    /// The starts that are rolled back and run again. Only the child knows whether a checkpoint keeps work.
+    package var restartedChildren: [HistoryPath] = []
     /// The steps, calls and sends that run again without having been reversed.
     package var repeatedEffects: [HistoryPath] = []
     /// The loops that repeat iterations which the history no longer has, and whose work is not reversed.

@@ -253,7 +253,11 @@ struct RunPlanner {
             reversed.insert(HistoryPath(entry.path.components.dropLast()))
         }
         for entry in entries.sorted(by: { $0.sequence < $1.sequence }) {
-            if entry.isAttachment || reversed.contains(entry.path) { continue }
+            if entry.isAttachment { continue }
+            if reversed.contains(entry.path) {
+                if entry.operation.startsChild { plan.restartedChildren.append(entry.path) }
+                continue
+            }
             switch entry.operation {
             case .step(_, attempts: 1..., _, _), .call, .send: plan.repeatedEffects.append(entry.path)
             case .turn(.completed): plan.repeatedTurns.append(entry.path)

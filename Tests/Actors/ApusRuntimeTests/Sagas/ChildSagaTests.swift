@@ -107,6 +107,20 @@ struct ChildSagaTests {
         #expect(try shop.status() == "cancelled" && shop.provider.balance == 0)
     }
 
+    @Test("The plan of a restart names a child that repeats its work before a checkpoint")
+    func planNamesRestartedChild() throws {
+        let child: Sale.Script = { workflow, provider in
+            try await workflow.pay(provider)
+            try await workflow.rollbackCheckpoint("final")
+        }
+        let shop = try SagaShop([:], child: child, Self.parent)
+        let warning: String = #"repeat any work before a checkpoint, which is not rolled back: "pay""#
+        #expect(try shop.send(.restart(input: nil), [.rollback, .preview]).contains(warning))
+        #expect(try !shop.send(.cancel(rollback: true)).contains(warning))
+        #expect(try shop.send(.restart(input: nil), .rollback).contains(warning))
+        #expect(shop.provider.balance == 200)
+    }
+
     @Test("An actor that existed before the start is not rolled back")
     func unrelatedActorIsKept() throws {
         let shop = try SagaShop { workflow, _ in
