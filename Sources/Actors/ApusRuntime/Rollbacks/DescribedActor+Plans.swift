@@ -141,17 +141,34 @@ extension ReadAdvice: ActorReader {
         }
     }
 
-    /// Returns the innermost operation around `path` to which the run can be rewound.
+    /// Returns the innermost operation around `path` to which the run can be rewound, and that leaves no
+    /// failure in another branch.
     private static func rewind(
         around path: HistoryPath, in run: StoredRun
     ) -> (target: String, plan: RunPlan)? {
         guard run.record.lineage.rewinds.count < RunLineage.rewindsMax else { return nil }
         for count in path.components.indices.reversed() {
-            let target: String = HistoryPath(Array(path.components[...count])).description
+            let operation = HistoryPath(Array(path.components[...count]))
+            if hasFailedBranch(beside: operation, in: run.history) { continue }
+            let target: String = operation.description
             let plan: RunPlan = run.plan(.rewind(to: target, RepeatOptions(rollsBack: true)))
             if plan.refusal == nil { return (target, plan) }
         }
         return nil
+    }
+
+    /// Whether a join around `path` has failed in another branch, which a rewind to `path` does not repeat.
+    private static func hasFailedBranch(beside path: HistoryPath, in history: WorkflowCore) -> Bool {
+        path.components.indices.dropFirst().contains { index in
+            let fork = HistoryPath(Array(path.components[..<index]))
+            guard case .join(let branches)? = history.node(at: fork).flatMap(history.recordedOperation) else {
+                return false
+            }
+            return branches.contains { branch in
+                guard case .failed = branch.outcome else { return false }
+                return path.components[index] != .name(branch.name)
+            }
+        }
     }
 
     private static func advice(for run: StoredRun) -> Output {

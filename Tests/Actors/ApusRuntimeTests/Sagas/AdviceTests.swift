@@ -50,6 +50,21 @@ struct AdviceTests {
         #expect(subscription.service.state.charges.map(\.order) == ["lamp", "desk", "desk"])
     }
 
+    @Test("An advised rewind repeats the failed branch of a join", arguments: ["card", "wallet"])
+    func rewindRepeatsFailedBranch(failing: String) throws {
+        let shop = try SagaShop([failing: .rejecting], edition: .v1) { workflow, provider in
+            try await workflow.step("quote") {}
+            _ = try await workflow.join(
+                "both", Branch("a") { try await $0.use("card", of: provider) },
+                Branch("b") { try await $0.use("wallet", of: provider) })
+        }
+        let rewind: [String] = try #require(try shop.remedies(forFailed: SagaShop.sale).first)
+        #expect(rewind.suffix(2) == ["--to", "both"])
+        shop.provider.set([:])
+        try shop.follow(rewind)
+        #expect(try shop.status() == "completed" && shop.provider.balance == 200)
+    }
+
     @Test("The plan of a deletion names unfinished work, and advice reports it")
     func deletionNamesUnfinishedWork() throws {
         let billing = try Billing(Billing.plainLoop) { $0.shipping = .busy }
