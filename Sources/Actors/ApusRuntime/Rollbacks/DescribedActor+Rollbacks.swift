@@ -61,8 +61,15 @@ extension ListOwedRollbacks: ActorReader {
                 case .rollback(_, _, let log, _)? = history.recordedOperation(at: node)
             {
                 var failure: FailureRecord = log.lastError ?? owed.failure
-                failure.message +=
-                    "; the rollback is being retried, so pause the run before you finish it by hand"
+                if failure.type == FailureRecord.reversedByHand {
+                    failure.message += "; do not reverse the operation again"
+                    if record.status == .paused {
+                        failure.message += ", but resume the run to finish the rollback"
+                    }
+                } else {
+                    failure.message +=
+                        "; the rollback is being retried, so pause the run before you finish it by hand"
+                }
                 document.error = failure.document()
             }
             page.rollbacks.append(document)

@@ -54,7 +54,7 @@ struct RollbackStates {
 
     /// Returns nil for an entry that is not a rollback.
     func state(of entry: HistoryEntry) -> RollbackState? {
-        guard case .rollback(let progress, let attempts, _, _) = entry.operation else { return nil }
+        guard case .rollback(let progress, let attempts, let log, _) = entry.operation else { return nil }
         switch progress {
         case .completed: return .rolledBack
         case .uncommitted: return .unknown
@@ -64,7 +64,8 @@ struct RollbackStates {
             return (try? owed.contains(entry.sequence)) == true ? .owed : .unknown
         case .started, .retrying, .leased:
             guard let isOwed = try? owed.contains(entry.sequence) else { return .unknown }
-            if isOwed { return .owed }
+            // After `complete`, only the rollback's commit remains.
+            if isOwed { return log.lastError?.type == FailureRecord.reversedByHand ? .rollingBack : .owed }
             guard attempts > 0 else { return state(ofUnstarted: entry) }
             // Earlier releases could end a run during a rollback, whose attempt may have taken effect.
             return hasEnded && !awaited.contains(entry.sequence) ? .unknown : .rollingBack

@@ -108,6 +108,11 @@ struct ExampleReader {
     private func addRollback(to example: inout ProblemExample) async {
         let page = await read(ListOwedRollbacks(), of: example.address)
         guard let rollback = page?.rollbacks.first else { return }
+        if rollback.isReversedByHand {
+            example.subject = .completedRollback
+            example.message = "the rollback of \"\(rollback.operation)\" was \(rollback.error.message)"
+            return
+        }
         example.subject = .rollback(
             rollback.id, operation: rollback.operation, canRetry: rollback.canRetry == true)
         example.message = "the rollback of \"\(rollback.operation)\" failed: \(rollback.error.message)"

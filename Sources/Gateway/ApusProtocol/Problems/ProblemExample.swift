@@ -12,6 +12,8 @@ package struct ProblemExample: Sendable {
         case fullQueue(String)
         case deadLetter(UInt64, queue: String)
         case rollback(UInt64, operation: String, canRetry: Bool)
+        /// A rollback that an operator has completed while the run is paused.
+        case completedRollback
     }
 
     package let address: ActorAddress
@@ -166,7 +168,13 @@ package struct ProblemExample: Sendable {
             let settle: Remedy = Self.settlement(
                 ofRollback: id, of: operation, canRetry: canRetry, at: address)
             return canRetry ? [retry, settle] : [settle]
+        case .completedRollback: return [Self.resumption(at: address)]
         }
+    }
+
+    /// Returns the command that finishes a rollback which an operator has completed in a paused run.
+    package static func resumption(at address: ActorAddress) -> Remedy {
+        remedy("The operation is already reversed; resume the run", "runs resume", [:], at: address)
     }
 
     /// Returns the command that records a reversal by hand. Only `complete` also changes the actor's state.

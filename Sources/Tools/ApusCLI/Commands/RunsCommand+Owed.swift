@@ -21,6 +21,7 @@ extension RunsCommand {
         func run(on node: NodeConnection) async throws {
             var count: Int = 0
             var retryableCount: Int = 0
+            var reversedCount: Int = 0
             for address in try await addresses(at: node) {
                 var after: UInt64? = 0
                 while let last = after {
@@ -29,7 +30,11 @@ extension RunsCommand {
                     after = page.more ? page.rollbacks.last?.id : nil
                     guard common.json else {
                         for rollback in page.rollbacks {
-                            if rollback.canRetry == true { retryableCount += 1 }
+                            if rollback.isReversedByHand {
+                                reversedCount += 1
+                            } else if rollback.canRetry == true {
+                                retryableCount += 1
+                            }
                             Console.print(rollback.lines(of: address))
                         }
                         continue
@@ -43,7 +48,10 @@ extension RunsCommand {
             guard !common.json else { return }
             let retry: String =
                 retryableCount > 0 ? "retry \(retryableCount) with `apus runs recover`, or " : ""
-            let advice: String = "read each error, then \(retry)finish by hand and run its `settle` command"
+            let advice: String =
+                reversedCount == count
+                ? "already reversed by hand, so only run each `settle` command"
+                : "read each error, then \(retry)finish by hand and run its `settle` command"
             Console.print(count == 0 ? "no rollbacks are owed" : "\(count) owed; \(advice)")
         }
 
@@ -97,9 +105,11 @@ extension RunsCommand {
 }
 
 extension ListOwedRollbacks.Rollback {
-    /// Returns the command that records a reversal by hand.
+    /// Returns the command that records a reversal by hand, or finishes a recorded reversal.
     private func settlement(at address: ActorAddress) -> Remedy {
-        ProblemExample.settlement(ofRollback: id, of: operation, canRetry: canRetry == true, at: address)
+        if isReversedByHand { return ProblemExample.resumption(at: address) }
+        return ProblemExample.settlement(
+            ofRollback: id, of: operation, canRetry: canRetry == true, at: address)
     }
 
     fileprivate func lines(of address: ActorAddress) -> [String] {

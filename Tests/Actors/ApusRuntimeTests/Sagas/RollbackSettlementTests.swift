@@ -100,6 +100,10 @@ struct RollbackSettlementTests {
         billing.repair()
         try completeFirstOwed(of: billing)
         #expect(try billing.status == "paused")
+        let error: Payload = try #require(try billing.owed.first?["error"])
+        #expect(error["type"]?.string == "ReversedByHand")
+        #expect(error["message"]?.string?.hasSuffix("resume the run to finish the rollback") == true)
+        #expect(try billing.entry("charge/#0")?["rollbackState"]?.string == "rollingBack")
         try billing.send(.resume)
         #expect(try billing.status == "failed" && billing.state("credit") == 0 && billing.refunds == [false])
     }
