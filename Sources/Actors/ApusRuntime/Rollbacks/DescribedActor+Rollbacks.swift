@@ -71,6 +71,12 @@ extension ListOwedRollbacks: ActorReader {
                         "; the rollback is being retried, so pause the run before you finish it by hand"
                 }
                 document.error = failure.document()
+            } else if rollbacks.node(of: owed.work.rollback).map(rollbacks.isDeferred) == true {
+                // A run that has ended continues these retries, and cannot be paused.
+                document.error.message += """
+                    ; the rollback is retried in the background, so a reversal by hand can double it; first \
+                    stop the retries with `runs resolve --id \(owed.id)`, and check that none has succeeded
+                    """
             }
             page.rollbacks.append(document)
             byteCount += owed.encoded().count

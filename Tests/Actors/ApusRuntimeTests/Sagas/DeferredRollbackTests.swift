@@ -78,6 +78,21 @@ struct DeferredRollbackTests {
         }
     }
 
+    @Test("A completed run warns of its retries, and names the command that stops them")
+    func completedRunWarnsOfRetries() throws {
+        let shop = try SagaShop(Self.outage, edition: .v1, Self.fallback)
+        try shop.node.run(for: .minutes(3))
+        shop.node.restart()
+        let owed: Payload = try #require(try shop.owed().first)
+        let id: UInt64 = try #require(owed["id"]?.integer)
+        #expect(try shop.status() == "completed")
+        #expect(owed["error"]?["message"]?.string?.contains("`runs resolve --id \(id)`") == true)
+        try shop.send(.resolveRollback(id))
+        shop.provider.set([:])
+        try shop.node.run(for: .hours(1))
+        #expect(try shop.owed().isEmpty && shop.provider.state.reversalCount == 0)
+    }
+
     @Test("A command waits for a deferred rollback", arguments: [false, true])
     func commandsWait(cancels: Bool) throws {
         let shop = try SagaShop(Self.outage, edition: .v1, Self.fallbackAndWait)
