@@ -87,7 +87,8 @@ package struct ProblemExample: Sendable {
         }
         var remedies: [Remedy] = [remedy("The run cannot be recovered; read its history", "runs show")]
         if let target = advice.rewindTarget {
-            let purpose: String = "Fix the cause, then repeat only the work that was rolled back"
+            let purpose: String =
+                "Fix the cause, then rewind if the results of earlier steps, which are kept, are still usable"
             remedies.append(remedy(purpose, "runs rewind --rollback", ["--to": target]))
         }
         remedies += restarts
