@@ -20,6 +20,16 @@ package struct BackupRetention: Sendable {
         package var inheritedWriters: [String] = []
         /// The number of files that belong to no backup.
         package var unlistedFileCount: Int = 0
+        /// The own backups that are dated after the new one and may have data that it lacks. They are kept.
+        package var unorderedBackups: [String] = []
+    }
+
+    /// The backup that a run has just saved.
+    struct NewBackup: Sendable {
+        var name: String
+        /// The backups that existed before it was saved. Only those can expire, so that two concurrent runs
+        /// cannot delete each other's backups.
+        var earlierNames: Set<String>
     }
 
     /// How long a temporary file is kept after its last change, because a backup may still be writing it.
@@ -27,6 +37,8 @@ package struct BackupRetention: Sendable {
 
     private let folder: BackupFolder
     private let writer: String
+    /// The backup that must not expire. If nil, the names alone decide the order.
+    var newBackup: NewBackup?
     /// The other writers whose backups count as the deployment's own.
     var predecessors: [String] = []
     /// The evidence of the deployment's data directories.
@@ -46,7 +58,13 @@ package struct BackupRetention: Sendable {
     @discardableResult
     func prune(toNewest count: Int) async throws -> Remainder {
         let all: [SavedBackup] = try await readableBackups()
-        let current: SavedBackup? = all.last { $0.manifest.writer == writer }
+        let saved: SavedBackup? = all.first { $0.name == newBackup?.name }
+        if let newBackup, saved == nil {
+            // Without the new backup, nothing shows which of the others are safe to delete.
+            throw OperatorFailure.ended(
+                "no backups were deleted: the new backup \(newBackup.name) disappeared from \(folder.path)")
+        }
+        let current: SavedBackup? = saved ?? all.last { $0.manifest.writer == writer }
         var inherited: Set<String> = []
         if let current {
             inherited = Set(lineages.flatMap { $0.inheritedBackups(among: all, by: current.manifest) })
@@ -56,14 +74,17 @@ package struct BackupRetention: Sendable {
             owners.contains(backup.manifest.writer) || inherited.contains(backup.name)
         }
         let skipped: [SavedBackup] = all.filter { !isOwn($0) }
-        let expired: [SavedBackup] = all.filter(isOwn).dropLast(count)
-        let remaining: [SavedBackup] = all.filter(isOwn).suffix(count) + skipped
+        let history: History = history(of: all.filter(isOwn), endingWith: saved)
+        let expired: [SavedBackup] = history.ordered.dropLast(count)
+        let expiredNames: Set<String> = Set(expired.map(\.name))
+        let remaining: [SavedBackup] = all.filter { !expiredNames.contains($0.name) }
         // Delete manifests first, so that an interruption cannot leave a backup with missing files.
         for backup in expired {
             try await store.delete(BackupFolder.manifestFile(of: backup.name))
         }
         try await store.sync(BackupFolder.root)
         var remainder = Remainder()
+        remainder.unorderedBackups = history.unordered
         let inheritedWriters: [String] = all.filter { inherited.contains($0.name) }.map(\.manifest.writer)
         remainder.inheritedWriters = Set(inheritedWriters).subtracting(skipped.map(\.manifest.writer))
             .sorted()
@@ -73,6 +94,29 @@ package struct BackupRetention: Sendable {
             isShared: skipped.contains { $0.manifest.timeline != nil })
         if let current { remainder.endedWriters = await writers(of: skipped, endedBefore: current) }
         return remainder
+    }
+
+    private struct History {
+        /// The backups that can expire, oldest first.
+        var ordered: [SavedBackup]
+        var unordered: [String] = []
+    }
+
+    /// Orders the own backups up to `saved`. A wrong clock can date an earlier backup after `saved`, so the
+    /// log positions decide the place of such a backup.
+    private func history(of own: [SavedBackup], endingWith saved: SavedBackup?) -> History {
+        guard let saved, let newBackup else { return History(ordered: own) }
+        let earlier: [SavedBackup] = own.filter { newBackup.earlierNames.contains($0.name) }
+        var history = History(ordered: earlier.filter { $0.name < saved.name } + [saved])
+        for backup in earlier where backup.name > saved.name {
+            let successor: Int? = history.ordered.firstIndex { backup.manifest.canPrecede($0.manifest) }
+            if let successor, backup.manifest.canPrecede(saved.manifest) {
+                history.ordered.insert(backup, at: successor)
+            } else {
+                history.unordered.append(backup.name)
+            }
+        }
+        return history
     }
 
     private func readableBackups() async throws(OperatorFailure) -> [SavedBackup] {

@@ -79,6 +79,37 @@ final class CompleteWorkTests {
         }
     }
 
+    @Test("A future-dated backup neither displaces a new backup nor hides it from a restore")
+    func futureDatedBackupIsNotTheNewest() async throws {
+        let future: String = "2999-01-01T00-00-00Z"
+        try await withNode { () async throws in
+            try await create("ward/a")
+            let first: String = try await BackupRun(from: connection, to: folder, rate: nil).run().name
+            var manifest: BackupManifest = try await folder.manifest(first)
+            try FileManager.default.moveItem(
+                atPath: "\(folder.path)/\(first).json", toPath: "\(folder.path)/\(future).json")
+            let warnings: [String] = try await folder.restorePoint(at: nil, of: nil).report.warnings
+            #expect(warnings.contains { $0.contains(future) })
+
+            try await create("ward/b")
+            #expect(try await backUp(keeping: 2))
+            let query: String = "SELECT 1"
+            #expect(try await !succeeds("sql", "--kind", "ward", "--from", folder.path, query))
+            #expect(try await succeeds("sql", "--kind", "ward", "--from", folder.path, "--at", future, query))
+            #expect(try await backUp(keeping: 2))
+            let names: [String] = try await folder.backupNames()
+            #expect(names.count == 2 && !names.contains(future))
+
+            // This backup is not provably older than a new one, so it must stay.
+            manifest.parts[0].position += 1_000
+            try await folder.store.write(Array(JSONEncoder().encode(manifest)), to: future + ".json")
+            #expect(try await !backUp(keeping: 1))
+            let remaining: [String] = try await folder.backupNames()
+            #expect(remaining.count == 2 && remaining.last == future)
+            #expect(Set(remaining).isDisjoint(with: names))
+        }
+    }
+
     @Test("A404: erasing a busy tenant fails or leaves no marker, also after an interrupted backup")
     func busyTenantIsErased() async throws {
         try await withNode { () async throws in

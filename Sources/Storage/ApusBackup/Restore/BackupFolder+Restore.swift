@@ -69,6 +69,9 @@ extension BackupFolder {
     ) async throws -> RestorePoint {
         let writers: [String] = try await writers().filter { $0.hasPrefix(cluster?.lowercased() ?? "") }
         var point: RestorePoint = try await choosePoint(at: text, of: cluster, for: actor)
+        if point.continuousBackup == nil, text != point.name {
+            point.report.warnings += try await checkDate(of: point)
+        }
         guard writers.count > 1 else { return point }
         let chosen: String = point.timeline ?? point.manifest.cluster
         var times: [String: [UInt64]] = [:]
@@ -87,6 +90,26 @@ extension BackupFolder {
             from \(Self.describe([chosen])); see `apus backup list`, and choose another with --cluster or --at
             """)
         return point
+    }
+
+    /// Returns warnings if the name of an on-demand backup may have made it the newest by mistake.
+    /// - Throws: If the backup is dated in the future, and another backup of its writer has later changes.
+    private func checkDate(of point: RestorePoint) async throws(OperatorFailure) -> [String] {
+        let now = UInt64(Date().timeIntervalSince1970 * 1e6)
+        let isInFuture: Bool = point.isNamed(after: now + Timeline.silenceMax)
+        let chosen: BackupManifest = point.manifest
+        let later: Entry? = try await backups().last { entry in
+            guard entry.name < point.name, let other = try? entry.manifest.get() else { return false }
+            return other.writer == chosen.writer && chosen.canPrecede(other) && !other.canPrecede(chosen)
+        }
+        let futureDate: String = "backup \(point.name) is dated in the future"
+        guard let later else {
+            guard isInFuture else { return [] }
+            return ["\(futureDate), so it may not have the newest data; see `apus backup list`"]
+        }
+        let advice: String = "\(later.name) has later changes; pass the name of a backup as --at"
+        guard !isInFuture else { throw .ended("\(futureDate), and \(advice)") }
+        return ["backup \(point.name) has the later date, but \(advice)"]
     }
 
     /// Returns the times of a writer's on-demand backups, and the start and end of its continuous backup.

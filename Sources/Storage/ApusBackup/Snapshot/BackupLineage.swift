@@ -108,7 +108,7 @@ package struct BackupLineage: Codable, Hashable, Sendable {
 
 extension BackupManifest {
     /// Whether each partition's log in `later` can be a continuation of its log in this backup.
-    fileprivate func canPrecede(_ later: BackupManifest) -> Bool {
+    func canPrecede(_ later: BackupManifest) -> Bool {
         let laterParts: [UInt32: Part] = Dictionary(
             uniqueKeysWithValues: later.parts.map { ($0.partition, $0) })
         return parts.allSatisfy { part in

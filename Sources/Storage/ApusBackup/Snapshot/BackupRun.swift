@@ -60,6 +60,8 @@ package final class BackupRun: Sendable {
         var lineages: [BackupLineage]
         /// The partition files from before this backup.
         var earlierFiles: [String: StoredFile]
+        /// The names of the backups that existed before this one was saved.
+        package var earlierBackups: [String]
     }
 
     package init(
@@ -127,6 +129,7 @@ package final class BackupRun: Sendable {
         }
         guard let count else { return BackupRetention.Remainder() }
         var retention = BackupRetention(in: folder, of: outcome.writer)
+        retention.newBackup = .init(name: outcome.name, earlierNames: Set(outcome.earlierBackups))
         retention.predecessors = predecessors
         retention.lineages = outcome.lineages
         // A full backup ends an erasure, so the files of interrupted backups must not outlive it. If one of
@@ -310,13 +313,15 @@ package final class BackupRun: Sendable {
             manifest.format = BackupManifest.partialFormat
             manifest.unavailable = snapshot.unavailablePartitions
         }
+        let earlierBackups: [String] = try await folder.backupNames()
         let name = try await folder.save(manifest)
         return Outcome(
             name: name, cluster: origin.cluster, writer: writer, hasAccessTokens: tokens != nil,
             bytes: saved.reduce(0) { $0 + $1.part.bytes }, copiedBytes: saved.reduce(0) { $0 + $1.written },
             partitionCount: saved.count, otherCopies: snapshot.members.flatMap { $0.otherCopies ?? [] },
             unavailablePartitions: snapshot.unavailablePartitions,
-            lineages: snapshot.members.compactMap(\.lineage), earlierFiles: existing)
+            lineages: snapshot.members.compactMap(\.lineage), earlierFiles: existing,
+            earlierBackups: earlierBackups)
     }
 
     /// Throws if another backup has taken over a node's lock, because the downloaded files could then mix

@@ -133,8 +133,31 @@ struct BackupCommand: AsyncParsableCommand {
                     let known: [String] = [made.writer] + predecessors + remainder.inheritedWriters
                     warn(about: writers.filter { !known.contains($0) }, besides: made.writer)
                 }
+                await warnOfLaterDates(than: made, in: folder)
                 try requireNoEndedWriter(in: remainder)
+                try requireNoUnorderedBackup(in: remainder)
             }
+        }
+
+        /// Names the earlier backups that a restore would prefer to the new one because of their dates.
+        private func warnOfLaterDates(than backup: BackupRun.Outcome, in folder: BackupFolder) async {
+            let later: [String] = backup.earlierBackups.filter { $0 > backup.name }
+            guard !later.isEmpty, let remaining = try? await folder.backupNames() else { return }
+            for name in later where remaining.contains(name) {
+                Console.printError(
+                    "warning: the earlier backup \(name) is dated after this one; check the system clock")
+            }
+        }
+
+        /// Fails if `--keep` has kept backups because it cannot prove that they are older than the new one.
+        private func requireNoUnorderedBackup(in remainder: BackupRetention.Remainder) throws {
+            guard !remainder.unorderedBackups.isEmpty else { return }
+            let files: String = remainder.unorderedBackups.map { $0 + ".json" }.joined(separator: ", ")
+            try failUnlessRepeating(
+                """
+                the backup was saved, but --keep has skipped backups that have a later date and may have \
+                other changes; if you do not need them, delete \(files) from \(to), and repeat the command
+                """)
         }
 
         /// Names the places that still contain erased actors after the last command of an erasure.
@@ -163,6 +186,10 @@ struct BackupCommand: AsyncParsableCommand {
                 \(BackupFolder.describe(remainder.endedWriters)), which ended before this deployment began; \
                 \(options) deletes those backups; if you still need them, use another folder
                 """
+            try failUnlessRepeating(message)
+        }
+
+        private func failUnlessRepeating(_ message: String) throws(OperatorFailure) {
             // After a failure, `--every` retries within seconds, and those backups would displace good ones.
             guard every != nil else { throw .ended(message) }
             Console.printError("warning: \(message)")

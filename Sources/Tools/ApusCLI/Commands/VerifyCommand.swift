@@ -73,6 +73,8 @@ struct VerifyCommand: NodeCommand {
             outcome.report.print()
             isIncomplete = !outcome.report.shortfalls.isEmpty
             try await check(Array(outcome.files.values), with: program)
+        } else {
+            for note in point.report.notes { Console.printError("warning: \(note)") }
         }
         var batch = [ScratchFile]()
         var bytes = 0
