@@ -128,6 +128,19 @@ final class CompleteWorkTests {
         }
     }
 
+    @Test("A backup stores the pages of a truncated file again", arguments: [".pages", ".index"])
+    func truncatedFileIsNotReused(suffix: String) async throws {
+        try await withNode { () async throws in
+            try await create("ward/a")
+            #expect(try await backUp(keeping: 1))
+            for name in try await folder.store.list("parts").keys where name.hasSuffix(suffix) {
+                try await folder.store.write([], to: "parts/" + name)
+            }
+            #expect(try await backUp(keeping: 1))
+            _ = try await folder.restorePoint(at: nil, of: nil).verify()
+        }
+    }
+
     @Test("A404: a deletion by key fails if a deleted actor exists again, and skips a kept one")
     func recreatedActorFailsDeletion() async throws {
         try await withNode { () async throws in

@@ -53,6 +53,18 @@ package struct PartitionArchive: Sendable {
         return (part: saved, written: written + encodedIndex.count)
     }
 
+    /// Returns whether all files of `part` exist, its index is intact, and each pack has the indexed size.
+    /// The contents of the packs are not read.
+    func hasWholeFiles(of part: BackupManifest.Part, among existing: [String: StoredFile]) async -> Bool {
+        guard part.isStored(in: existing) else { return false }
+        // Manifests of format 1 can misstate the size.
+        guard let packs = part.packs, part.isPacked else { return true }
+        guard let index = try? await index(of: part) else { return false }
+        return zip(packs, index.packSizes).allSatisfy { pack, pageCount in
+            existing[part.packFile(pack)]?.bytes == pageCount * PageIndex.pageBytes
+        }
+    }
+
     /// Returns the index of the previous backup. If it is missing or unreadable, returns an empty index, so
     /// that every page is stored again.
     private func reusableIndex(of previous: BackupManifest.Part?) async -> PageIndex {

@@ -290,8 +290,9 @@ package final class BackupRun: Sendable {
         let start = ContinuousClock.now
         let saved = try await snapshot.sources.mapConcurrently { [self] source in
             let base = isFull ? nil : previousParts[source.part.partition]
-            if let base, base.hasSameContents(as: source.part), base.isStored(in: existing) {
-                return (part: base, written: 0)
+            if let base, base.hasSameContents(as: source.part) {
+                let isReusable: Bool = await folder.archive.hasWholeFiles(of: base, among: existing)
+                if isReusable { return (part: base, written: 0) }
             }
             let copy = try ErasedCopy(
                 of: await download(source, chunkBytes: snapshot.chunkBytes, since: start), source.part,
