@@ -155,6 +155,38 @@ final class CompleteWorkTests {
         }
     }
 
+    @Test("A command writes through symbolic links and into a named pipe, and replaces neither")
+    func specialFilesAreNotReplaced() async throws {
+        func writers(to path: String) async throws -> [Bool] {
+            [
+                try await succeeds("runs", "save", path),
+                try await succeeds("actors", "delete", "--kind", "ward", "--preview", "--plan", path),
+            ]
+        }
+        func type(of path: String) throws -> FileAttributeType? {
+            try FileManager.default.attributesOfItem(atPath: path)[.type] as? FileAttributeType
+        }
+        try await withNode { () async throws in
+            try await create("ward/a")
+            let link: String = directory + "/link"
+            try FileManager.default.createSymbolicLink(atPath: link, withDestinationPath: "target")
+            #expect(try await writers(to: link) == [true, true])
+            #expect(try type(of: link) == .typeSymbolicLink)
+            #expect(try DeletionPlan.read(directory + "/target").count == 1)
+
+            let loop: String = directory + "/loop"
+            try FileManager.default.createSymbolicLink(atPath: loop, withDestinationPath: "loop")
+            #expect(try await writers(to: loop) == [false, false])
+
+            let pipe: String = directory + "/pipe"
+            try #require(mkfifo(pipe, 0o600) == 0)
+            let reader = FileHandle(fileDescriptor: open(pipe, O_RDONLY | O_NONBLOCK), closeOnDealloc: true)
+            #expect(try await writers(to: pipe) == [true, true])
+            #expect(try type(of: pipe) != .typeRegular)
+            #expect(try reader.readToEnd()?.range(of: Data("ward".utf8)) != nil)
+        }
+    }
+
     @Test("A quoted word is a column for all actors of a report, or text for all")
     func quotedNameIsNotTextForSome() async throws {
         try await withNode { () async throws in

@@ -34,11 +34,11 @@ extension BackupCommand.Restore {
         guard !StoreFile.exists(file) else {
             throw OperatorFailure.ended("\(file) already exists; remove it, or pass a new file as --plan")
         }
-        try Self.requireWritable(file)
+        _ = try OutputFile(path: file)
         let (plan, report) = try await point.plan(shareCount: shareCount, withHold: hold.isSet, scratch: data)
         report.print()
         if report.isOnHold, !hold.isSet { Console.printError(Self.inheritedHoldWarning) }
-        try Self.write(plan.encoded(), to: file)
+        try OutputFile.write(plan.encoded(), to: file)
         Console.print(
             [
                 "planned the restore of backup \(plan.name) in \(shareCount) shares; copy \(file) to each "
@@ -57,15 +57,6 @@ extension BackupCommand.Restore {
         Console.print(
             "restored \(share) into \(data); start a node with --data \(data) and --mesh, and bootstrap a "
                 + "cluster with the nodes of all other shares")
-    }
-
-    private static func requireWritable(_ file: String) throws(OperatorFailure) {
-        try write([], to: file)
-        do { try StoreFile.remove(file) } catch { throw .ended("\(error)") }
-    }
-
-    private static func write(_ bytes: [UInt8], to file: String) throws(OperatorFailure) {
-        do { try StoreFile.replace(file, with: bytes) } catch { throw .ended("\(error)") }
     }
 
     private static func read(_ file: String) throws(OperatorFailure) -> [UInt8] {

@@ -53,12 +53,10 @@ extension ClusterCommand {
         /// Writes the token file atomically, so that a node that is waiting for the file never reads a
         /// partial token.
         private func write(_ token: String, to file: String) throws {
-            let temporary = file + ".new"
-            try? FileManager.default.removeItem(atPath: temporary)
-            let isMade = FileManager.default.createFile(
-                atPath: temporary, contents: Data("\(token)\n".utf8), attributes: [.posixPermissions: 0o600])
-            guard isMade, rename(temporary, file) == 0 else {
-                throw ValidationError("cannot write \(file)")
+            do {
+                try OutputFile.write(Array("\(token)\n".utf8), to: file, isPrivate: true)
+            } catch {
+                throw ValidationError("\(error)")
             }
         }
     }

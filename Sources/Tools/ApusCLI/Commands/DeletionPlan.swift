@@ -15,11 +15,13 @@ enum DeletionPlan {
         let entries = targets.map {
             Entry(kind: $0.address.kind.name, key: $0.address.key.parts, run: $0.run, status: $0.status)
         }
+        let encoded: Data
         do {
-            try JSONEncoder().encode(entries).write(to: URL(filePath: path), options: .atomic)
+            encoded = try JSONEncoder().encode(entries)
         } catch {
             throw .ended("cannot write the plan \"\(path)\": \(error.localizedDescription)")
         }
+        try OutputFile.write(Array(encoded), to: path)
     }
 
     static func read(_ path: String) throws(OperatorFailure) -> [ActorSelection.Target] {

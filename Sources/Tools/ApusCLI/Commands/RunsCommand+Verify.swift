@@ -85,23 +85,15 @@ struct OpenRuns: ParsableArguments {
     func save(
         to path: String, _ node: NodeConnection, statuses: [String] = Self.unfinishedStatuses
     ) async throws -> Int {
-        // A pipe or a device, such as /dev/stdout, has no earlier contents and cannot be replaced.
-        var status = stat()
-        let isStream: Bool = stat(path, &status) == 0 && status.st_mode & S_IFMT != S_IFREG
-        let replacement: ReplacementFile? = isStream ? nil : try ReplacementFile(path: path)
-        guard let file = replacement?.handle ?? FileHandle(forWritingAtPath: path) else {
-            throw ReplacementFile.systemFailure(path)
-        }
+        let file = try OutputFile(path: path)
         var count = 0
         try await node.forEachActor(selection.filter, defaultStatuses: statuses) { address, _ in
             let run = try await node.fetchHistory(address, .savedRun, onceWithin: nil)
-            do {
-                try file.write(contentsOf: run + [UInt8(ascii: "\n")])
-            } catch { throw OperatorFailure.ended("cannot write \(path): \(error.fileReason)") }
+            try file.append(run + [UInt8(ascii: "\n")])
             count += 1
         }
         try node.omittedKinds.requireCompleteSelection()
-        try replacement?.finish()
+        try file.finish()
         return count
     }
 }

@@ -3,13 +3,16 @@ import Foundation
 /// A temporary file that atomically replaces its destination once it is complete. Until then, an earlier
 /// file stays intact, and no failure or signal leaves a part of the new one.
 final class ReplacementFile {
+    private static let linkCountMax: Int = 40
+
     let path: String
     let temporaryPath: String
     let handle: FileHandle
 
-    /// Creates the temporary file. It has the permissions of the destination, if that exists.
-    init(path name: String) throws(OperatorFailure) {
-        let path: String = URL(filePath: name).resolvingSymlinksInPath().path
+    /// Creates the temporary file. It has the permissions of the destination, if that exists, unless
+    /// `isPrivate` limits it to its owner. A symbolic link at `name` is followed.
+    init(path name: String, isPrivate: Bool = false) throws(OperatorFailure) {
+        let path: String = try Self.linkChain(from: name).last ?? name
         let partial: String = path + ".\(UUID().uuidString.prefix(8)).partial"
         var status = stat()
         let exists: Bool = stat(path, &status) == 0
@@ -17,13 +20,14 @@ final class ReplacementFile {
             throw .ended("cannot replace \(path), because it is not a regular file")
         }
         TemporaryPaths.add(partial)
-        let descriptor: Int32 = open(partial, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, exists ? 0o600 : 0o666)
+        let mode: mode_t = exists || isPrivate ? 0o600 : 0o666
+        let descriptor: Int32 = open(partial, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode)
         guard descriptor >= 0 else {
             let failure: OperatorFailure = Self.systemFailure(path)
             TemporaryPaths.release(partial)
             throw failure
         }
-        if exists { fchmod(descriptor, status.st_mode & 0o777 | 0o600) }
+        if exists, !isPrivate { fchmod(descriptor, status.st_mode & 0o777 | 0o600) }
         self.path = path
         temporaryPath = partial
         handle = FileHandle(fileDescriptor: descriptor, closeOnDealloc: true)
@@ -41,6 +45,28 @@ final class ReplacementFile {
             throw Self.systemFailure(file)
         }
         guard rename(temporaryPath, path) == 0 else { throw Self.systemFailure(path) }
+    }
+
+    /// Returns `name`, followed by the target of each symbolic link in turn. The last path need not exist.
+    static func linkChain(from name: String) throws(OperatorFailure) -> [String] {
+        // The system rejects a loop, and a link in a shared folder that this user must not follow.
+        var status = stat()
+        guard stat(name, &status) == 0 || errno == ENOENT else { throw systemFailure(name) }
+        var chain: [String] = [name]
+        var path: String = name
+        while let target = try? FileManager.default.destinationOfSymbolicLink(atPath: path) {
+            guard chain.count <= linkCountMax else {
+                throw .ended("cannot write \(name): too many symbolic links")
+            }
+            path = target.hasPrefix("/") ? target : folderPrefix(of: path) + target
+            chain.append(path)
+        }
+        return chain
+    }
+
+    /// Returns `path` through its last slash. Only the system can resolve a `..` that follows a link.
+    static func folderPrefix(of path: String) -> String {
+        path.lastIndex(of: "/").map { String(path[...$0]) } ?? ""
     }
 
     static func systemFailure(_ path: String) -> OperatorFailure {
