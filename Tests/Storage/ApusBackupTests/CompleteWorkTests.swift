@@ -207,6 +207,21 @@ final class CompleteWorkTests {
         }
     }
 
+    @Test("A report does not call a kind absent if it could not read all partitions of the backup")
+    func unreadPartitionHidesNoKind() async throws {
+        try await withNode { () async throws in
+            try await create("ward/a")
+            #expect(try await backUp(keeping: 1))
+        }
+        let point: RestorePoint = try await folder.restorePoint(at: nil, of: nil)
+        for file in point.manifest.files { try await folder.store.delete("parts/" + file) }
+        var filter = ActorFilter()
+        filter.kinds = ["ward"]
+        let source = BackupActorSource(folder: folder, point: point)
+        let gaps: [String] = try await source.forEachBatch(matching: filter, fields: []) { _ in }
+        #expect(!gaps.isEmpty && gaps.allSatisfy { $0.contains("is omitted") })
+    }
+
     @Test("D311: an upgraded directory inherits its backups, and a restored copy fails instead")
     func onlyUpgradedDirectoryInherits() async throws {
         var old: String = ""

@@ -33,15 +33,17 @@ struct BackupActorSource: ActorSource {
                     last = page.last
                 } while last != nil
             }
-            return shortfalls + gaps + Self.gaps(of: search)
+            return shortfalls + gaps + Self.gaps(of: search, isBackupComplete: shortfalls.isEmpty)
         } catch let error as ActorError {
             throw OperatorFailure.refused(error)
         }
     }
 
-    private static func gaps(of search: BackupSearch) -> [String] {
-        var gaps: [String] = search.absentKinds.map { "the backup has no actor of the kind \($0)" }
-        if !search.absentAttributes.isEmpty {
+    private static func gaps(of search: BackupSearch, isBackupComplete: Bool) -> [String] {
+        // The data that was not read may contain the kinds and the attributes.
+        let absentKinds: [String] = isBackupComplete ? search.absentKinds : []
+        var gaps: [String] = absentKinds.map { "the backup has no actor of the kind \($0)" }
+        if isBackupComplete, !search.absentAttributes.isEmpty {
             let names: String = search.absentAttributes.joined(separator: " and ")
             gaps.append("no selected kind in the backup has the search attribute \(names)")
         }
