@@ -104,13 +104,20 @@ struct RandomNode {
         for number in pendingRequests.keys {
             guard let answer = replies.results.withLock({ $0[number] }) else { continue }
             pendingRequests[number] = nil
-            if case .success(.output(let output)) = answer, SteeringOutcome(output)?.changed == true {
+            if case .success(.output(let output)) = answer, Self.changesRun(SteeringOutcome(output)) {
                 appliedCommands[number]?.effectsAfter = mockService.successes
                 appliedCommands[number]?.compensationCountAfter = mockService.compensations.count
             } else {
                 appliedCommands[number] = nil
             }
         }
+    }
+
+    /// Whether a command took effect. Cancelling a failed run only closes its problem, so that run must still
+    /// end like any other failed run.
+    private static func changesRun(_ outcome: SteeringOutcome?) -> Bool {
+        guard let outcome, outcome.changed else { return false }
+        return !outcome.detail.hasPrefix("the problem of the failed run was closed")
     }
 
     /// Advances the clock to the next deadline. Returns false if there is none.
