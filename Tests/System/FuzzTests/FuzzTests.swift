@@ -81,6 +81,8 @@ struct FuzzTests {
         "ApusWorkflowCore/TakenMessage": "HistoryEntry",
         "ApusWorkflowCore/FailureRecord": "HistoryEntry",
         "ApusWorkflowCore/FanOutItems": "HistoryEntry",
+        "ApusWorkflowCore/GeneratedValues": "HistoryEntry",
+        "ApusWorkflowCore/PrunedRollbacks": "HistoryEntry",
         "ApusWorkflowCore/HistoryPath": "HistoryEntry",
         "ApusWorkflowCore/Run/RunRecord": "RunRecord",
         "ApusWorkflowCore/Plan/OwedRollback": "OwedRollback",
