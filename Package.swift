@@ -154,12 +154,15 @@ let package = Package(
             ]),
         module(
             "ApusAgents", in: "API",
-            ["Apus", "ApusBase", "ApusModels", "ApusProviders", "ApusTracing", httpTypes]),
+            [
+                "Apus", "ApusBase", "ApusModels", "ApusProtocol", "ApusProviders", "ApusTracing",
+                "ApusWorkflowCore", httpTypes,
+            ]),
         module(
             "ApusClient", in: "API",
             [
-                "Apus", "ApusActorCore", "ApusBase", "ApusProtocol", "ApusTracing", "ApusTransport", logging,
-                nioCore, nioHTTP1, nioPosix, nioWebSocket,
+                "Apus", "ApusActorCore", "ApusBase", "ApusProtocol", "ApusTracing", "ApusTransport",
+                "ApusWorkflowCore", logging, nioCore, nioHTTP1, nioPosix, nioWebSocket,
             ]),
         module(
             "ApusHTTP", in: "API",
@@ -172,23 +175,24 @@ let package = Package(
             "ApusNode", in: "API",
             [
                 "Apus", "ApusBackup", "ApusBase", "ApusClientTLS", "ApusCluster", "ApusClusterCore",
-                "ApusGateway", "ApusMesh", "ApusProtocol", "ApusRuntime", "ApusS3", "ApusServer",
-                "ApusTransport", "CApusTraps", argumentParser, lifecycle, logging, metrics, nioCore, nioPosix,
-                nioTLS, optional("ApusHTTP", trait: "JWT"), optional("ApusTLS", trait: "TLS"),
+                "ApusExecutor", "ApusGateway", "ApusMesh", "ApusProtocol", "ApusRuntime", "ApusS3",
+                "ApusServer", "ApusTransport", "CApusTraps", argumentParser, lifecycle, logging, metrics,
+                nioCore, nioPosix, nioTLS,
+                optional("ApusHTTP", trait: "JWT"), optional("ApusTLS", trait: "TLS"),
             ]),
         module("ApusProviders", in: "API", ["Apus", "ApusBase", "ApusHTTP", "ApusModels"]),
         module(
             "ApusServer", in: "API",
             [
                 "Apus", "ApusBackup", "ApusBase", "ApusCluster", "ApusClusterCore", "ApusCrypto",
-                "ApusGateway", "ApusMesh", "ApusProtocol", "ApusReplicationCore", "ApusRuntime",
-                "ApusStorage", "ApusTransport", logging, nioHTTP1,
+                "ApusExecutor", "ApusGateway", "ApusMesh", "ApusProtocol", "ApusReplicationCore",
+                "ApusRuntime", "ApusStorage", "ApusTransport", logging, nioHTTP1,
             ]),
         module(
             "ApusTesting", in: "API",
             [
-                "Apus", "ApusActorCore", "ApusBase", "ApusClient", "ApusGateway", "ApusModels",
-                "ApusProtocol", "ApusRuntime", "ApusStorage", logging,
+                "Apus", "ApusActorCore", "ApusBase", "ApusClient", "ApusExecutor", "ApusGateway",
+                "ApusModels", "ApusProtocol", "ApusRuntime", "ApusStorage", logging,
             ]),
 
         // Shared value types and system libraries
@@ -204,10 +208,17 @@ let package = Package(
         // The actor runtime and the workflow engine
         module("ApusActorCore", in: "Actors", ["ApusBase", "ApusProtocol", deque, heap], engine),
         module(
+            "ApusActorData", in: "Actors",
+            ["Apus", "ApusActorCore", "ApusBase", "ApusProtocol", "ApusStorage", "ApusWorkflowCore"], engine),
+        module(
+            "ApusExecutor", in: "Actors",
+            ["ApusBase", "ApusProtocol", "ApusStorage", "CApusTraps", deque, logging], engine),
+        module(
             "ApusRuntime", in: "Actors",
             [
-                "Apus", "ApusActorCore", "ApusBase", "ApusProtocol", "ApusStorage", "ApusTracing",
-                "ApusWorkflowCore", "CApusSupport", "CApusTraps", deque, heap, logging,
+                "Apus", "ApusActorCore", "ApusActorData", "ApusBase", "ApusExecutor", "ApusProtocol",
+                "ApusStorage", "ApusTracing", "ApusWorkflowCore", "CApusSupport", "CApusTraps", deque, heap,
+                logging,
             ], engine),
         module("ApusWorkflowCore", in: "Actors", ["ApusBase"], engine),
         .target(name: "CApusTraps", path: "Sources/Actors/CApusTraps"),
@@ -256,7 +267,7 @@ let package = Package(
         module(
             "ApusCluster", in: "Cluster",
             [
-                "ApusActorCore", "ApusBase", "ApusClusterCore", "ApusMesh", "ApusProtocol",
+                "ApusActorCore", "ApusBase", "ApusClusterCore", "ApusExecutor", "ApusMesh", "ApusProtocol",
                 "ApusReplicationCore", "ApusRuntime", "ApusStorage", logging,
             ], engine),
         module(
@@ -276,8 +287,8 @@ let package = Package(
         module(
             "ApusCLI", in: "Tools",
             [
-                "ApusActorCore", "ApusBackup", "ApusBase", "ApusClient", "ApusClientTLS", "ApusCrypto",
-                "ApusMesh", "ApusProtocol", "ApusRuntime", "ApusS3", "ApusStorage", "ApusTransport",
+                "ApusActorCore", "ApusActorData", "ApusBackup", "ApusBase", "ApusClient", "ApusClientTLS",
+                "ApusCrypto", "ApusMesh", "ApusProtocol", "ApusS3", "ApusStorage", "ApusTransport",
                 "ApusWorkflowCore", "CApusTemplate", argumentParser, nioHTTP1,
             ]),
         .target(name: "CApusCommand", dependencies: ["CApusSQLite"], path: "Sources/Tools/CApusCommand"),
@@ -346,7 +357,7 @@ let package = Package(
         support(
             "Simulator", ["ApusClusterCore", "ApusGateway", "ApusRuntime", "ApusTransport", "FaultyDisk"]),
         support("TestSupport", ["ApusProtocol", "CApusOpenSSL", "StubServer", nioCore, nioPosix, tracing]),
-        support("WorkflowTrials", ["ApusRuntime", "TestSupport"], isForPrograms: false),
+        support("WorkflowTrials", ["ApusRuntime", "ApusTesting", "TestSupport"], isForPrograms: false),
         tool("ScriptedModelServer", ["ApusModels", "StubServer", argumentParser]),
 
         // The tests of each module
@@ -400,7 +411,7 @@ if includesSystemTier {
         tool("RogueNode", ["ApusNode", "RogueActors"]),
         tool("ScenarioWorker", ["Apus", "ApusClient"]),
         tool("SteeredShop", ["ApusHTTP", "ApusNode", logging], []),
-        tool("count-steps", ["ApusServer", "TestSupport", argumentParser]),
+        tool("count-steps", ["ApusServer", "ApusTesting", "TestSupport", argumentParser]),
         tool("simulate", ["Simulator", argumentParser]),
         released("ReleasedProgram", "6164b99", []),
         released("SecondReleasedProgram", "36ae3b2", ["ApusHTTP"]),

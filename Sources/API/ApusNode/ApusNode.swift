@@ -1,6 +1,7 @@
 import Apus
 import ApusBackup
 import ApusBase
+import ApusExecutor
 import ApusGateway
 import ApusRuntime
 import ApusServer

@@ -1,3 +1,4 @@
+import ApusExecutor
 import ApusRuntime
 import Logging
 

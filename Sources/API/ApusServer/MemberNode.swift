@@ -3,6 +3,7 @@ import ApusBackup
 import ApusBase
 import ApusCluster
 import ApusClusterCore
+import ApusExecutor
 import ApusGateway
 import ApusMesh
 import ApusProtocol

@@ -2,6 +2,7 @@ import Apus
 import ApusBackup
 import ApusBase
 import ApusClusterCore
+import ApusExecutor
 import ApusGateway
 import ApusMesh
 import ApusProtocol

@@ -1,5 +1,6 @@
 import ApusBackup
 import ApusBase
+import ApusExecutor
 import ApusRuntime
 import ApusStorage
 import Logging

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusExecutor
 import ApusRuntime
 
 /// Waits for a test's hosts to become idle, and advances their virtual time.

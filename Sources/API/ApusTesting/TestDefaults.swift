@@ -1,5 +1,6 @@
 import Apus
 import ApusBase
+import ApusExecutor
 import ApusRuntime
 import Foundation
 import Logging

@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusClient
+import ApusExecutor
 import ApusGateway
 import ApusProtocol
 import ApusRuntime

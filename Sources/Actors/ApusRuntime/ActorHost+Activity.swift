@@ -1,4 +1,5 @@
 import ApusBase
+import ApusExecutor
 import Synchronization
 
 /// A snapshot of a host's work in progress. Tests use it to wait until the host is idle before they advance

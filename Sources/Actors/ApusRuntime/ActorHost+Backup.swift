@@ -1,4 +1,5 @@
 import ApusBase
+import ApusExecutor
 import ApusWorkflowCore
 
 /// Support for a backup that is consistent across partitions.

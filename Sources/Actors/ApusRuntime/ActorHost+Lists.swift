@@ -1,6 +1,8 @@
 import Apus
 import ApusActorCore
+import ApusActorData
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore
@@ -233,7 +235,8 @@ extension HostStore {
         guard let actor = try actor(at: address, in: partition), !actor.isTombstone else { return nil }
         var description: ActorDocument
         do {
-            description = try ActorDocument(actor, in: partition, self, parking: problem(actor.id))
+            let storage = StoredItems(store: self, actor: actor.id, partition: partition)
+            description = try ActorDocument(actor, in: storage, parking: problem(actor.id))
         } catch is WireError {
             // List an undecodable actor by its address, so that it neither disappears nor fails every list.
             description = ActorDocument {

@@ -1,5 +1,6 @@
 import ApusActorCore
 import ApusBase
+import ApusExecutor
 
 extension ActorHost {
     /// Delivers a batch of messages to the actors of a partition that this node owns (W60).

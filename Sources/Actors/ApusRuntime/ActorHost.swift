@@ -1,6 +1,7 @@
 import Apus
 import ApusActorCore
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusStorage
 import CApusSupport
@@ -68,7 +69,7 @@ package final class ActorHost: ActorService {
         renames = definitions.mapValues(\.storedNames).filter { !$1.actions.isEmpty || !$1.queues.isEmpty }
         timeZonePollTask = clock.isRealTime ? ScheduleReview.poll(shards) : nil
         memoryMonitorTask = MemoryMonitor.start(shards, settings: settings, logger: logger)
-        clockMonitorTask = settings.adoptingClock?.monitor(shards, logger: logger)
+        clockMonitorTask = settings.adoptingClock?.monitor(shards.map(\.executor), logger: logger)
         readMonitorTask = runsInRealTime ? ReadMonitor.start(shards, logger: logger) : nil
         let backfillLimits = BackfillLimits(for: kinds, settings)
         let nodeHold = NodeHold()

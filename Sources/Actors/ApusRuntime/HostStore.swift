@@ -84,14 +84,6 @@ package protocol HostStore: AnyObject, Sendable {
     func close() throws(StoreError)
 }
 
-extension StoredActor {
-    /// Decodes the run record; nil if none has been stored yet.
-    func runRecord() throws(WireError) -> RunRecord? {
-        guard let run else { return nil }
-        return try RunRecord.decode(run)
-    }
-}
-
 extension StoredItem {
     /// Converts an in-memory store's dictionary to items, sorted by identifier.
     package static func sorted(_ bodies: [[UInt8]: [UInt8]]) -> [StoredItem] {

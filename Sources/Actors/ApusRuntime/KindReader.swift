@@ -1,5 +1,6 @@
 import Apus
 import ApusBase
+import ApusExecutor
 import CApusTraps
 
 /// Derives the input and output schemas of a program's actor kinds.

@@ -1,5 +1,6 @@
 import ApusBase
 import ApusClusterCore
+import ApusExecutor
 import ApusMesh
 import ApusRuntime
 import Logging

@@ -1,6 +1,7 @@
 import ApusAgents
 import ApusBase
 import ApusClient
+import ApusExecutor
 import ApusRuntime
 import Foundation
 import Testing

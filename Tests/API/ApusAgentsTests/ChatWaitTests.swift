@@ -1,6 +1,7 @@
 import ApusAgents
 import ApusBase
 import ApusClient
+import ApusExecutor
 import ApusHTTP
 import ApusRuntime
 import Foundation

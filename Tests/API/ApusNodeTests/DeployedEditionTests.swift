@@ -1,4 +1,5 @@
 import Apus
+import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusRuntime
@@ -23,7 +24,7 @@ struct DeployedEditionTests {
         #expect(check.hasPassed)
 
         let baseline = DeployBaseline(try RegistryReader.kinds(of: program))
-        let found: Payload = try await baseline.findings(in: Payload(try DeployBaseline.editionSample()))
+        let found: Payload = try await baseline.findings(in: Payload(EditionSample.json))
         #expect(found.text == (edition == nil ? "[]" : #"["edition 1"]"#))
     }
 }

@@ -1,3 +1,4 @@
+import ApusExecutor
 import ApusMesh
 import ApusRuntime
 import ApusServer

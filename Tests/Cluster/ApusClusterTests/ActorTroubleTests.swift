@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusClusterCore
+import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import Synchronization

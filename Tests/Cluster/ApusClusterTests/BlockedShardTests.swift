@@ -6,6 +6,7 @@ import TestTiers
 import Testing
 
 @testable import ApusCluster
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("A blocked shard", .timeLimit(.minutes(3)))

@@ -3,6 +3,7 @@ import ApusBase
 import ApusProtocol
 import ApusStorage
 
+@testable import ApusActorData
 @testable import ApusRuntime
 
 extension FuzzTarget {

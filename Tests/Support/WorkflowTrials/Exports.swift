@@ -1,1 +1,3 @@
+@_exported import ApusExecutor
 @_exported import ApusRuntime
+@_exported import ApusTesting

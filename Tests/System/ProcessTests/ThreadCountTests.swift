@@ -5,6 +5,7 @@ import Logging
 import TestSupport
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 extension ProcessTests {

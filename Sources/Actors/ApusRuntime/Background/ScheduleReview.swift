@@ -1,5 +1,6 @@
 import ApusActorCore
 import ApusBase
+import ApusExecutor
 import ApusStorage
 
 /// Corrects the due times of a partition's cron schedules after the rules of a time zone change.

@@ -1,5 +1,6 @@
 import Apus
 import ApusBase
+import ApusExecutor
 import ApusStorage
 
 /// The interface of `Walk` without the type of its task.

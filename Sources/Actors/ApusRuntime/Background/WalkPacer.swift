@@ -1,4 +1,5 @@
 import ApusBase
+import ApusExecutor
 
 /// Paces the walkers of one shard, which leaves most of the shard's time and of the disk to requests.
 ///

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusExecutor
 
 /// Runs the background tasks of a partition, one page at a time, while the partition is served (D243).
 final class Walker {

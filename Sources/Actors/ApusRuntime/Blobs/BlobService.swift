@@ -1,5 +1,7 @@
 import Apus
+import ApusActorData
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusStorage
 import Logging
@@ -197,16 +199,5 @@ extension BlobRequest {
         case .get(let id), .read(let id, _, _): id
         default: nil
         }
-    }
-}
-
-extension StoredItems {
-    func blobRecord(_ id: String) throws -> BlobRecord? {
-        // Look up the blob as pending first and as published second. The opposite order would miss a blob
-        // that is published between the two reads.
-        let stored =
-            try item(BlobRecord.Prefix.pending.itemID(id), in: .blob)
-            ?? item(BlobRecord.Prefix.published.itemID(id), in: .blob)
-        return try stored.map { try BlobRecord.decode($0) }
     }
 }

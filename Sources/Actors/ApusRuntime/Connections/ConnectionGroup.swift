@@ -1,6 +1,7 @@
 import Apus
 import ApusActorCore
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 
 /// The committed connections of one actor, and the streamed replies that serve their clients.

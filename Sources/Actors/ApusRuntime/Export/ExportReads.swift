@@ -1,5 +1,7 @@
 import Apus
+import ApusActorData
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusStorage
 import Logging
@@ -66,7 +68,11 @@ final class ExportReads {
         let storage: StoredItems = described.storage
         let read: () -> Void = { [partition] in
             partition.exportReads.readOffShard {
-                try ActorContents.page(of: address, in: storage, after: export.after)
+                guard let actor = try storage.store.actorHeader(storage.actor, in: storage.partition),
+                    !actor.isTombstone
+                else { throw ActorError.notFound(address) }
+                let cluster: ClusterID = storage.store.identity.cluster
+                return try ActorContents.page(of: actor, in: storage, cluster: cluster, after: export.after)
             } then: {
                 partition.exportReads.reply(to: request, with: $0)
             }

@@ -1,5 +1,7 @@
 import ApusActorCore
+import ApusActorData
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore

@@ -1,5 +1,6 @@
 import Apus
 import ApusBase
+import ApusExecutor
 import DequeModule
 
 /// Multiplexes the deadlines of the run, parts, waiting senders and hibernation onto one timer.

@@ -1,5 +1,6 @@
 import Apus
 import ApusBase
+import ApusExecutor
 import DequeModule
 
 /// Runs one turn at a time. A slow turn does not block the shard's other actors, so work for this actor can

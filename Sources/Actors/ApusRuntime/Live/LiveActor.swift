@@ -1,4 +1,5 @@
 import Apus
+import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -147,13 +148,6 @@ final class LiveActor: @unchecked Sendable {
     static func runName(
         _ store: StoreIdentity, _ address: ActorAddress, _ id: ActorID, _ lineage: RunLineage = RunLineage()
     ) -> [UInt8] {
-        var writer = ByteWriter(capacity: 96)
-        writer.fixed(store.cluster.high)
-        writer.fixed(store.cluster.low)
-        writer.string(address.description)
-        writer.varint(lineage.origin ?? id.rawValue)
-        // Include the restart count, so that a restarted run gets new idempotency keys.
-        if lineage.restartCount > 0 { writer.varint(lineage.restartCount) }
-        return writer.bytes
+        lineage.runName(of: id, at: address, in: store.cluster)
     }
 }

@@ -1,4 +1,5 @@
 import Apus
+import ApusExecutor
 
 /// Tracks the open calls of an actor's code, so that they can fail when its epoch ends.
 protocol OpenCallOwner: AnyObject {

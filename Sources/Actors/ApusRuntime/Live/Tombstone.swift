@@ -1,4 +1,5 @@
 import ApusActorCore
+import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -152,15 +153,6 @@ extension Tombstone {
         let storage = StoredItems(store: partition.shard.store, actor: stored.id, partition: partition.id)
         let now: Timestamp = partition.now(partition.shard.reading)
         self.init(id: stored.id, address: stored.address, storage: storage, now: now)
-    }
-}
-
-extension StoredActor {
-    /// Whether this row is the tombstone of a destroyed actor.
-    var isTombstone: Bool {
-        // Check the status byte first, so that only the run records of destroyed actors are decoded.
-        guard let run, run.count > 1, run[1] == StoredRunStatus.destroyed.rawValue else { return false }
-        return (try? RunRecord.decode(run)) != nil
     }
 }
 

@@ -1,3 +1,4 @@
+import ApusExecutor
 import ApusStorage
 import Synchronization
 

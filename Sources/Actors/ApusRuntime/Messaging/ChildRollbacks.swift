@@ -1,4 +1,5 @@
 import ApusActorCore
+import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore

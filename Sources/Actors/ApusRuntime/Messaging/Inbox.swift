@@ -1,6 +1,8 @@
 import Apus
 import ApusActorCore
+import ApusActorData
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore

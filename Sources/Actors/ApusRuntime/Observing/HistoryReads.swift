@@ -1,4 +1,5 @@
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 
 /// Serves the histories and saved runs of a partition, and encodes only one page in each job of the shard.

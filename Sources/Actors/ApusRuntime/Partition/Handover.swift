@@ -1,3 +1,5 @@
+import ApusExecutor
+
 /// A command that controls the graceful handover of a partition to a new owner.
 package enum HandoverRequest: Sendable {
     /// Starts the handover, and calls the closure when the actors are unloaded and their records are

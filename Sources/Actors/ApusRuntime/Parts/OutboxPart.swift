@@ -1,5 +1,6 @@
 import Apus
 import ApusActorCore
+import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -216,12 +217,6 @@ extension ActorStorage {
 extension UndeliveredMessage {
     /// The number of stored messages in one read. Each can have a body of 1 MiB.
     static let itemsPerRead: Int = 16
-
-    /// The error's code and message; nil if the error cannot be decoded.
-    var reason: String? {
-        guard case .failure(let error)? = try? ReplyRecord.decode(error) else { return nil }
-        return "\(error.group).\(error.code): \(error.message)"
-    }
 }
 
 extension UndeliveredMessages {

@@ -1,37 +1,10 @@
 import Apus
 import ApusActorCore
+import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusStorage
 import Logging
-
-/// Read access to one actor's items in the state store. Recent records may not have been applied yet.
-protocol ActorStorage: Sendable {
-    func items(in space: ItemSpace) throws -> [StoredItem]
-    func item(_ id: [UInt8], in space: ItemSpace) throws -> [UInt8]?
-    /// Returns the items whose identifiers are in `first...last`.
-    func items(from first: [UInt8], through last: [UInt8], in space: ItemSpace) throws -> [StoredItem]
-    /// Returns a page of items, in the order of their identifiers.
-    func items(from id: [UInt8], limit: Int, in space: ItemSpace) throws -> [StoredItem]
-}
-
-/// Whether a scan of stored items continues.
-enum ScanStep { case more, stop }
-
-extension ActorStorage {
-    /// Visits the items of a space in order, and keeps at most `pageCount` of them in memory.
-    func forEachItem(in space: ItemSpace, pageCount: Int, _ visit: (StoredItem) throws -> ScanStep) throws {
-        var first: [UInt8] = []
-        while true {
-            let page = try items(from: first, limit: pageCount, in: space)
-            for item in page {
-                guard try visit(item) == .more else { return }
-            }
-            guard page.count == pageCount, let last = page.last else { return }
-            first = last.id + [0]
-        }
-    }
-}
 
 /// The interface of the actor that all parts use. A part that needs more refines this protocol.
 protocol PartHost: AnyObject {

@@ -1,5 +1,6 @@
 import Apus
 import ApusActorCore
+import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -296,13 +297,6 @@ extension [ScheduleTable.Change] {
             case .delete(let id): .delete(.schedule, id: id)
             }
         }
-    }
-}
-
-extension ScheduleTable {
-    fileprivate init(_ items: [StoredItem]) throws {
-        self.init()
-        for item in items { try restore(id: item.id, value: item.body) }
     }
 }
 

@@ -1,5 +1,6 @@
 import Apus
 import ApusActorCore
+import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -338,13 +339,6 @@ struct Activation: ActorProcedure {
             run.resumeAfterUpgrade()
         }
     }
-}
-
-extension Parking {
-    fileprivate static let unreadableStatePrefix: String =
-        "the stored state cannot be decoded as the kind's State type: "
-
-    var hasUnreadableState: Bool { reason.hasPrefix(Self.unreadableStatePrefix) }
 }
 
 extension ActorError {

@@ -1,5 +1,6 @@
 import ApusActorCore
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusWorkflowCore
 import Logging
@@ -7,9 +8,6 @@ import Logging
 /// Handles user code that traps or blocks a thread. Each fault is stored as a *strike*, and too many strikes
 /// quarantine the actor. Runs on the shard, after the watchdog has replaced the thread (see `UserCode`).
 struct CodeFaults: ActorProcedure {
-    /// The number of threads that timed-out steps and actions may block before their actor is quarantined.
-    static let overdueThreadsMax = 8
-
     let actor: LiveActor
 
     /// Handles a trap or a hang in a turn or in workflow code. A trap counts toward the quarantine limit, and
@@ -79,7 +77,7 @@ struct CodeFaults: ActorProcedure {
     /// actor if such code blocks too many threads.
     func abandon(_ userCode: any UserCode) {
         let count = shard.executor.abandonThreads(userCode)
-        guard count >= Self.overdueThreadsMax else { return }
+        guard count >= ShardExecutor.overdueThreadsMax else { return }
         let reason =
             """
             \(userCode.describe(isTurn: false)) and other code are blocking \

@@ -1,4 +1,5 @@
 import Apus
+import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -64,16 +65,5 @@ extension DescribedActor {
             }
             return entry
         }
-    }
-}
-
-extension RunRecord {
-    /// Returns the public `run.id`, which is stable across hibernation, failover and rewinds.
-    func identifier(of actor: ActorID) -> String {
-        var writer = ByteWriter(capacity: 32)
-        for number in [lineage.origin ?? actor.rawValue, startedAt, lineage.restartCount] {
-            writer.varint(number)
-        }
-        return XXH64.hash(writer.bytes).hexadecimal(digits: 16)
     }
 }

@@ -1,6 +1,7 @@
 import Apus
 import ApusActorCore
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusWorkflowCore
 

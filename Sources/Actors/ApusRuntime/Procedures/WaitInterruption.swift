@@ -1,5 +1,6 @@
 import ApusActorCore
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 
 /// Interrupts the actions that are suspended in `ActionContext.wait`, so that a long poll does not delay a

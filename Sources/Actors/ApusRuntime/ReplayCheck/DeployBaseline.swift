@@ -11,13 +11,6 @@ package final class DeployBaseline: DeployBaselineSource {
 
     package init(_ kinds: [any ActorKindDefinition]) { self.kinds = kinds }
 
-    /// Returns a sample for which a node reports the identity of its edition. Release 0.9 rejects it.
-    package static func editionSample() throws -> [UInt8] {
-        Array(try JSONEncoder().encode(DeploySample.edition))
-    }
-
-    package static func identity(ofEdition number: UInt8) -> String { "edition \(number)" }
-
     package func findings(in sample: Payload) async throws(ActorError) -> Payload {
         let wasBusy: Bool = isBusy.exchange(true, ordering: .acquiring)
         guard !wasBusy else {

@@ -1,5 +1,6 @@
 import Apus
 import ApusActorCore
+import ApusActorData
 import ApusBase
 import ApusStorage
 import Foundation
@@ -16,11 +17,9 @@ struct DeploySample: Codable {
     enum Content: Codable {
         case actor(header: SavedRun, wakeAt: UInt64?, items: [Item])
         case message(encoded: Data)
-        /// No data: the program reports its edition instead of a finding.
+        /// No data: the program reports its edition instead of a finding. See `EditionSample`.
         case edition
     }
-
-    static let edition: DeploySample = DeploySample(content: .edition)
 
     /// The large data that no finding depends on.
     private static let omittedSpaces: Set<ItemSpace> = [
@@ -28,8 +27,6 @@ struct DeploySample: Codable {
     ]
 
     let content: Content
-
-    private init(content: Content) { self.content = content }
 
     init(_ message: ActorMessage) { content = .message(encoded: Data(message.encoded())) }
 
@@ -56,7 +53,7 @@ struct DeploySample: Codable {
     func identities(in kinds: [any ActorKindDefinition]) async throws -> [String] {
         switch content {
         case .edition:
-            return kinds.first?.edition.map { [DeployBaseline.identity(ofEdition: $0.number)] } ?? []
+            return kinds.first?.edition.map { [EditionSample.identity(ofEdition: $0.number)] } ?? []
         case .message(let encoded):
             let message = try ActorMessage.decode(Array(encoded))
             let found = try await KindReader.contained { DeployCheckRun.findings(of: message, kinds) }

@@ -1,3 +1,4 @@
+import ApusActorData
 import ApusBase
 import ApusStorage
 import ApusWorkflowCore
@@ -102,5 +103,16 @@ extension StoredActor {
         actor.run = record.encoded()
         actor.wakeAt = WakeTime.atOnce.storedValue
         return actor
+    }
+}
+
+extension StateStoreCopy {
+    func reader(of actor: ActorID) -> ReplayCheckStore.ItemReader {
+        { [self] space, first, end throws(StoreError) in
+            switch end {
+            case .count(let count): try items(of: actor, space: space, from: first, limit: count)
+            case .through(let last): try items(of: actor, space: space, from: first, through: last)
+            }
+        }
     }
 }

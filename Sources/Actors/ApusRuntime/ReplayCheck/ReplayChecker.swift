@@ -1,4 +1,5 @@
 import Apus
+import ApusActorData
 import ApusBase
 import ApusStorage
 import Logging

@@ -1,3 +1,4 @@
+import ApusActorData
 import ApusBase
 import ApusStorage
 import ApusWorkflowCore

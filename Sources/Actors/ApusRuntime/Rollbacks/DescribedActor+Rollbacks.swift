@@ -1,3 +1,4 @@
+import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusStorage

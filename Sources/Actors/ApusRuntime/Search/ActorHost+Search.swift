@@ -1,5 +1,7 @@
 import Apus
+import ApusActorData
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore

@@ -1,3 +1,4 @@
+import ApusActorData
 import ApusBase
 import ApusProtocol
 
@@ -63,14 +64,6 @@ struct CompiledSearch {
 }
 
 extension ActorSearch {
-    /// The attributes by which the search filters, sorts or groups.
-    var attributeNames: [String] {
-        var names = filter.attributes.map(\.name) + filter.missingAttributes
-        if case .attribute(let name) = sort.field { names.append(name) }
-        for case .attribute(let name) in groupings?.filter({ $0 != .target }) ?? [] { names.append(name) }
-        return names
-    }
-
     /// Whether the index's counts by kind and status suffice for this search, so that no actors are read.
     var needsOnlyCounts: Bool {
         var plain = ActorFilter(statuses: filter.statuses)

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 
 /// Runs a closure for each partition on that partition's shard, and waits until the state store has applied

@@ -1,5 +1,6 @@
 import Apus
 import ApusActorCore
+import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -75,8 +76,7 @@ enum DescribedActor {
             try actor.parts.outbox.loadUndelivered(actor)
             document = ActorDocument(withProblemsOf: actor)
         case .stored(let actor, let partition):
-            document = try ActorDocument(
-                actor, in: partition.id, store, parking: partition.actors.statusOverride(of: id))
+            document = try ActorDocument(actor, in: storage, parking: partition.actors.statusOverride(of: id))
             let queues: [QueueSummary] = try queueSummaries()
             document.add(queues)
             try document.add(UndeliveredMessages(storage), read: storage.undeliveredMessage)

@@ -1,3 +1,5 @@
+import ApusExecutor
+
 /// Divides a shard's time between due timers and other work, so that neither starves the other.
 ///
 /// Timers fire in short batches. A timer can take a microsecond, or load an actor from disk, so the batch

@@ -1,4 +1,6 @@
+import ApusActorData
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore

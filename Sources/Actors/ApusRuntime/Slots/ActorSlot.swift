@@ -1,4 +1,5 @@
 import ApusBase
+import ApusExecutor
 
 /// The in-memory entry for one actor address: the actor, its lifecycle and its queue of waiting work.
 ///

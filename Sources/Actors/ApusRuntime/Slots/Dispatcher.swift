@@ -1,5 +1,6 @@
 import ApusActorCore
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 
 /// Drains the wait queues of a partition. Each entry is a separate job, because a trap in user code would

@@ -1,3 +1,4 @@
+import ApusExecutor
 import CApusSupport
 
 /// An index of the actors that a shard has in memory, with a cursor that visits them in turn for eviction.
@@ -43,7 +44,7 @@ final class LiveActors {
             return
         }
         hibernationsAtTrim = hibernations
-        _ = Thread.startIfPossible(name: "apus-trim") { apus_allocator_trim() }
+        _ = SystemThread.startIfPossible(name: "apus-trim") { apus_allocator_trim() }
     }
 }
 

@@ -1,6 +1,6 @@
+import ApusActorData
 import ApusBase
 import ApusProtocol
-import ApusRuntime
 import ApusStorage
 import ArgumentParser
 import Foundation
@@ -145,10 +145,10 @@ final class ProgramCheck {
             return try run(deployed, on: request).edition == edition
         }
         guard asksNodes else { return nil }
-        let request = NodeAPI.verify.request(json: try DeployBaseline.editionSample())
+        let request = NodeAPI.verify.request(json: EditionSample.json)
         for member in try await node.members() {
             let found: [String] = try await member.fetchWithRetries(request, within: .seconds(10)).output
-            if found != [DeployBaseline.identity(ofEdition: edition)] { return false }
+            if found != [EditionSample.identity(ofEdition: edition)] { return false }
         }
         return true
     }

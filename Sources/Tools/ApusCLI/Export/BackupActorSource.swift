@@ -1,7 +1,7 @@
+import ApusActorData
 import ApusBackup
 import ApusBase
 import ApusProtocol
-import ApusRuntime
 import ApusStorage
 import ApusTransport
 import Foundation

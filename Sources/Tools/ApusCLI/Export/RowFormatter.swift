@@ -1,6 +1,6 @@
+import ApusActorData
 import ApusBase
 import ApusProtocol
-import ApusRuntime
 
 /// Formats the rows of many actors as one result, whose first columns are each actor's kind and key.
 struct RowFormatter {

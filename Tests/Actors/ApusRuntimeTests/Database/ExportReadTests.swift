@@ -6,6 +6,8 @@ import Foundation
 import Testing
 import WorkflowTrials
 
+@testable import ApusActorData
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 private struct Logbook: DurableActor {

@@ -1,6 +1,7 @@
 #if SYSTEM_TIER
 import Apus
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import ApusStorage

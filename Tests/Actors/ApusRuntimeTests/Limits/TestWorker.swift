@@ -5,6 +5,7 @@ import TestSupport
 import Testing
 import WorkflowTrials
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 /// A job that was offered to a `TestWorker`.

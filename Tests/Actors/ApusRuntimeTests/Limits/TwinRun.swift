@@ -7,7 +7,9 @@ import Synchronization
 import Testing
 import WorkflowTrials
 
+@testable import ApusExecutor
 @testable import ApusRuntime
+@testable import ApusTesting
 
 /// One release of a workflow whose only step is local or remote.
 struct TwinCode: Sendable {

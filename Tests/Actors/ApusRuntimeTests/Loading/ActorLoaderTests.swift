@@ -5,6 +5,7 @@ import ApusStorage
 import TestTiers
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Loading actors that are not cached")

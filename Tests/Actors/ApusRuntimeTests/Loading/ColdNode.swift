@@ -2,10 +2,12 @@ import Apus
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import ApusTesting
 import Foundation
 import Synchronization
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 struct Diaries: Registry { let diary: Daybook = Daybook() }

@@ -4,9 +4,11 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import ApusTesting
 import TestTiers
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Uncached pages of an awake actor", .systemTier)

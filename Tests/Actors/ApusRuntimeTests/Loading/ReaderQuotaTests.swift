@@ -3,6 +3,7 @@ import Foundation
 import TestSupport
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Shares of the reader pool", .timeLimit(.minutes(2)))

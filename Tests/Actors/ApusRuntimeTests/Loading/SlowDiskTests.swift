@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 import WorkflowTrials
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 @testable import ApusStorage
 
@@ -49,7 +50,7 @@ struct SlowDiskTests {
     private func block(_ store: PartitionStore) async -> DispatchSemaphore {
         let gate = DispatchSemaphore(value: 0)
         await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
-            ApusRuntime.Thread.start(name: "slow-read") {
+            SystemThread.start(name: "slow-read") {
                 _ = try? store.read(Self.partition) { _ in
                     continuation.resume()
                     return gate.wait(timeout: .now() + 50) == .success

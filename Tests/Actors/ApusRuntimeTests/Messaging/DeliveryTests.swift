@@ -2,6 +2,7 @@
 import Apus
 import ApusActorCore
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import ApusStorage

@@ -10,6 +10,7 @@ import TestTiers
 import Testing
 import WorkflowTrials
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Queues that are longer than their window", .systemTier, .timeLimit(.minutes(10)))

@@ -3,6 +3,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
+import ApusTesting
 import Foundation
 import TestTiers
 import Testing

@@ -3,6 +3,7 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import ApusTesting
 import Testing
 
 @testable import ApusRuntime

@@ -1,8 +1,10 @@
 import Apus
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import ApusStorage
+import ApusTesting
 import Testing
 
 extension HeldHost {

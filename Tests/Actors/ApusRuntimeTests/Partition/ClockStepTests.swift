@@ -5,6 +5,7 @@ import Logging
 import Synchronization
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("D43: steps of the system clock")

@@ -9,6 +9,7 @@ import TestTiers
 import Testing
 import WorkflowTrials
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 /// An actor whose action returns once `isOpen` is set.

@@ -10,6 +10,7 @@ import TestTiers
 import Testing
 import WorkflowTrials
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 private struct Alarm: DurableActor {

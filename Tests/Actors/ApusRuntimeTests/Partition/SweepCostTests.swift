@@ -3,12 +3,15 @@ import Apus
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import ApusTesting
 import Foundation
 import Logging
 import Synchronization
 import TestTiers
 import Testing
 
+@testable import ApusActorData
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 private struct Receipt: DurableActor {

@@ -5,6 +5,7 @@ import Synchronization
 import Testing
 import WorkflowTrials
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Bursts of timers") struct TimerBurstTests {

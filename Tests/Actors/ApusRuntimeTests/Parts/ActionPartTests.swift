@@ -6,6 +6,7 @@ import ApusStorage
 import ApusWorkflowCore
 import Testing
 
+@testable import ApusActorData
 @testable import ApusRuntime
 
 @Suite("Actions without a shard")

@@ -7,6 +7,7 @@ import Logging
 import Synchronization
 import WorkflowTrials
 
+@testable import ApusActorData
 @testable import ApusRuntime
 
 /// Runs one actor's components (`ActorParts`) without a shard. The test commits records and advances time

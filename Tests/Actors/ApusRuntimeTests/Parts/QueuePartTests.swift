@@ -6,6 +6,7 @@ import ApusStorage
 import ApusWorkflowCore
 import Testing
 
+@testable import ApusActorData
 @testable import ApusRuntime
 
 private struct RenamedMailroom: DurableActor {

@@ -5,6 +5,7 @@ import ApusWorkflowCore
 import Synchronization
 import Testing
 
+@testable import ApusActorData
 @testable import ApusRuntime
 
 extension FakeHost: StreamingHost {

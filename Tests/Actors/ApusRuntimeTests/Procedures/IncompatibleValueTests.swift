@@ -1,5 +1,6 @@
 #if SYSTEM_TIER
 import Apus
+import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import TestTiers

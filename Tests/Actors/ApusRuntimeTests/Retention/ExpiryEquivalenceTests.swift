@@ -4,6 +4,7 @@ import ApusProtocol
 import TestTiers
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Expiry without regard to hibernation and sweeps")

@@ -2,8 +2,10 @@ import Apus
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import ApusTesting
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Background work", .timeLimit(.minutes(2)))

@@ -6,6 +6,7 @@ import TestSupport
 import Testing
 import WorkflowTrials
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Shard sleep deadlines")

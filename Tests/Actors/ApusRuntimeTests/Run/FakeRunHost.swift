@@ -7,6 +7,8 @@ import ApusWorkflowCore
 import Logging
 import WorkflowTrials
 
+@testable import ApusActorData
+@testable import ApusExecutor
 @testable import ApusRuntime
 @testable import enum ApusRuntime.Release
 

@@ -7,6 +7,7 @@ import Synchronization
 import Testing
 import WorkflowTrials
 
+@testable import ApusActorData
 @testable import ApusRuntime
 
 @Suite("The components of a run, against a fake host")

@@ -2,6 +2,7 @@ import ApusBase
 import ApusWorkflowCore
 import Testing
 
+@testable import ApusActorData
 @testable import ApusRuntime
 
 @Suite("Explanations of run status")

@@ -1,4 +1,5 @@
 import Apus
+import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import Testing

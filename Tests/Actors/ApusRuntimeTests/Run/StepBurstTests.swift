@@ -4,6 +4,7 @@ import ApusProtocol
 import Testing
 import WorkflowTrials
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Bursts of waiting steps") struct StepBurstTests {

@@ -1,6 +1,8 @@
 #if SYSTEM_TIER
 import Apus
+import ApusActorData
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import Synchronization

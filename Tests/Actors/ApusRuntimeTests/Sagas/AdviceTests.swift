@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusProtocol
+import ApusTesting
 import Testing
 
 @testable import ApusRuntime

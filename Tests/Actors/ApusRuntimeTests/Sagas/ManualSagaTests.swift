@@ -1,7 +1,9 @@
 import Apus
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusRuntime
+import ApusTesting
 import Synchronization
 import TestTiers
 import Testing

@@ -2,6 +2,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
+import ApusTesting
 import Testing
 
 @Suite("Owed rollbacks, and rollbacks that mirror their operations")

@@ -2,6 +2,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
+import ApusTesting
 import Synchronization
 import Testing
 

@@ -1,6 +1,7 @@
 import ApusBase
 import ApusProtocol
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 extension SteppedNode {

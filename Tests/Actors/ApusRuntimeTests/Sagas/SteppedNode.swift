@@ -1,10 +1,12 @@
 import Apus
 import ApusBase
 import ApusProtocol
+import ApusTesting
 import Logging
 import Synchronization
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 /// A node without threads, so that a test can act between any two rounds. It restarts after a crash.

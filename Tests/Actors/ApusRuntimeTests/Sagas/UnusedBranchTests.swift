@@ -2,6 +2,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
+import ApusTesting
 import Testing
 
 @Suite("Branches whose results are not used, and the edition of a run")

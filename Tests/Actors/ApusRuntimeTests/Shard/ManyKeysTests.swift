@@ -1,3 +1,4 @@
+import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import Testing

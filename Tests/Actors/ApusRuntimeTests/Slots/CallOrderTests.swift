@@ -1,11 +1,13 @@
 import Apus
 import ApusBase
 import ApusProtocol
+import ApusTesting
 import Foundation
 import Logging
 import TestSupport
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("The order of calls", .timeLimit(.minutes(2)))

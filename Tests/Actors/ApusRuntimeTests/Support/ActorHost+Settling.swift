@@ -1,6 +1,7 @@
 import Synchronization
 import TestSupport
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 extension ActorHost {

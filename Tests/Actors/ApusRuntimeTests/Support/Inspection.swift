@@ -2,7 +2,9 @@ import ApusBase
 import ApusStorage
 import Synchronization
 
+@testable import ApusExecutor
 @testable import ApusRuntime
+@testable import ApusTesting
 
 // Accessors that only tests need.
 

@@ -3,6 +3,7 @@ import Synchronization
 import TestSupport
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Detached turns")

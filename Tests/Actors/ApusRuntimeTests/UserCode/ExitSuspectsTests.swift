@@ -4,6 +4,7 @@ import Foundation
 import Logging
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Attributing exits to actors")

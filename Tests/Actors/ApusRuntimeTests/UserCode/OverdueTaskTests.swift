@@ -2,6 +2,7 @@ import ApusStorage
 import TestSupport
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Tasks that outlast their cancellation")

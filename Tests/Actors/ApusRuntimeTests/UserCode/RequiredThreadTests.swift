@@ -2,6 +2,7 @@ import ApusBase
 import Logging
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Required threads") struct RequiredThreadTests {

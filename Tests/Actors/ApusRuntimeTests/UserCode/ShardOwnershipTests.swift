@@ -3,6 +3,7 @@ import Synchronization
 import TestSupport
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Shard ownership")
@@ -83,7 +84,7 @@ struct ShardOwnershipTests {
             }
             Task(executorPreference: step) { withExtendedLifetime(step) {} }
         }
-        ApusRuntime.Thread.start(name: "test") { executor.step() }
+        SystemThread.start(name: "test") { executor.step() }
         try #require(await eventually { log.all == ["step freed"] })
         // Act as a watchdog that is preempted after it takes the executor, and before it retains the actor.
         executor.detachedThreads.withLock { _ in

@@ -9,6 +9,7 @@ import TestSupport
 import TestTiers
 import Testing
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 @Suite("Watchdogs, priorities and the log queue", .systemTier)
@@ -158,7 +159,7 @@ struct WatchdogTests {
         try #require(code.executor.abandonThreads(code) == 1)
         gate.signal()
         while code.log.all.count < 2 { try await Task.sleep(for: .milliseconds(20)) }
-        Thread.start(name: "waiter") { lock.withLock {} }
+        SystemThread.start(name: "waiter") { lock.withLock {} }
         while code.log.all.count < 3 { try await Task.sleep(for: .milliseconds(20)) }
         #expect(code.log.all.last == "[19, \(restored), 19]")
         code.executor.stop()

@@ -1,5 +1,6 @@
 import ApusActorCore
 import ApusBase
+import ApusExecutor
 import ApusRuntime
 import ApusStorage
 

@@ -1,6 +1,7 @@
 import Apus
 import ApusCLI
 import ApusCrypto
+import ApusExecutor
 import ApusRuntime
 import ApusTransport
 import Foundation

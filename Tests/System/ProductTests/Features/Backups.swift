@@ -1,4 +1,5 @@
 import ApusBackup
+import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import Foundation

@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusCLI
+import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import NIOHTTP1

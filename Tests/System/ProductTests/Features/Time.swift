@@ -1,3 +1,4 @@
+import ApusExecutor
 import ApusRuntime
 
 /// Advances virtual time while the nodes are running or stopped.

@@ -4,6 +4,7 @@ import ApusTransport
 import Foundation
 import NIOHTTP1
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 extension Deployment {

@@ -1,6 +1,7 @@
 import ApusBase
 import ApusProtocol
 
+@testable import ApusExecutor
 @testable import ApusRuntime
 
 /// Keeps an actor in slow turns, as steady callers of a slow action would. Its shard continues meanwhile.

@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusClient
+import ApusExecutor
 import ApusProtocol
 import Foundation
 import Synchronization

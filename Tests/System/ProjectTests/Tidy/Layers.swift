@@ -25,12 +25,12 @@ enum Layers {
         ],
         .driver: [
             "ApusClientTLS", "ApusCrypto", "ApusMesh", "ApusStorage", "ApusTLS", "ApusTransport",
-            "ApusProtocol/ReplyChannels", "ApusServer/JWT",
+            "ApusExecutor", "ApusProtocol/ReplyChannels", "ApusServer/JWT",
         ],
         .authoring: ["Apus", "ApusModels", "ApusTracing", "ApusProviders/Wire"],
         .host: [
             "ApusAgents", "ApusCluster", "ApusGateway", "ApusHTTP", "ApusProviders", "ApusRuntime",
-            "ApusBackup", "ApusS3", "ApusServer",
+            "ApusActorData", "ApusBackup", "ApusS3", "ApusServer",
         ],
         .client: ["ApusClient"],
         .program: ["ApusCLI", "ApusCommand", "ApusLoad", "ApusNode", "ApusTesting"],
@@ -81,6 +81,21 @@ enum Layers {
             violations.append(RuleViolation(source, line, "a core uses the system's randomness"))
         }
         return violations
+    }
+
+    /// Returns the modules that a module imports, directly or through other modules.
+    static func dependencies(of module: String, in sources: [SourceText]) -> Set<String> {
+        var direct: [String: Set<String>] = [:]
+        for source in sources where source.isSwift {
+            guard let target = source.target else { continue }
+            direct[target, default: []].formUnion(imports(of: source).map(\.module))
+        }
+        var found: Set<String> = []
+        var pending: [String] = [module]
+        while let next = pending.popLast() {
+            pending += direct[next, default: []].filter { found.insert($0).inserted }
+        }
+        return found
     }
 
     /// The modules that a file imports, with their lines.

@@ -18,4 +18,11 @@ struct TidyTests {
     func targetsImportOnlyLowerLayers() throws {
         for breach in try Repository.sources().flatMap(Layers.violations) { Issue.record("\(breach)") }
     }
+
+    @Test("The command-line tool builds without the runtime")
+    func commandLineToolBuildsWithoutRuntime() throws {
+        let modules: Set<String> = Layers.dependencies(of: "ApusCommand", in: try Repository.sources())
+        #expect(modules.isSuperset(of: ["ApusCLI", "ApusActorData", "ApusStorage"]))
+        #expect(modules.isDisjoint(with: ["ApusRuntime", "ApusExecutor"]))
+    }
 }

@@ -1,5 +1,6 @@
 import Apus
 import ApusActorCore
+import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore

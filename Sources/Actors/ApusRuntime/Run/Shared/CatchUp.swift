@@ -1,4 +1,5 @@
 import ApusBase
+import ApusExecutor
 import ApusWorkflowCore
 
 /// The first phase of an execution that starts late, after a crash, a failover or a pause.

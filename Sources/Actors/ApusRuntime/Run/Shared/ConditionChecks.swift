@@ -1,4 +1,5 @@
 import ApusBase
+import ApusExecutor
 import ApusWorkflowCore
 
 /// Shows every state that a turn leaves to the conditions that the run awaits (W130).

@@ -1,6 +1,7 @@
 import Apus
 import ApusActorCore
 import ApusBase
+import ApusExecutor
 import ApusWorkflowCore
 
 /// Passes queued messages to the operations that wait for them.

@@ -1,5 +1,6 @@
 import Apus
 import ApusBase
+import ApusExecutor
 import ApusWorkflowCore
 
 /// Moves the calls of workflow code to the shard's thread, and makes a long replay yield the shard.

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusExecutor
 import ApusWorkflowCore
 
 /// Records a step's first attempt in the history if it runs for more than 50 ms, so that a replay after a
