@@ -203,7 +203,7 @@ struct SuspectQueue {
     /// How long a trial lasts. A later exit is no evidence against its suspects.
     static let trialMicros: UInt64 = 3_000_000
     /// The age of the process at which no suspect waits any longer. A cluster rebalances ownership to a
-    /// restarted node only after this time, so actors that have run elsewhere are not held when they return.
+    /// restarted node only after this time, so actors that have run elsewhere do not wait when they return.
     private static let isolationMicros: UInt64 = 30_000_000
     /// The number of groups that fit into `isolationMicros`.
     private static let groupsMax: Int = 8
@@ -225,15 +225,15 @@ struct SuspectQueue {
     /// Returns whether an actor may run. A suspect that is admitted becomes part of the `trial`.
     mutating func admit(_ mark: ExitMark, now: UInt64) -> Bool {
         guard waiting.contains(mark) else { return true }
-        let mayHold = now < isolationEnd
+        let mayDelay = now < isolationEnd
         let due = nextTrialTime ?? (now + Self.quietMicros)
         nextTrialTime = due
         if now < due {
-            if mayHold, !canJoinTrial(mark) { return false }
+            if mayDelay, !canJoinTrial(mark) { return false }
             trial.insert(mark)
         } else {
             // Reserve the trial for the first suspects, but only briefly, because they may be idle.
-            if mayHold, now < due + Self.trialMicros, yieldsToFirstSuspects(mark) { return false }
+            if mayDelay, now < due + Self.trialMicros, yieldsToFirstSuspects(mark) { return false }
             trial = [mark]
         }
         waiting.remove(mark)

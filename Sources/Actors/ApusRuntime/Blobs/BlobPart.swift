@@ -269,13 +269,15 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
 
     // MARK: Retention
 
-    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
-        if let part = actor.liveActor?.parts.blobs { return part.wakeTime == nil ? nil : ExpiryHold(.upload) }
+    static func expiryBlocker(on actor: DescribedActor) throws -> ExpiryBlocker? {
+        if let part = actor.liveActor?.parts.blobs {
+            return part.wakeTime == nil ? nil : ExpiryBlocker(.upload)
+        }
         guard actor.wakeTime != .never else { return nil }
         let prefix = BlobRecord.Prefix.pending
         let items = try actor.storage.items(from: prefix.itemID(""), through: prefix.lastID, in: .blob)
         let isUploading: Bool = try items.contains { try BlobRecord.decode($0.body).expiresAt != nil }
-        return isUploading ? ExpiryHold(.upload) : nil
+        return isUploading ? ExpiryBlocker(.upload) : nil
     }
 }
 

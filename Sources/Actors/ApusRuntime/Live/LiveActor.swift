@@ -76,7 +76,7 @@ final class LiveActor: @unchecked Sendable {
     init(
         restoring stored: StoredActor, kind: any ActorKindDefinition, shard: Shard,
         in partition: OwnedPartition,
-        holding hold: Parking? = nil
+        parkedAs parking: Parking? = nil
     ) throws(WireError) {
         address = stored.address
         self.kind = kind
@@ -91,7 +91,7 @@ final class LiveActor: @unchecked Sendable {
             ?? RunRecord(status: .pending, since: stored.createdAt, startedAt: stored.createdAt)
         commit = ActorCommit(after: stored, record)
         runState = RunState(RunCore(record, wake: commit.wake), input: stored.input)
-        let rejection = record.parking == nil ? hold.map { ActorError.parked(stored.address, $0) } : nil
+        let rejection = record.parking == nil ? parking.map { ActorError.parked(stored.address, $0) } : nil
         slot = ActorSlot(address, .active(rejection == nil ? .enabled : .commandOnly(rejection)))
         parts = ActorParts(
             StoredPages(shard.store, partition.id), among: shard.openDatabases,

@@ -150,7 +150,7 @@ final class Inbox {
                 ? try receiveResponse(message, place)
                 : try receiveRequest(message, place, isAbsent: residency == .absent)
         } catch let error as ActorError {
-            if error == .storeUnavailable || error == .heldAfterExit { return .failed }
+            if error == .storeUnavailable || error == .pausedAfterExit { return .failed }
             // If `onCreate` failed because the outbox is full, leave the message with its sender for
             // redelivery. No caller is waiting that could retry it.
             if message.isOneWay || message.isSend, error.is(.outboxFull), mayBlock(place) { return .held }

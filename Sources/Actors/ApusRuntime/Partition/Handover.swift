@@ -44,7 +44,7 @@ final class Handover {
             partition.defersSteps = false
             guard exchange(&onDone, with: nil) != nil else { return }
             for actor in partition.actors.sortedActors {
-                actor.run.beginHeldSteps()
+                actor.run.beginPostponedSteps()
                 // Rearm the actor's timer, which ignored schedules during the handover.
                 if actor.lifecycle.isActive { actor.armTimer() }
             }

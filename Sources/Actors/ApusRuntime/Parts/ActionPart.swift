@@ -312,7 +312,7 @@ final class ActionPart: ActorPart, ActionOwner {
 
     // MARK: Retention
 
-    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
+    static func expiryBlocker(on actor: DescribedActor) throws -> ExpiryBlocker? {
         if actor.liveActor?.parts.actions.isBusy(at: actor.now) == true { return .request(at: actor.now) }
         // An interrupted call can wait for a deploy or for the release of a hold.
         let interrupted = try actor.unfinishedRequests.requests(with: actor.storedItems(.actionTurn))

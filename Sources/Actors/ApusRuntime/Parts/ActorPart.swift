@@ -6,7 +6,7 @@ import ApusProtocol
 ///
 /// A part keeps its state private and stores no reference to its actor. Each method receives the actor as a
 /// `PartHost`, so there is no retain cycle, and a test can pass a fake host. All requirements except
-/// `expiryHold` have defaults.
+/// `expiryBlocker` have defaults.
 protocol ActorPart: AnyObject {
     /// Loads the part's state when the actor is activated. Not called for a new actor.
     func restore(_ host: any PartHost) throws
@@ -32,7 +32,7 @@ protocol ActorPart: AnyObject {
 
     /// Returns the unfinished work that the actor's expiry would delete. The result must not depend on
     /// whether the actor is in memory, and its cost must not grow with the actor's data (A211).
-    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold?
+    static func expiryBlocker(on actor: DescribedActor) throws -> ExpiryBlocker?
 
     /// Fails the part's open requests. Called when the actor is destroyed or moved, or when its node stops.
     func stop(with error: ActorError, _ host: any PartHost)

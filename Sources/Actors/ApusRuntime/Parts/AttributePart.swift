@@ -101,9 +101,9 @@ final class AttributePart: ActorPart {
         turn.operations.append(Self.operation(new))
     }
 
-    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
+    static func expiryBlocker(on actor: DescribedActor) throws -> ExpiryBlocker? {
         if try actor.kind.retention.deletesAwaitingApproval { return nil }
-        return try awaitsApproval(actor) ? ExpiryHold(.approval) : nil
+        return try awaitsApproval(actor) ? ExpiryBlocker(.approval) : nil
     }
 
     static func awaitsApproval(_ actor: DescribedActor) throws -> Bool {

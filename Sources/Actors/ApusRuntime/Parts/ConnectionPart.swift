@@ -182,12 +182,12 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
     // MARK: Retention
 
     /// Connected clients use an actor without waking it.
-    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
+    static func expiryBlocker(on actor: DescribedActor) throws -> ExpiryBlocker? {
         if let part = actor.liveActor?.parts.connections {
-            return part.table.hasRecords ? ExpiryHold(.connection) : nil
+            return part.table.hasRecords ? ExpiryBlocker(.connection) : nil
         }
         let id: [UInt8] = TurnOperation.itemID(actor.id.rawValue)
         let marker = try actor.store.item(id, of: .partition, in: actor.partition.id, space: .connectedActor)
-        return marker == nil ? nil : ExpiryHold(.connection)
+        return marker == nil ? nil : ExpiryBlocker(.connection)
     }
 }

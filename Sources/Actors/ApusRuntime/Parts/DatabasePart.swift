@@ -231,7 +231,7 @@ final class DatabasePart: ActorPart {
 
     // MARK: Retention
 
-    static func expiryHold(on actor: DescribedActor) -> ExpiryHold? {
+    static func expiryBlocker(on actor: DescribedActor) -> ExpiryBlocker? {
         actor.liveActor?.parts.database.isBusy(at: actor.now) == true ? .request(at: actor.now) : nil
     }
 }

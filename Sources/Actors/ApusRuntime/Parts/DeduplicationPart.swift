@@ -329,7 +329,7 @@ final class DeduplicationPart: ActorPart {
     // MARK: Retention
 
     /// The keys outlive the actor in its tombstone.
-    static func expiryHold(on actor: DescribedActor) -> ExpiryHold? { nil }
+    static func expiryBlocker(on actor: DescribedActor) -> ExpiryBlocker? { nil }
 }
 
 extension RequestIdentityID {

@@ -52,5 +52,5 @@ final class EventPart: ActorPart {
     }
 
     /// Retained events are results, which expire with the actor.
-    static func expiryHold(on actor: DescribedActor) -> ExpiryHold? { nil }
+    static func expiryBlocker(on actor: DescribedActor) -> ExpiryBlocker? { nil }
 }

@@ -168,10 +168,10 @@ final class OutboxPart: ActorPart {
     // MARK: Retention
 
     /// Messages in transit belong to the partition, and outlive their sender.
-    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
+    static func expiryBlocker(on actor: DescribedActor) throws -> ExpiryBlocker? {
         let loaded: UndeliveredMessages? = actor.liveActor?.parts.outbox.cachedUndelivered
         let undelivered: UndeliveredMessages = try loaded ?? UndeliveredMessages(actor.storage)
-        return undelivered.numbers.isEmpty ? nil : ExpiryHold(.undelivered)
+        return undelivered.numbers.isEmpty ? nil : ExpiryBlocker(.undelivered)
     }
 }
 

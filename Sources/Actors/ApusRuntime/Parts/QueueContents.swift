@@ -59,11 +59,11 @@ struct QueueContents {
         return message.queue == queue && message.availableAt >= cutoff(of: queue) ? message : nil
     }
 
-    /// Returns the hold of the first queue whose unexpired messages can still be handled.
+    /// Returns the blocker of the first queue whose unexpired messages can still be handled.
     ///
     /// Without `keepsBacklog`, only dead letters and webhook events count, which no sender repeats. The
     /// counters of a paged mailbox do not identify events, so all its messages count.
-    func expiryHold(keepsBacklog: Bool) throws -> ExpiryHold? {
+    func expiryBlocker(keepsBacklog: Bool) throws -> ExpiryBlocker? {
         try reading {
             for (queue, _) in mailbox.counts {
                 let hasDeadLetters: Bool = kind?.deadLetters.contains(queue) == true
@@ -74,7 +74,7 @@ struct QueueContents {
                 // A message expires when it is older than the period.
                 let end = kind?.retention(ofQueue: queue).map { Timestamp(rawValue: arrival) + $0 }
                 let reviewTime: Timestamp? = end.map { $0 + .microseconds(1) }
-                return ExpiryHold(hasDeadLetters ? .deadLetters : .messages, reviewAt: reviewTime)
+                return ExpiryBlocker(hasDeadLetters ? .deadLetters : .messages, reviewAt: reviewTime)
             }
             return nil
         }

@@ -423,12 +423,12 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 
     // MARK: Retention
 
-    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
+    static func expiryBlocker(on actor: DescribedActor) throws -> ExpiryBlocker? {
         let status: StoredRunStatus? = try actor.runRecord()?.workflowStatus
         let isFinal: Bool = status == .completed || status == .cancelled
         // The policy for approvals also decides on the messages that wait behind an approval.
         let keepsBacklog: Bool = try !isFinal && !AttributePart.awaitsApproval(actor)
-        return try actor.queues().expiryHold(keepsBacklog: keepsBacklog)
+        return try actor.queues().expiryBlocker(keepsBacklog: keepsBacklog)
     }
 }
 

@@ -98,8 +98,8 @@ final class RetentionPart: ActorPart {
         turn.operations.append(setExempt(isKept, host))
     }
 
-    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
-        try actor.isRetentionExempt() ? ExpiryHold(.kept) : nil
+    static func expiryBlocker(on actor: DescribedActor) throws -> ExpiryBlocker? {
+        try actor.isRetentionExempt() ? ExpiryBlocker(.kept) : nil
     }
 }
 

@@ -281,11 +281,11 @@ final class SchedulePart: ActorPart {
 
     // MARK: Retention
 
-    static func expiryHold(on actor: DescribedActor) throws -> ExpiryHold? {
+    static func expiryBlocker(on actor: DescribedActor) throws -> ExpiryBlocker? {
         let table: ScheduleTable =
             try actor.liveActor?.parts.schedules.table ?? ScheduleTable(actor.storedItems(.schedule))
         let hasWork: Bool = table.wakeTime != nil || table.statuses.hasPause
-        return hasWork ? ExpiryHold(.schedule) : nil
+        return hasWork ? ExpiryBlocker(.schedule) : nil
     }
 }
 

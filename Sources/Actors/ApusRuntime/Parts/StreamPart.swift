@@ -276,5 +276,5 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
     // MARK: Retention
 
     /// Streams are results, which expire with the actor.
-    static func expiryHold(on actor: DescribedActor) -> ExpiryHold? { nil }
+    static func expiryBlocker(on actor: DescribedActor) -> ExpiryBlocker? { nil }
 }

@@ -194,7 +194,7 @@ final class StreamingPart: ActorPart, ActionOwner {
 
     // MARK: Retention
 
-    static func expiryHold(on actor: DescribedActor) -> ExpiryHold? {
+    static func expiryBlocker(on actor: DescribedActor) -> ExpiryBlocker? {
         actor.liveActor?.parts.streaming.isBusy(at: actor.now) == true ? .request(at: actor.now) : nil
     }
 }

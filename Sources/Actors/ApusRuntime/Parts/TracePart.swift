@@ -57,7 +57,7 @@ final class TracePart: ActorPart {
     // MARK: Retention
 
     /// A trace is no unfinished work.
-    static func expiryHold(on actor: DescribedActor) -> ExpiryHold? { nil }
+    static func expiryBlocker(on actor: DescribedActor) -> ExpiryBlocker? { nil }
 }
 
 extension TurnEffects {

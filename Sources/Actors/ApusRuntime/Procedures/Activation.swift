@@ -173,7 +173,7 @@ struct Activation: ActorProcedure {
         if let rejection = actor.lifecycle.rejection {
             return installParkedInstance(rejection, state: stored.state)
         }
-        if let rejection = ExitReview(actor: actor).holdCode() {
+        if let rejection = ExitReview(actor: actor).rejectCode() {
             return installParkedInstance(rejection, state: stored.state)
         }
         do {

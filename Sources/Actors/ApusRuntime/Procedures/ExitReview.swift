@@ -32,14 +32,14 @@ struct ExitReview: ActorProcedure {
 
     /// Returns the reason why the actor must be loaded without its code, if any, and arranges its next
     /// attempt.
-    func holdCode() -> ActorError? {
+    func rejectCode() -> ActorError? {
         if partition.hold.isActive { return .onHold }
         guard let exits = shard.settings.exits else { return nil }
-        if hasNewStrikes || Self.isPaused(address, on: shard) { return .heldAfterExit }
+        if hasNewStrikes || Self.isPaused(address, on: shard) { return .pausedAfterExit }
         guard !exits.admit(mark) else { return nil }
         // The waitlist reloads the actor every second, because this version is already active.
         shard.upgradeWaitlist.add(actor.timerKey, address, until: shard.store.formatVersion) { _ in }
-        return .heldAfterExit
+        return .pausedAfterExit
     }
 
     /// Records the new strikes, and then quarantines or reloads the actor.
@@ -72,7 +72,7 @@ struct ExitReview: ActorProcedure {
         if strikes.count >= ExitSuspects.strikesMax, let reason = strikes.last?.reason {
             throw ActorError(.actorQuarantined, "\(address) repeatedly ended the process: \(reason)")
         }
-        guard !Self.isPaused(address, on: shard), exits.admit(mark) else { throw .heldAfterExit }
+        guard !Self.isPaused(address, on: shard), exits.admit(mark) else { throw .pausedAfterExit }
     }
 
     /// Whether `--pause` stops all code of the actor, instead of only its run.
@@ -84,7 +84,7 @@ struct ExitReview: ActorProcedure {
 }
 
 extension ActorError {
-    static let heldAfterExit: ActorError = ActorError(
+    static let pausedAfterExit: ActorError = ActorError(
         .nodeOverloaded,
         """
         this actor is on hold because actor code may have ended the node's previous process; try again \

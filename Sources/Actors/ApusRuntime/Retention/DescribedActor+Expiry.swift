@@ -6,19 +6,19 @@ import ApusWorkflowCore
 /// Decides whether an actor may expire, by the same rules in memory and in the state store (A211).
 extension DescribedActor {
     /// Returns the first reason why the actor must not expire, or nil if its run and all parts allow it.
-    func expiryHold() throws -> ExpiryHold? {
+    func expiryBlocker() throws -> ExpiryBlocker? {
         if let actor = liveActor, actor.lifecycle.isActive, !actor.isParked { actor.run.updateStatus() }
-        guard let run = try runRecord() else { return ExpiryHold(.run) }
+        guard let run = try runRecord() else { return ExpiryBlocker(.run) }
         let isUnusable: Bool = liveActor?.isParked == true || partition.actors.statusOverride(of: id) != nil
-        if run.parking != nil || isUnusable { return ExpiryHold(.parked) }
-        guard try isEndedOrIdle(run) else { return ExpiryHold(.run) }
-        if run.owedRollbackCount > 0 { return ExpiryHold(.owedRollback) }
+        if run.parking != nil || isUnusable { return ExpiryBlocker(.parked) }
+        guard try isEndedOrIdle(run) else { return ExpiryBlocker(.run) }
+        if run.owedRollbackCount > 0 { return ExpiryBlocker(.owedRollback) }
         for part in ActorParts.types {
-            if let hold = try part.expiryHold(on: self) { return hold }
+            if let blocker = try part.expiryBlocker(on: self) { return blocker }
         }
         let hasWaiters: Bool = partition.actors.slot(at: address)?.queue.hasWaiters == true
         if hasWaiters || liveActor?.turnSite != nil { return .request(at: now) }
-        return run.canExpire(wakingAt: wakeTime) ? nil : ExpiryHold(.timer)
+        return run.canExpire(wakingAt: wakeTime) ? nil : ExpiryBlocker(.timer)
     }
 
     /// When the actor would wake if it were hibernated.

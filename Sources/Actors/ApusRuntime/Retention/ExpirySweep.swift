@@ -103,8 +103,8 @@ final class ExpirySweep: BackgroundTask {
     /// deleting an actor (A211). Returns nil if the actor's kind has no policy.
     func expiry(of actor: DescribedActor) throws -> ActorExpiry? {
         guard rules?[actor.address.kind.name] != nil else { return nil }
-        if let hold = try actor.expiryHold() { return .prevented(hold) }
-        guard let end = try endOfPeriod(of: actor) else { return .prevented(ExpiryHold(.policy)) }
+        if let blocker = try actor.expiryBlocker() { return .prevented(blocker) }
+        guard let end = try endOfPeriod(of: actor) else { return .prevented(ExpiryBlocker(.policy)) }
         return .at(end)
     }
 
@@ -203,10 +203,10 @@ final class ExpirySweep: BackgroundTask {
         switch expiry {
         case .at(let time) where time > now.rawValue: schedule(id, at: time)
         case .at: try destroy(actor)
-        case .prevented(let hold):
-            // Any other hold ends in an activation, whose end schedules the actor again.
-            if let time = hold.reviewTime { schedule(id, at: time.rawValue) }
-            if hold.reason == .messages, hold.reviewTime == nil { try warnIfOverdue(actor) }
+        case .prevented(let blocker):
+            // Any other blocker ends in an activation, whose end schedules the actor again.
+            if let time = blocker.reviewTime { schedule(id, at: time.rawValue) }
+            if blocker.reason == .messages, blocker.reviewTime == nil { try warnIfOverdue(actor) }
         }
     }
 
@@ -222,7 +222,7 @@ final class ExpirySweep: BackgroundTask {
     private func destroy(_ described: DescribedActor) throws {
         // Let the requests that are about to start go first, because they may use the actor.
         guard partition.actors.slot(at: described.address)?.queue.isInUse != true else {
-            schedule(described.id, at: (now + ExpiryHold.requestReviewDelay).rawValue)
+            schedule(described.id, at: (now + ExpiryBlocker.requestReviewDelay).rawValue)
             return
         }
         retryTimes[described.id] = nil

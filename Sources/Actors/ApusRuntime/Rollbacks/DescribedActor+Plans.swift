@@ -53,7 +53,7 @@ extension DescribedActor {
             clauses.append("child runs that are cancelled unless they have ended: \(childCount)")
         }
         for part in ActorParts.types {
-            if let loss = try part.expiryHold(on: self)?.reason.lossByDeletion { clauses.append(loss) }
+            if let loss = try part.expiryBlocker(on: self)?.reason.lossByDeletion { clauses.append(loss) }
         }
         return clauses
     }
@@ -66,8 +66,8 @@ extension DescribedActor {
     }
 }
 
-extension ExpiryHold.Reason {
-    /// Describes the work that this hold protects, unless the plan names it or a deletion loses none.
+extension ExpiryBlocker.Reason {
+    /// Describes the work that this blocker protects, unless the plan names it or a deletion loses none.
     fileprivate var lossByDeletion: String? {
         switch self {
         case .schedule: "its schedules are cancelled"

@@ -44,9 +44,10 @@ extension Shard {
             return performCommand(try partition.actors.activate(stored), steering, request, nil)
         }
         // Load the actor without its user code. It is woken after the command if it has work.
-        let hold = steering.parking(at: partition.now(reading))
+        let parking = steering.parking(at: partition.now(reading))
         ManagementCommand(
-            steering: steering, request: request, actor: try partition.actors.activate(stored, holding: hold)
+            steering: steering, request: request,
+            actor: try partition.actors.activate(stored, parkedAs: parking)
         )
         .perform(unless: violation)
     }

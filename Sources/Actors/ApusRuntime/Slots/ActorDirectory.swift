@@ -143,13 +143,13 @@ final class ActorDirectory {
         if let next { partition.timers.schedule(stored.id, atPartitionTime: next) }
     }
 
-    /// Loads a stored actor. If `hold` is set, the actor is loaded without its code, for one management
+    /// Loads a stored actor. If `parking` is set, the actor is loaded without its code, for one management
     /// command.
-    func activate(_ stored: StoredActor, holding hold: Parking? = nil) throws -> LiveActor {
+    func activate(_ stored: StoredActor, parkedAs parking: Parking? = nil) throws -> LiveActor {
         try partition.claims.pager.load(stored.id)
         let actor = try LiveActor(
             restoring: stored, kind: try shard.kind(stored.address), shard: shard, in: partition,
-            holding: hold)
+            parkedAs: parking)
         // Occupy the slot first, so that requests that arrive while the state is decoded wait for this
         // activation.
         occupySlot(with: actor)

@@ -4,8 +4,8 @@
 package enum AttemptState: Hashable, Sendable {
     /// The attempt is ready to start, or is waiting for its retry delay, a permit or a worker.
     case due
-    /// The attempt is deferred, for example during a handover, until `RunCore.releaseHeldSteps` is called.
-    case held
+    /// The attempt is deferred, for example during a handover, until `RunCore.releasePostponed` is called.
+    case postponed
     /// The attempt starts once the actor's pending records are committed.
     case committing
     /// The step's body is running in this process.

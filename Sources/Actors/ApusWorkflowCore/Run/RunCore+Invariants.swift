@@ -6,7 +6,7 @@ extension RunCore {
     package func assertInvariants() {
         assert((0...record.children.count).contains(record.linkedChildCount), "linked children are children")
         guard !isClosed else { return }
-        assert(heldStepCount == steps.count { $0.value.attemptState == .held }, "every held step is counted")
+        assert(postponedCount == steps.count { $0.value.attemptState == .postponed }, "the count is current")
         RunInvariants(steps: steps, stepIndex: stepIndex, waits: waits, forks: forks, history: history)
             .check()
     }
@@ -27,7 +27,7 @@ private struct RunInvariants {
             assert(step.deadline == nil || step.attemptState == .running, "only a running attempt times out")
             switch step.attemptState {
             case .due: break
-            case .held, .committing: assert(waits[ticket] == nil, "a step that is starting does not wait")
+            case .postponed, .committing: assert(waits[ticket] == nil, "a starting step does not wait")
             case .running:
                 assert(waits[ticket] == nil, "a running step does not wait")
                 assert(!step.isSingleAttempt || step.countedAttempts <= 1, "a single attempt is not repeated")

@@ -7,13 +7,13 @@ extension RunCore {
     package indirect enum StepDecision: Hashable, Sendable {
         /// Start an attempt with `beginAttempt`.
         case attempt
-        /// Commit the entry, and then call `beginAttempt` or `hold` if the step still `isCommitting`.
+        /// Commit the entry, and then call `beginAttempt` or `postpone` if the step still `isCommitting`.
         case attemptAfter(HistoryEntry)
         /// Wait for the retry delay. The step's ticket is in `waits`.
         case wait(HistoryEntry?)
-        /// Defer the attempt during a partition handover. Call `releaseHeldSteps` if the handover is
+        /// Defer the attempt during a partition handover. Call `releasePostponed` if the handover is
         /// cancelled.
-        case hold(HistoryEntry?)
+        case postpone(HistoryEntry?)
         /// Wait for the step's limit and for node capacity, and then call `admit`.
         case queue(HistoryEntry?)
         /// The step failed permanently. Call `end`.
@@ -34,11 +34,11 @@ extension RunCore {
     // MARK: Before an attempt
 
     /// Registers an unfinished step that the code has reached, and returns the next action. `recorded` is its
-    /// history entry, if any. See `proceed` for `isHeld` and `needsPermit`.
+    /// history entry, if any. See `proceed` for `isPostponed` and `needsPermit`.
     package mutating func open(
         _ node: Node, in scope: Node, retry: RetryPolicy, isRollback: Bool,
         compensatesFailure: Bool = false, isRenamed: Bool = false, input: [UInt8]? = nil,
-        recorded: HistoryOperation?, isHeld: Bool, needsPermit: Bool = false, at time: Timestamp
+        recorded: HistoryOperation?, isPostponed: Bool, needsPermit: Bool = false, at time: Timestamp
     ) -> (ticket: Ticket, decision: StepDecision?) {
         let ticket = newTicket(at: scope)
         var step = StepProgress(
@@ -55,10 +55,10 @@ extension RunCore {
         let isPlainFirstAttempt = step.attempts == 0 && !step.recordsStart
         steps[ticket] = step
         // Fast path for the common case: a new step that can start immediately.
-        if !isHeld, !needsPermit, isPlainFirstAttempt, history.crashCount(at: scope) == 0 {
+        if !isPostponed, !needsPermit, isPlainFirstAttempt, history.crashCount(at: scope) == 0 {
             return (ticket, .attempt)
         }
-        let decision = proceed(ticket, isHeld: isHeld, needsPermit: needsPermit, at: time)
+        let decision = proceed(ticket, isPostponed: isPostponed, needsPermit: needsPermit, at: time)
         return (ticket, decision)
     }
 
@@ -73,10 +73,10 @@ extension RunCore {
     /// Advances a step that was just opened or has finished waiting: begins its retry delay, or accounts for
     /// a preceding crash. Returns the host's next action, or nil if the step has ended.
     ///
-    /// `isHeld` defers the attempt because the partition may change owner. `needsPermit` indicates that it
+    /// `isPostponed` defers the attempt because the partition may change owner. `needsPermit` means that it
     /// may have to wait for a limit or for node capacity.
     package mutating func proceed(
-        _ ticket: Ticket, isHeld: Bool, needsPermit: Bool = false, at time: Timestamp
+        _ ticket: Ticket, isPostponed: Bool, needsPermit: Bool = false, at time: Timestamp
     ) -> StepDecision? {
         steps[ticket]?.needsPermit = needsPermit
         guard let step = steps[ticket] else { return nil }
@@ -92,25 +92,25 @@ extension RunCore {
             let quarantine = quarantineIfCrashing(ticket, at: time)
             if let quarantine { return quarantine }
         }
-        return arrangeStart(ticket, isHeld: isHeld, at: time)
+        return arrangeStart(ticket, defers: isPostponed, at: time)
     }
 
     /// Returns the next action for a queued step that has obtained its limit slot and node capacity.
     package mutating func admit(_ ticket: Ticket, at time: Timestamp) -> StepDecision? {
         steps[ticket]?.needsPermit = false
-        return arrangeStart(ticket, isHeld: false, at: time)
+        return arrangeStart(ticket, defers: false, at: time)
     }
 
-    /// Holds or queues a due attempt, or allows it to start, and records the entry that must precede it.
+    /// Postpones or queues a due attempt, or allows it to start, and records the entry that must precede it.
     /// Returns nil if the step has ended.
-    private mutating func arrangeStart(_ ticket: Ticket, isHeld: Bool, at time: Timestamp) -> StepDecision? {
+    private mutating func arrangeStart(_ ticket: Ticket, defers: Bool, at time: Timestamp) -> StepDecision? {
         guard var step = steps[ticket] else { return nil }
-        if isHeld {
-            heldStepCount += 1
-            step.attemptState = .held
+        if defers {
+            postponedCount += 1
+            step.attemptState = .postponed
             steps[ticket] = step
             let crashEntry = step.hasUnrecordedCrash ? recordRetry(step, as: ticket, at: time) : nil
-            return .hold(crashEntry)
+            return .postpone(crashEntry)
         }
         // Queue before recording the start, so that a crash while queued does not count as an attempt.
         if step.needsPermit {
@@ -202,15 +202,15 @@ extension RunCore {
         return recordOperation(step.operation(state), at: step.node, time: time)
     }
 
-    /// Makes the held steps due again, for example after a cancelled handover, and returns their actions.
-    package mutating func releaseHeldSteps(at time: Timestamp) -> [(ticket: Ticket, decision: StepDecision)] {
-        guard heldStepCount > 0 else { return [] }
-        heldStepCount = 0
-        let held = steps.filter { $0.value.attemptState == .held }.map(\.key).sorted()
+    /// Makes postponed steps due again, for example after a cancelled handover, and returns their actions.
+    package mutating func releasePostponed(at time: Timestamp) -> [(ticket: Ticket, decision: StepDecision)] {
+        guard postponedCount > 0 else { return [] }
+        postponedCount = 0
+        let postponed = steps.filter { $0.value.attemptState == .postponed }.map(\.key).sorted()
         var decisions: [(ticket: Ticket, decision: StepDecision)] = []
-        for ticket in held {
+        for ticket in postponed {
             steps[ticket]?.attemptState = .due
-            let decision = arrangeStart(ticket, isHeld: false, at: time)
+            let decision = arrangeStart(ticket, defers: false, at: time)
             if let decision { decisions.append((ticket, decision)) }
         }
         return decisions
@@ -222,11 +222,11 @@ extension RunCore {
     /// Whether the step's attempt waits for a commit. False if the step was abandoned meanwhile.
     package func isCommitting(_ ticket: Ticket) -> Bool { steps[ticket]?.attemptState == .committing }
 
-    /// Defers the attempt of a committing step until `releaseHeldSteps` is called.
-    package mutating func hold(_ ticket: Ticket) {
-        assert(isCommitting(ticket), "only a step that is about to start is held")
-        steps[ticket]?.attemptState = .held
-        heldStepCount += 1
+    /// Defers the attempt of a committing step until `releasePostponed` is called.
+    package mutating func postpone(_ ticket: Ticket) {
+        assert(isCommitting(ticket), "only a step that is about to start is postponed")
+        steps[ticket]?.attemptState = .postponed
+        postponedCount += 1
     }
 
     /// Starts the step's next attempt and returns its number.
@@ -321,9 +321,9 @@ extension RunCore {
     mutating func remove(step ticket: Ticket) -> StepProgress? {
         guard let step = steps.removeValue(forKey: ticket) else { return nil }
         switch step.attemptState {
-        case .held:
-            assert(heldStepCount > 0, "every held step is counted")
-            heldStepCount -= 1
+        case .postponed:
+            assert(postponedCount > 0, "every postponed step is counted")
+            postponedCount -= 1
         case .running: stepIndex.endAttempt(ticket, deadline: step.deadline)
         case .due, .committing, .leased: break
         }
@@ -412,7 +412,7 @@ extension RunCore {
             // A single attempt stays started, because `.retrying` would allow another one.
             if step.isSingleAttempt { return step.operation(.started) }
             step.interruptions += 1
-        case .held, .committing:
+        case .postponed, .committing:
             // If the attempt's start is recorded but its body never ran, reset the entry so that it can run
             // later.
             guard case .step(.started, _, _, _)? = history.recordedOperation(at: step.node) else {
@@ -439,7 +439,7 @@ extension RunCore {
         for (_, step) in steps where step.isSingleAttempt {
             switch step.attemptState {
             case .running, .leased: return history.path(of: step.node)
-            case .due, .held, .committing: continue
+            case .due, .postponed, .committing: continue
             }
         }
         return nil

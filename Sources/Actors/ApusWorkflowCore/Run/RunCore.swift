@@ -65,8 +65,8 @@ package struct RunCore: ~Copyable, Sendable {
     /// The steps and waits of each open branch. A ticket that has ended stays until the branch gets another.
     private var ticketsByBranch: [Node: [Ticket]] = [:]
     package private(set) var storedPosition: StoredPosition = StoredPosition()
-    /// The number of steps whose attempts are held.
-    var heldStepCount = 0
+    /// The number of steps whose attempts are postponed.
+    var postponedCount = 0
     /// Whether a replay is pending for a reason other than a crash.
     private var needsReplay: Bool
     /// Whether the run has crashed the process too often. A request wakes its actor, but a restart does not.
@@ -193,7 +193,7 @@ package struct RunCore: ~Copyable, Sendable {
         forks = ForkTable()
         endDeferredRetry()
         ticketsByBranch = [:]
-        heldStepCount = 0
+        postponedCount = 0
         return pending
     }
 
@@ -342,9 +342,9 @@ package struct RunCore: ~Copyable, Sendable {
             guard let next = nextEventTime(visible: visible) else { return .never }
             return next == Self.availableNow ? .atOnce : .at(next)
         }
-        // Held steps have not started an attempt, so a crash would not interrupt them.
-        let isHeld = heldStepCount > 0 && waits.count + heldStepCount == forks.activeBranchCount
-        return isLeaving || isHeld ? .atOnce : .interrupted
+        // Postponed steps have not started an attempt, so a crash would not interrupt them.
+        let isPostponed = postponedCount > 0 && waits.count + postponedCount == forks.activeBranchCount
+        return isLeaving || isPostponed ? .atOnce : .interrupted
     }
 
     /// Updates the record's status, diagnosis and open operations from the current activity (W80). An ended

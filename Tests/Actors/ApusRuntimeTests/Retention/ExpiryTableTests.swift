@@ -10,10 +10,10 @@ import Testing
 struct ExpiryTableTests {
     private struct Scenario {
         var path: String = "locker/a"
-        /// How long the hold lasts at least.
+        /// How long the blocker lasts at least.
         var duration: Duration = .days(10)
         let begin: (SteppedNode, String) throws -> Void
-        /// Ends a hold that does not end automatically within 30 days.
+        /// Ends a blocker that does not end automatically within 30 days.
         var end: (SteppedNode, String) throws -> Void = { _, _ in }
     }
 
@@ -128,7 +128,8 @@ struct ExpiryTableTests {
 
     @Test("The table lists every reason, and the predicate asks every part")
     func tableAndPartsAreComplete() throws {
-        #expect(try Self.documentedReasons().sorted() == ExpiryHold.Reason.allCases.map(\.rawValue).sorted())
+        #expect(
+            try Self.documentedReasons().sorted() == ExpiryBlocker.Reason.allCases.map(\.rawValue).sorted())
         var visited: Set<String> = ["\(ConnectionPart.self)"]
         try FakeHost(Workshops()).parts.visit { visited.insert("\(type(of: $0))") }
         #expect(Set(ActorParts.types.map { "\($0)" }) == visited)

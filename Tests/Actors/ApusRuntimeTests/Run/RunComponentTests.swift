@@ -54,7 +54,7 @@ struct RunComponentTests {
         host.advance(by: .seconds(1))
         #expect(host.effects.names == ["attempt 1"])
         host.defersSteps = false
-        host.run.beginHeldSteps()
+        host.run.beginPostponedSteps()
         host.settle()
         #expect(host.events == ["attemptStarted", "attemptFailed", "waitBegan", "attemptStarted", "ended"])
     }

@@ -21,11 +21,12 @@ struct RunCoreTests {
 
     static func openStep(
         _ run: inout RunCore, _ retry: RetryPolicy = .default, in scope: RunCore.Node = .root,
-        isHeld: Bool = false, at time: Timestamp = start
+        isPostponed: Bool = false, at time: Timestamp = start
     ) throws -> (ticket: RunCore.Ticket, decision: RunCore.StepDecision?) {
         let (node, recorded) = try run.history.visit(.name("pay"), kind: .step, in: scope)
         return run.open(
-            node, in: scope, retry: retry, isRollback: false, recorded: recorded, isHeld: isHeld, at: time)
+            node, in: scope, retry: retry, isRollback: false, recorded: recorded, isPostponed: isPostponed,
+            at: time)
     }
 
     // MARK: Steps
@@ -35,8 +36,8 @@ struct RunCoreTests {
         /// The workflow reaches the step, or checks whether the retry delay has elapsed.
         case proceed
         /// Like `proceed`, but the partition is about to change owner.
-        case proceedHeld
-        /// The partition handover is cancelled, which allows a step deferred by `proceedHeld` to start.
+        case proceedPostponed
+        /// The partition handover is cancelled, which allows a step deferred by `proceedPostponed` to start.
         case release
         /// The attempt starts, after any required commit.
         case begin
@@ -119,12 +120,12 @@ struct RunCoreTests {
                 (.proceed, "attempt"), (.begin, "attempt 1"), (.stop, "retrying after 1, 1 cut off"),
             ]),
         StepRow(
-            name: "held, and begun after all", retry: threeAttempts,
-            events: [(.proceedHeld, "hold"), (.release, "attempt"), (.begin, "attempt 1")]),
+            name: "postponed, and begun after all", retry: threeAttempts,
+            events: [(.proceedPostponed, "postpone"), (.release, "attempt"), (.begin, "attempt 1")]),
         StepRow(
-            name: "held after a crash", retry: threeAttempts, hasCrashed: true,
+            name: "postponed after a crash", retry: threeAttempts, hasCrashed: true,
             events: [
-                (.proceedHeld, "hold, retrying after 1, 1 cut off"), (.release, "attempt"),
+                (.proceedPostponed, "postpone, retrying after 1, 1 cut off"), (.release, "attempt"),
                 (.begin, "attempt 2"),
             ]),
         StepRow(
@@ -147,8 +148,8 @@ struct RunCoreTests {
         }
         var run = Self.run(entries, wake: row.hasCrashed ? .interrupted : .atOnce)
         var now = Self.start + .seconds(1)
-        let isHeld = if case .proceedHeld = row.events[0].event { true } else { false }
-        let (ticket, move) = try Self.openStep(&run, row.retry, isHeld: isHeld, at: now)
+        let isPostponed = if case .proceedPostponed = row.events[0].event { true } else { false }
+        let (ticket, move) = try Self.openStep(&run, row.retry, isPostponed: isPostponed, at: now)
         let first = Self.describe(move, ticket, run, now)
         #expect(first == row.events[0].outcome)
         for (place, step) in row.events.enumerated().dropFirst() {
@@ -167,9 +168,10 @@ struct RunCoreTests {
         case .proceed:
             let isOver = run.dueWaits(at: now).contains(ticket)
             if run.waits[ticket] == nil || isOver { _ = run.endWait(ticket) }
-            return describe(run.proceed(ticket, isHeld: false, at: now), ticket, run, now)
-        case .proceedHeld: return describe(run.proceed(ticket, isHeld: true, at: now), ticket, run, now)
-        case .release: return describe(run.releaseHeldSteps(at: now).first?.decision, ticket, run, now)
+            return describe(run.proceed(ticket, isPostponed: false, at: now), ticket, run, now)
+        case .proceedPostponed:
+            return describe(run.proceed(ticket, isPostponed: true, at: now), ticket, run, now)
+        case .release: return describe(run.releasePostponed(at: now).first?.decision, ticket, run, now)
         case .begin: return "attempt \(run.beginAttempt(ticket, at: now))"
         case .fail(let isFinal, let delay):
             let move = run.fail(ticket, with: oops, isFinal: isFinal, after: delay, chance: { 0 }, at: now)
@@ -195,7 +197,7 @@ struct RunCoreTests {
             let tenths = micros / 100_000
             let time = tenths % 10 == 0 ? "\(tenths / 10)" : "\(tenths / 10).\(tenths % 10)"
             return "wait \(time) s" + with(entry)
-        case .hold(let entry): return "hold" + with(entry)
+        case .postpone(let entry): return "postpone" + with(entry)
         case .queue(let entry): return "queue" + with(entry)
         case .fail(let failure, let timedOut):
             return "fail \(failure.type)" + (timedOut ? " out of time" : "")
@@ -304,8 +306,8 @@ struct RunCoreTests {
             _ = run.fail(
                 ticket, with: FailureRecord(type: "", message: ""), chance: { 1 }, at: start)
         },
-        WakeRow(name: "a step is held", wake: .atOnce) { run in
-            _ = try openStep(&run, isHeld: true)
+        WakeRow(name: "a step is postponed", wake: .atOnce) { run in
+            _ = try openStep(&run, isPostponed: true)
         },
         WakeRow(name: "an attempt runs", wake: .interrupted, storedWake: .never) { run in
             _ = run.beginAttempt(try openStep(&run).ticket, at: start)

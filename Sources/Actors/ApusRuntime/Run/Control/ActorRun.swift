@@ -80,7 +80,7 @@ struct ActorRun {
     /// Interrupts the running steps. The change is written with the next record.
     func interruptSteps() { run.interruptions.interrupt() }
     func recordAttempts() { run.steps.attempts.record(olderThan: .zero) }
-    func beginHeldSteps() { settled { run.steps.releaseHeld() } }
+    func beginPostponedSteps() { settled { run.steps.releasePostponed() } }
     /// Closes the current execution, so that pending waits and later operations throw (W45).
     /// - Parameter isCancelled: Whether to cancel its tasks too, which is unnecessary if they are all
     ///   waiting.

@@ -32,7 +32,7 @@ struct RunSettlement {
         if phase == run.state.settlement.phase, !awaitsEvents { return }
         run.state.settlement.phase = phase
         for fork in run.stopGate.takeUnblockedForks() where run.recorder.isOpen(fork) {
-            run.steps.releaseHeld()
+            run.steps.releasePostponed()
             run.steps.permits.redeliver(under: fork)
         }
         run.conditions.settle()

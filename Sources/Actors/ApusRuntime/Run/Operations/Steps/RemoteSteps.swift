@@ -46,7 +46,7 @@ struct RemoteSteps {
         guard let progress = shared.core.steps[step.ticket] else { return }
         switch progress.attemptState {
         case .leased: reconnect(step)
-        case .due, .held, .committing, .running:
+        case .due, .postponed, .committing, .running:
             // Before format version 6, only the step's old claim shows the task of its checkpoint.
             let hasUnknownOrigin = progress.log.checkpoint != nil && progress.log.origin == nil
             if hasUnknownOrigin, wasQueuedForOtherTask(step) { discardCheckpoint(of: step) }

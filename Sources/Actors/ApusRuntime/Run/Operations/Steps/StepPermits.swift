@@ -66,8 +66,8 @@ struct StepPermits {
     }
 
     /// Whether an attempt must obtain a permit through `request(for:)`.
-    func areNeeded(for request: StepRequest, isHeld: Bool) -> Bool {
-        isHeld || request.limit != nil || host.claims?.capacity.isUncontended == false
+    func areNeeded(for request: StepRequest, isPostponed: Bool) -> Bool {
+        isPostponed || request.limit != nil || host.claims?.capacity.isUncontended == false
     }
 
     // MARK: Waiting

@@ -146,12 +146,12 @@ struct StepRunner {
         _ request: StepRequest, at node: WorkflowCore.Node, recorded: HistoryOperation?,
         resuming continuation: StepContinuation
     ) {
-        let isHeld = host.defersSteps
+        let isPostponed = host.defersSteps
         let (ticket, decision) = shared.core.open(
             node, in: request.scope, retry: request.retry, isRollback: request.isRollback,
             compensatesFailure: request.compensatesFailure, isRenamed: request.formerName != nil,
-            input: inputs.json(of: request), recorded: recorded, isHeld: isHeld,
-            needsPermit: permits.areNeeded(for: request, isHeld: isHeld), at: host.now)
+            input: inputs.json(of: request), recorded: recorded, isPostponed: isPostponed,
+            needsPermit: permits.areNeeded(for: request, isPostponed: isPostponed), at: host.now)
         let step = register(request, at: node, ticket: ticket, resuming: continuation)
         if recorded != nil { compensations.addIfAttempted(step, recorded: recorded) }
         if let decision { perform(decision, of: step) }
@@ -201,7 +201,7 @@ struct StepRunner {
     func proceed(_ ticket: RunCore.Ticket) {
         guard let step = context.state.steps.activeSteps[ticket] else { return }
         let decision = shared.core.proceed(
-            ticket, isHeld: host.defersSteps, needsPermit: true, at: host.now)
+            ticket, isPostponed: host.defersSteps, needsPermit: true, at: host.now)
         if let decision { perform(decision, of: step) }
     }
 
@@ -212,9 +212,9 @@ struct StepRunner {
     }
 
     /// Starts the attempts that a partition handover or `StopGate` had deferred.
-    func releaseHeld() {
+    func releasePostponed() {
         guard host.isAwake, !host.defersSteps else { return }
-        for (ticket, decision) in shared.core.releaseHeldSteps(at: host.now) {
+        for (ticket, decision) in shared.core.releasePostponed(at: host.now) {
             if let step = context.state.steps.activeSteps[ticket] { perform(decision, of: step) }
         }
     }
@@ -240,7 +240,7 @@ struct StepRunner {
                 host.record([recorder.put(entry, at: step.node)])
             }
             host.report(.waitBegan)
-        case .hold(let entry):
+        case .postpone(let entry):
             if let entry { host.addToCommit([recorder.put(entry, at: step.node)]) }
             // Store the step as due, in case the node crashes before the handover completes.
             if entry != nil || !host.durability.wake.isNow { host.recordWake(isLeaving: false) {} }
@@ -271,20 +271,20 @@ struct StepRunner {
             deferAttempt(step) { onCommit in host.recordWake(isLeaving: false, onCommit) }
         } else if !isCommitted || stopGate.blocks(step.node) {
             // Do not start external side effects until the actor's earlier records are committed (A12, W13).
-            // `deferAttempt` also holds a step that the stop gate blocks.
+            // `deferAttempt` also postpones a step that the stop gate blocks.
             deferAttempt(step, until: host.whenCommitted)
         } else {
             beginAttempt(step, by: host.executor.performNext)
         }
     }
 
-    /// Begins an attempt after `commit` calls back, unless the step was held or cancelled meanwhile.
+    /// Begins an attempt after `commit` calls back, unless the step was postponed or cancelled meanwhile.
     private func deferAttempt(_ step: StepExecution, until commit: (@escaping () -> Void) -> Void) {
         shared.core.markCommitting(step.ticket)
         commit {
             guard shared.core.isCommitting(step.ticket) else { return }
             if host.defersSteps || stopGate.blocks(step.node) {
-                shared.core.hold(step.ticket)
+                shared.core.postpone(step.ticket)
             } else {
                 beginAttempt(step, by: host.executor.post)
             }

@@ -4,11 +4,11 @@ import ApusBase
 enum ActorExpiry {
     /// The time in microseconds since 1970.
     case at(UInt64)
-    case prevented(ExpiryHold)
+    case prevented(ExpiryBlocker)
 }
 
 /// Unfinished work or a decision that prevents an actor's expiry.
-struct ExpiryHold {
+struct ExpiryBlocker {
     /// The values of `expiryPreventedBy`, each of which has a row in `docs/reference/expiry.md`.
     enum Reason: String, CaseIterable {
         case kept, parked, run, messages, deadLetters, schedule, undelivered, upload, approval, connection
@@ -19,7 +19,7 @@ struct ExpiryHold {
     static let requestReviewDelay: Duration = .seconds(60)
 
     let reason: Reason
-    /// When the hold may end automatically; nil if only a change of the actor ends it.
+    /// When the blocker may end automatically; nil if only a change of the actor ends it.
     let reviewTime: Timestamp?
 
     init(_ reason: Reason, reviewAt reviewTime: Timestamp? = nil) {
@@ -27,7 +27,7 @@ struct ExpiryHold {
         self.reviewTime = reviewTime
     }
 
-    static func request(at now: Timestamp) -> ExpiryHold {
-        ExpiryHold(.request, reviewAt: now + requestReviewDelay)
+    static func request(at now: Timestamp) -> ExpiryBlocker {
+        ExpiryBlocker(.request, reviewAt: now + requestReviewDelay)
     }
 }
