@@ -2,81 +2,39 @@ import Apus
 import ApusBase
 import ApusProtocol
 
-/// One small saga, with the order of its responses and its failures.
+/// One small saga: a scenario, and the kinds of its operations.
 ///
 /// The program is `outer(inner(a, b), c)`, followed by a shipment that names the operations whose results it
 /// has used.
-struct SagaCase: Sendable {
-    enum Scope: CaseIterable { case sequence, join, race, deadline, attempt, loop }
+struct SagaCase: Hashable, Sendable, CustomStringConvertible {
+    typealias Scope = SagaScenario.Scope
     enum Operation: CaseIterable { case step, remoteStep, turn, call, child }
-    enum Failure: Equatable {
-        case none, shipment
-        case operation(Int)
-    }
 
     static let names: [String] = ["a", "b", "c"]
     /// The interval at which `SagaProvider` makes its callers retry.
     static let tick: Duration = .minutes(20)
     static let ledger: String = "sale/ledger"
-    /// The tick of a response that misses a deadline.
-    private static let late: Int = 4
 
-    let outer: Scope
-    let inner: Scope
+    let scenario: SagaScenario
     /// The operations `a`, `b` and `c`. The last two are optional.
     let operations: [Operation?]
-    /// The tick at which each operation responds.
-    let responseTicks: [Int]
-    let failure: Failure
-    /// Whether the provider is unable to refund until the run has had time to end.
-    let hasRefundOutage: Bool
 
-    // MARK: Enumerating
-
-    private static let programs: [[Operation?]] = {
-        let optional: [Operation?] = [nil] + Operation.allCases
-        return Operation.allCases.flatMap { a in optional.flatMap { b in optional.map { [a, b, $0] } } }
-    }()
-
-    /// Immediate responses, a tie, every order, and every late response.
-    private static let schedules: [[Int]] = [
-        [0, 0, 0], [1, 1, 1], [1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1],
-        [late, 1, 1], [1, late, 1], [1, 1, late],
-    ]
-    private static let failures: [Failure] = [.none, .shipment] + names.indices.map(Failure.operation)
-
-    /// The number of combinations, including the redundant ones.
-    static let indexCount: Int =
-        Scope.allCases.count * Scope.allCases.count * programs.count * schedules.count * failures.count * 2
-
-    /// Returns nil if another index has an equivalent case.
-    init?(index: Int) {
-        var rest: Int = index
-        func pick<Value>(_ values: [Value]) -> Value {
-            defer { rest /= values.count }
-            return values[rest % values.count]
-        }
-        outer = pick(Scope.allCases)
-        inner = pick(Scope.allCases)
-        operations = pick(Self.programs)
-        responseTicks = pick(Self.schedules)
-        failure = pick(Self.failures)
-        hasRefundOutage = pick([false, true])
-        if isRedundant { return nil }
+    /// Creates a case, without the scenario's outage if no operation would notice it.
+    /// - Parameter kinds: One kind for each operation of the scenario.
+    init(_ scenario: SagaScenario, kinds: [Operation]) {
+        var remaining: ArraySlice<Operation> = kinds[...]
+        operations = scenario.shape.isPresent.map { $0 ? remaining.removeFirst() : nil }
+        var scenario: SagaScenario = scenario
+        if kinds.allSatisfy({ $0 == .turn || $0 == .call }) { scenario.hasRefundOutage = false }
+        self.scenario = scenario
     }
 
-    private var isRedundant: Bool {
-        if case .operation(let index) = failure, operations[index] == nil { return true }
-        let usesProvider: Bool = operations.contains { [.step, .remoteStep, .child].contains($0) }
-        if hasRefundOutage, !usesProvider { return true }
-        if let late = responseTicks.firstIndex(of: Self.late) {
-            return operations[late] == nil || (outer != .deadline && inner != .deadline)
-        }
-        guard Set(responseTicks).count > 1 else { return false }
-        // An order matters only between concurrent operations, and absent operations come last.
-        let isConcurrent: Bool = [outer, inner].contains { $0 == .join || $0 == .race }
-        let absent: [Int] = operations.indices.filter { operations[$0] == nil }.map { responseTicks[$0] }
-        return !isConcurrent || absent.count == 2 || absent.contains { $0 != 3 }
+    var description: String {
+        let kinds: [String] = operations.map { $0.map { "\($0)" } ?? "-" }
+        let shape: SagaScenario.Shape = scenario.shape
+        let program: String = "\(shape.outer)(\(shape.inner)(\(kinds[0]), \(kinds[1])), \(kinds[2]))"
+        let outage: String = scenario.hasRefundOutage ? ", refund outage" : ""
+        return "\(program), responses at \(scenario.responseTicks), failure \(scenario.failure)\(outage)"
     }
 
     // MARK: The program
@@ -92,8 +50,9 @@ struct SagaCase: Sendable {
     var script: Sale.Script {
         { [self] workflow, provider in
             let parts: [Part?] = Self.names.indices.map { part(at: $0, provider) }
-            let nested: Part = Self.combine(inner, named: "inner", parts[0], parts[1])
-            let used: String = try await Self.combine(outer, named: "outer", nested, parts[2])(&workflow)
+            let nested: Part = Self.combine(scenario.shape.inner, named: "inner", parts[0], parts[1])
+            let whole: Part = Self.combine(scenario.shape.outer, named: "outer", nested, parts[2])
+            let used: String = try await whole(&workflow)
             try await workflow.use("ship", of: provider, for: used)
         }
     }
@@ -120,9 +79,8 @@ struct SagaCase: Sendable {
                 try await workflow.start(name, \Sales.sale, "child-\(name)", input: name, rollback: true)
                 try await workflow.awaitRun("\(name) ends", \Sales.sale, "child-\(name)")
             case .turn, .call:
-                if responseTicks[index] > 0 {
-                    try await workflow.sleep("\(name) waits", for: Self.tick * responseTicks[index])
-                }
+                let ticks: Int = scenario.responseTicks[index]
+                if ticks > 0 { try await workflow.sleep("\(name) waits", for: Self.tick * ticks) }
                 try await Self.book(index, as: operation, provider, in: &workflow)
             }
             return name

@@ -26,7 +26,7 @@ final class SteppedNode {
         func log(event: LogEvent) { lines.values.withLock { $0.append("\(event.message)") } }
     }
 
-    let clock: ManualClock
+    private(set) var clock: ManualClock
     private(set) var store = MemoryStore()
     private(set) var roundCount = 0
     /// Called before each round.
@@ -34,7 +34,7 @@ final class SteppedNode {
     /// Called after a test has submitted a request.
     var afterSubmit: (SteppedNode, ActorRequest) -> Void = { _, _ in }
     private(set) var host: ActorHost
-    private let makeHost: (MemoryStore) -> ActorHost
+    private let makeHost: (MemoryStore, ManualClock) -> ActorHost
     private let lines = Collected<String>()
     /// The unanswered requests, which a restart repeats.
     private var requests: [(ActorRequest, Collected<Result<ActorReply, ActorError>>)] = []
@@ -47,10 +47,10 @@ final class SteppedNode {
         configure(&settings)
         let logger = Logger(label: "stepped") { [lines] _ in Handler(lines: lines) }
         clock = ManualClock()
-        makeHost = { [clock, settings] store in
+        makeHost = { [settings] store, clock in
             ActorHost(kinds: kinds, store: store, clock: clock, settings: settings, logger: logger) { _ in }
         }
-        host = makeHost(store)
+        host = makeHost(store, clock)
     }
 
     deinit { host.crashAndTearDown() }
@@ -63,9 +63,23 @@ final class SteppedNode {
         store.crash()
         host.crashAndTearDown()
         store = reopened
-        host = makeHost(store)
+        host = makeHost(store, clock)
         requests.removeAll { !$1.values.withLock(\.isEmpty) }
         for (request, results) in requests { submit(request, results) }
+    }
+
+    /// Returns a function that crashes the node, and restarts it with the data and the time that it has now.
+    func snapshot() -> () -> Void {
+        let saved: MemoryStore = store.reopened(crashAfter: nil)
+        let time: UInt64 = clock.reading().wall.rawValue
+        return { [self] in
+            store.crash()
+            host.crashAndTearDown()
+            forgetRequests()
+            store = saved.reopened(crashAfter: nil)
+            clock = ManualClock(start: time)
+            host = makeHost(store, clock)
+        }
     }
 
     /// Keeps a restart from repeating the unanswered requests.
