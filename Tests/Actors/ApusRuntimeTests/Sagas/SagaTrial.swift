@@ -108,6 +108,7 @@ struct SagaTrial {
         }
         // The end of the run can interrupt a round of retries, whose successor follows within a minute.
         try shop.node.run(for: .minutes(2))
+        if advice?.words[1] == "fail" { try recoverParentAfterChild() }
         let observation: Observation = try observe()
         if !Self.isFinal(observation.status) { violations.append("the run has not ended after the faults") }
         check(observation, "at the end")
@@ -182,6 +183,13 @@ struct SagaTrial {
         } catch let error as ActorError {
             violations.append("the advice was rejected: \(error.message)")
         }
+    }
+
+    /// A parent that is busy with another rollback lists a child's failed rollback only later, when the
+    /// operator may have settled it. The parent's error then tells the operator to recover the parent.
+    private func recoverParentAfterChild() throws {
+        let codes: [String] = try shop.owed().compactMap { $0["error"]?["code"]?.string }
+        if codes.contains("rollback_owed") { try shop.send(.recover) }
     }
 
     private mutating func reverseByHand(of actor: String, where matches: (Payload) -> Bool) throws {
