@@ -135,7 +135,10 @@ package struct Controller: Sendable {
         if !down.isEmpty { decisions.append(.propose(down)) }
         if spared != self.nodesKeptUp, !spared.isEmpty { decisions.append(.spare(spared)) }
         self.nodesKeptUp = spared
-        if map.shareHolders != nil { return decisions + (maintainVoters(map, group).map { [$0] } ?? []) }
+        if map.shareHolders != nil {
+            if let decision = maintainVoters(map, group) { decisions.append(decision) }
+            return decisions
+        }
         if case .awaitingNodes(let count, _)? = map.bootstrap {
             let decision: Decision? =
                 maintainVoters(map, group) ?? placePartitions(map, group, nodeCount: count)

@@ -8,7 +8,12 @@ package struct ShareHolders: Hashable, Sendable {
 
     /// Returns the numbers of the shares that no running node holds.
     package func missingShares(in map: ClusterMap) -> [Int] {
-        replicas.indices.filter { replicas[$0].map(map.isLive) != true }.map { $0 + 1 }
+        var missing: [Int] = []
+        for (index, holder) in replicas.enumerated() {
+            if let holder, map.isLive(holder) { continue }
+            missing.append(index + 1)
+        }
+        return missing
     }
 
     /// Whether a share belongs to this plan.
@@ -20,7 +25,8 @@ package struct ShareHolders: Hashable, Sendable {
 extension ClusterMap {
     /// The holders of the shares for which the cluster waits, or nil if it waits for none.
     package var shareHolders: ShareHolders? {
-        if case .awaitingShares(let holders, _)? = bootstrap { holders } else { nil }
+        guard case .awaitingShares(let holders, _)? = bootstrap else { return nil }
+        return holders
     }
 
     /// Whether a joining node can contribute this share. It can replace a holder that is not running, because

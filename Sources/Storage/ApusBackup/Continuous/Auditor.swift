@@ -91,7 +91,12 @@ struct Auditor {
         let clock = backup.clock()
         let scoped: Catalog? = try await scope?.catalog(
             shipping: entries, in: generation, since: start, at: clock.now)
-        let catalog = if let scoped { scoped } else { try await Catalog(timeline, chainsSince: start) }
+        let catalog: Catalog
+        if let scoped {
+            catalog = scoped
+        } else {
+            catalog = try await Catalog(timeline, chainsSince: start)
+        }
         let isIntact = try await checkFiles(entries, changed: Array(changed.keys), since: start, in: catalog)
         let served: Set<Int> = await servedPartitions(among: catalog.partitions)
         checkForSecondWriter(as: generation.node, in: catalog)

@@ -51,10 +51,16 @@ package struct TimelineRestore: Sendable {
     private let directory: String
     var goal: Goal = .stores
     private var timeline: Timeline { catalog.timeline }
-    private var keepsStores: Bool { if case .ends = goal { false } else { true } }
+    private var keepsStores: Bool {
+        switch goal {
+        case .stores, .storesThrough: true
+        case .ends: false
+        }
+    }
     /// The ends that are already decided, so that the dependencies between partitions do not matter.
     private var plannedEnds: [Int: RestorePlan.End]? {
-        if case .storesThrough(let ends) = goal { ends } else { nil }
+        guard case .storesThrough(let ends) = goal else { return nil }
+        return ends
     }
 
     /// Prepares a restore to `time`, which must be in one of the catalog's `restorablePeriods`. The state

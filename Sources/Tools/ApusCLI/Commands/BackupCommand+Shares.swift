@@ -61,7 +61,11 @@ extension BackupCommand.Restore {
 
     private static func read(_ file: String) throws(OperatorFailure) -> [UInt8] {
         let bytes: [UInt8]?
-        do { bytes = try StoreFile.read(file) } catch { throw .ended("\(error)") }
+        do {
+            bytes = try StoreFile.read(file)
+        } catch {
+            throw .ended("\(error)")
+        }
         guard let bytes else { throw .ended("\(file) does not exist; create the plan with --shares") }
         return bytes
     }
