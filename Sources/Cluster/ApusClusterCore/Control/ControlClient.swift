@@ -161,9 +161,12 @@ package struct ControlClient: Sendable {
     /// Whether the next tick sends a heartbeat. If so, call `collectObservations` first.
     package var isHeartbeatDue: Bool {
         guard case .up = phase, let map = follower.map, !isStalled else { return false }
-        let isLarge = map.nodes.count > Self.largeClusterThreshold
-        let interval = isLarge ? Self.largeClusterHeartbeatTicks : Self.heartbeatTicks
-        return isHeartbeatUrgent || ticks.isMultiple(of: interval)
+        return isHeartbeatUrgent || ticks.isMultiple(of: Self.heartbeatInterval(in: map))
+    }
+
+    /// Returns the number of ticks between two heartbeats of a node.
+    static func heartbeatInterval(in map: ClusterMap) -> UInt64 {
+        map.nodes.count > largeClusterThreshold ? largeClusterHeartbeatTicks : heartbeatTicks
     }
 
     private mutating func sendHeartbeat(_ effects: inout [Effect]) {

@@ -5,9 +5,9 @@ import ApusBase
 /// Time is counted in local ticks. A paused voter does not tick, so it does not mistake its own pause for the
 /// silence of other nodes.
 struct SessionTable: Sendable {
-    /// The number of ticks without a node's heartbeat after which this voter reports the node to the other
-    /// voters.
-    static let reportAfterTicks: UInt64 = 10
+    /// The number of ticks by which a node's heartbeat must be late before this voter reports the node to the
+    /// other voters.
+    static let overdueTicks: UInt64 = 5
 
     /// The lowest health score that counts as unhealthy. A node that stays unhealthy for `unhealthyTicks`
     /// should not own partitions (D34).
@@ -28,6 +28,7 @@ struct SessionTable: Sendable {
     /// heartbeat.
     private var sessions: [NodeID: Session] = [:]
     private var version: MapVersion?
+    private var heartbeatInterval: UInt64 = ControlClient.heartbeatTicks
     private(set) var slowness: SlowNodeDetector = SlowNodeDetector()
 
     mutating func tick(_ map: ClusterMap?) {
@@ -37,6 +38,7 @@ struct SessionTable: Sendable {
         slowness.tick(map, scores: scores, failingLinks: failingLinks(in: map))
         guard map.version != version else { return }
         version = map.version
+        heartbeatInterval = ControlClient.heartbeatInterval(in: map)
         var kept: [NodeID: Session] = [:]
         for node in map.nodes where node.isUp {
             if let known = sessions[node.id], known.incarnation == node.incarnation {
@@ -65,12 +67,17 @@ struct SessionTable: Sendable {
 
     /// Returns the pairs of responding nodes of which one cannot reach the other.
     private func failingLinks(in map: ClusterMap) -> Set<NodePair> {
-        var links: Set<NodePair> = []
+        // After the loss of a zone, every node reports the same peers, so examine each peer only once.
+        var reporters: [NodeID: [NodeID]] = [:]
         for node in sessions.keys {
             for peer in recentHeartbeat(of: node)?.unreachableNodes ?? []
-            where sessions[peer.node]?.incarnation == peer.incarnation && isResponding(peer.node, in: map) {
-                links.insert(NodePair(node, peer.node))
+            where sessions[peer.node]?.incarnation == peer.incarnation {
+                reporters[peer.node, default: []].append(node)
             }
+        }
+        var links: Set<NodePair> = []
+        for (peer, nodes) in reporters where isResponding(peer, in: map) {
+            for node in nodes { links.insert(NodePair(node, peer)) }
         }
         return links
     }
@@ -108,7 +115,7 @@ struct SessionTable: Sendable {
     var overdueNodes: [Heartbeat.OverdueNode] {
         sessions.compactMap { node, session in
             let ticks = now - session.lastContactAt
-            guard ticks >= Self.reportAfterTicks else { return nil }
+            guard ticks >= heartbeatInterval + Self.overdueTicks else { return nil }
             return Heartbeat.OverdueNode(node: node, incarnation: session.incarnation, ticks: ticks)
         }.sorted { $0.node < $1.node }
     }
@@ -118,24 +125,37 @@ struct SessionTable: Sendable {
     func evidence(me: NodeID, voters: [NodeID], reportLifetimeTicks: UInt64) -> [NodeID: Evidence] {
         var evidence: [NodeID: Evidence] = [:]
         for silence in overdueNodes where silence.node != me {
-            var found = Evidence(incarnation: silence.incarnation, silentTicks: [silence.ticks])
-            for (node, session) in sessions where node != silence.node {
-                guard let lastHeartbeat = session.lastHeartbeat,
-                    now - session.lastContactAt <= reportLifetimeTicks
-                else { continue }
-                let complaint = Heartbeat.UnreachableNode(
-                    node: silence.node, incarnation: silence.incarnation)
-                if lastHeartbeat.unreachableNodes.contains(complaint) { found.reporters.append(node) }
-                guard node != me, voters.contains(node),
-                    let reported = lastHeartbeat.overdueNodes.first(where: { $0.node == silence.node }),
-                    reported.incarnation == silence.incarnation
-                else { continue }
-                found.silentTicks.append(reported.ticks)
-            }
-            found.reporters.sort()
-            found.silentTicks.sort(by: >)
-            evidence[silence.node] = found
+            evidence[silence.node] = Evidence(incarnation: silence.incarnation, silentTicks: [silence.ticks])
+        }
+        guard !evidence.isEmpty else { return [:] }
+        for (node, session) in sessions where now - session.lastContactAt <= reportLifetimeTicks {
+            guard let heartbeat = session.lastHeartbeat else { continue }
+            evidence.addComplaints(heartbeat.unreachableNodes, of: node)
+            if node != me, voters.contains(node) { evidence.addSilences(heartbeat.overdueNodes, of: node) }
+        }
+        for suspect in Array(evidence.keys) {
+            evidence[suspect]?.reporters.sort()
+            evidence[suspect]?.silentTicks.sort(by: >)
         }
         return evidence
+    }
+}
+
+/// A heartbeat counts at most once for each suspect other than its sender, even if it repeats a node.
+extension [NodeID: Evidence] {
+    fileprivate mutating func addComplaints(_ complaints: [Heartbeat.UnreachableNode], of sender: NodeID) {
+        for complaint in Set(complaints)
+        where complaint.node != sender && self[complaint.node]?.incarnation == complaint.incarnation {
+            self[complaint.node]?.reporters.append(sender)
+        }
+    }
+
+    fileprivate mutating func addSilences(_ silences: [Heartbeat.OverdueNode], of sender: NodeID) {
+        var seen: Set<NodeID> = [sender]
+        for silence in silences {
+            let isFirst: Bool = seen.insert(silence.node).inserted
+            guard isFirst, self[silence.node]?.incarnation == silence.incarnation else { continue }
+            self[silence.node]?.silentTicks.append(silence.ticks)
+        }
     }
 }

@@ -35,7 +35,8 @@ package struct MapLog: Hashable, Sendable {
     /// returns a snapshot of `map`.
     package func updates(after version: MapVersion, of map: ClusterMap) -> [MapUpdate] {
         if version == map.version { return [] }
-        guard deltas.last?.to == map.version, let first = deltas.firstIndex(where: { $0.from == version })
+        // Search from the end, because each change is sent to every node, and most need only the last delta.
+        guard deltas.last?.to == map.version, let first = deltas.lastIndex(where: { $0.from == version })
         else { return [.snapshot(map)] }
         return deltas[first...].map { .delta($0) }
     }
