@@ -334,6 +334,31 @@ import Testing
         #expect(joiningNode.directory.membership != nil)
     }
 
+    @Test(
+        "A node with a restored backup or a share cannot join an empty cluster, and keeps its data",
+        arguments: [nil, RestoreShare(plan: 9, number: 1, count: 2)])
+    func restoredNodeCannotJoinLater(share: RestoreShare?) async throws {
+        let testCluster = try BootstrappedCluster()
+        let staged = StagedBackup(directory: testCluster.scratch.subpath("n2"))
+        let ring: HashRing = try #require(HashRing(partitionCount: 4, seed: (1, 2)))
+        var origin = StagedBackup.Origin(cluster: ClusterID(high: 7, low: 8), ring: ring)
+        origin.share = share
+        try staged.stage(origin, [:])
+        try StoreFile.replace(staged.path(of: PartitionID(0)), with: [1, 2, 3])
+        let file = testCluster.scratch.subpath("token")
+        try Data(try await testCluster.token().text.utf8).write(to: URL(filePath: file))
+        let joiningNode = try testCluster.joiningNode(2)
+        await expectError(share == nil ? "has a backup to restore" : "the cluster waits for no share") {
+            try await UnattendedJoin(seed: "10.0.0.1:7420", tokenFile: file).run(joiningNode) { _ in
+            } sleep: { _ in
+                Issue.record("the node waited instead of failing")
+            }
+        }
+        #expect(joiningNode.directory.membership == nil && testCluster.control.map?.nodes.count == 1)
+        #expect(try staged.origin() == origin)
+        #expect(try StoreFile.read(staged.path(of: PartitionID(0))) == [1, 2, 3])
+    }
+
     @Test("An unattended join fails on a permanent error or at the attempt limit")
     func unattendedJoinGivesUp() async throws {
         let testCluster = try BootstrappedCluster()
