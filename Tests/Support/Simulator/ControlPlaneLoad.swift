@@ -27,24 +27,9 @@ package struct ControlPlaneLoad {
     package let failoverBytes: Int
 
     package init(nodes: Int, partitions: Int, seed: UInt64) throws {
-        var settings = SimulationSettings(seed: seed)
-        settings.machineCount = nodes
-        settings.partitionCount = partitions
-        settings.clientCount = 0
-        settings.faults = .none
-        settings.hasOperator = false
-        settings.faultyMicros = 300_000_000
-        settings.extremes.latePercent = 0
-        settings.extremes.awaitTicks = Controller.Settings().downGraceTicks
-        settings.extremes.raftHeartbeatTicks = 3
-        settings.extremes.moveLimits = .production
-        let simulation = try Simulation(settings)
+        let simulation = try Simulation(.controlPlane(nodes: nodes, partitions: partitions, seed: seed))
         let map = try simulation.advance { map in
-            map.nodes.allSatisfy(\.isUp) && simulation.servesAll(map)
-                && map.partitions.allSatisfy {
-                    $0.owner?.node == $0.targets.first && $0.learners.isEmpty
-                        && $0.inSync.count == settings.replicaCount
-                }
+            map.nodes.allSatisfy(\.isUp) && simulation.hasReachedTargets(map)
         }
         try simulation.advance(seconds: 2)
         guard let leader = simulation.machines.first(where: { $0.process?.server.isLeader == true }),
@@ -66,17 +51,36 @@ package struct ControlPlaneLoad {
         let killedAt = simulation.now
         let failover = try simulation.busiestTraffic {
             simulation.stop(victim, "it is killed")
-            _ = try simulation.advance { map in
-                simulation.servesAll(map)
-                    && !map.partitions.contains { $0.inSync.includes(Simulation.node(victim)) }
-            }
+            try simulation.advance { simulation.servesAll($0, without: [victim]) }
         }
         failoverMillis = Int(simulation.now - killedAt) / 1_000
         failoverBytes = failover.bytes
     }
 }
 
+extension SimulationSettings {
+    /// Returns a plan without clients and faults, whose control plane has the limits of a real cluster.
+    static func controlPlane(nodes: Int, partitions: Int, seed: UInt64) -> SimulationSettings {
+        var settings = SimulationSettings(seed: seed)
+        settings.machineCount = nodes
+        settings.partitionCount = partitions
+        settings.clientCount = 0
+        settings.faults = .none
+        settings.hasOperator = false
+        // The fault phase must outlast the measurement, because its end restarts all stopped machines.
+        settings.faultyMicros = 24 * 3_600_000_000
+        settings.extremes.latePercent = 0
+        settings.extremes.awaitTicks = Controller.Settings().downGraceTicks
+        settings.extremes.raftHeartbeatTicks = 3
+        settings.extremes.moveLimits = .production
+        return settings
+    }
+}
+
 extension Simulation {
+    /// The virtual time after which `advance` reports that the cluster does not converge.
+    private static let convergenceMicrosMax: UInt64 = 300_000_000
+
     func countControlTraffic(_ packet: Packet, from: Int, to: Int) {
         guard controlTraffic != nil, from != to else { return }
         let bytes: Int
@@ -93,14 +97,29 @@ extension Simulation {
         }
     }
 
-    fileprivate func busiestTraffic(during body: () throws -> Void) rethrows -> ControlPlaneLoad.Traffic {
+    func busiestTraffic(during body: () throws -> Void) rethrows -> ControlPlaneLoad.Traffic {
         controlTraffic = machines.map { _ in ControlPlaneLoad.Traffic() }
         defer { controlTraffic = nil }
         try body()
         return controlTraffic?.max { $0.bytes < $1.bytes } ?? ControlPlaneLoad.Traffic()
     }
 
-    fileprivate func servesAll(_ map: ClusterMap) -> Bool {
+    /// Returns whether each partition is served by its intended owner, and has exactly its replicas.
+    func hasReachedTargets(_ map: ClusterMap) -> Bool {
+        let isPlaced: Bool = map.partitions.allSatisfy { partition in
+            partition.owner?.node == partition.targets.first && partition.learners.isEmpty
+                && partition.inSync.count == settings.replicaCount
+        }
+        return isPlaced && servesAll(map)
+    }
+
+    /// Returns whether each partition is served, and waits for none of the machines in `lost`.
+    func servesAll(_ map: ClusterMap, without lost: Set<Int>) -> Bool {
+        let members = map.partitions.lazy.flatMap(\.inSync)
+        return !members.contains { lost.contains(Self.machine($0.node)) } && servesAll(map)
+    }
+
+    private func servesAll(_ map: ClusterMap) -> Bool {
         map.partitions.enumerated().allSatisfy { number, partition in
             guard let owner = partition.owner else { return false }
             let replica = machines[Self.machine(owner.node)].process?.replication?.replicas[
@@ -109,16 +128,18 @@ extension Simulation {
         }
     }
 
-    fileprivate func advance(seconds: UInt64) throws {
+    func advance(seconds: UInt64) throws {
         let end = now + seconds * 1_000_000
-        _ = try advance { _ in now >= end }
+        try advance { _ in now >= end }
     }
 
     /// Processes events until `isDone` returns true, checking it once per tick. Unlike `run`, it skips the
     /// partition checks after each event.
-    fileprivate func advance(until isDone: (ClusterMap) -> Bool) throws -> ClusterMap {
+    @discardableResult
+    func advance(until isDone: (ClusterMap) -> Bool) throws -> ClusterMap {
         var nextCheck = now
-        while now < settings.faultyMicros, let (time, event) = events.next() {
+        let deadline: UInt64 = now + Self.convergenceMicrosMax
+        while now < deadline, let (time, event) = events.next() {
             now = time
             try handle(event)
             guard now >= nextCheck else { continue }

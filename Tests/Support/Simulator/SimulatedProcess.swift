@@ -68,6 +68,8 @@ final class SimulatedMachine {
     var process: SimulatedProcess?
     /// The real files that back the disk, or nil if the disk exists only in memory.
     var files: MachineFiles?
+    /// The formats that the machine's program supports, if it is newer than the cluster's first program.
+    var upgradedFormats: FormatVersions?
     /// The multiplier for sync latency.
     var latencyFactor: UInt64 = 1
     var freeSpace: FreeSpace = .ample

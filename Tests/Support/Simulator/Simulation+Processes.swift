@@ -20,10 +20,11 @@ extension Simulation {
 
     func profile(_ machine: Int) -> NodeProfile {
         let address: MeshAddress = SimulatedDiscovery.address(machines[machine].address)
+        let zone: String = settings.zoneCount > 1 ? "z\(machine % settings.zoneCount)" : ""
         return NodeProfile(
             meshAddress: settings.lifeCycle == nil ? address.host : address.description,
-            clientAddress: settings.whole == nil ? "c\(machine)" : clientAddress(machine), zone: "", weight: 1
-        )
+            clientAddress: settings.whole == nil ? "c\(machine)" : clientAddress(machine), zone: zone,
+            weight: 1)
     }
 
     /// Creates the initial cluster and returns its hash ring. All machines are registered, the first few are
@@ -32,6 +33,9 @@ extension Simulation {
         var commands = [try initialization(at: 0)]
         let ring = try ring(of: 0)
         guard settings.isBootstrapped else { return ring }
+        if settings.bootstrapNodeCount > 1 {
+            commands.append(.awaitNodes(count: settings.bootstrapNodeCount, hasData: false))
+        }
         for machine in machines.dropFirst() {
             commands.append(
                 .register(
@@ -63,7 +67,8 @@ extension Simulation {
         let id = ReplicaID(node: node(index, of: founder), store: machine.disk.store)
         let registration = Registration(
             cluster: cluster(of: founder), node: node(index, of: founder), store: machine.disk.store,
-            lastIncarnation: machine.disk.incarnation, profile: profile(index), formats: formats)
+            lastIncarnation: machine.disk.incarnation, profile: profile(index),
+            formats: machine.upgradedFormats ?? formats)
         var server = try ControlServer(
             id: id, state: machine.disk.raft, settings: raftSettings, seed: seed)
         if let broken = settings.disabledRule { server.disable(broken.placement, broken.consensus) }

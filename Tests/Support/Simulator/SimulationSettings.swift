@@ -7,7 +7,9 @@ package struct SimulationSettings: Hashable, Sendable {
     package var machineCount = 3
     /// Whether all machines start as one cluster. Otherwise the script must bootstrap one.
     package var isBootstrapped = true
-    /// The number of nodes for which a script bootstraps a cluster. More than 1 requires `measuresHealth`.
+    /// The number of zones, to which the machines belong in turn.
+    package var zoneCount: Int = 1
+    /// The number of nodes for which a new cluster waits. More than 1 requires `measuresHealth`.
     package var bootstrapNodeCount: Int = 1
     /// Whether processes report their health, and the cluster uses format version 5 to mark slow nodes.
     package var measuresHealth: Bool = false

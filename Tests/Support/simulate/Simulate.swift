@@ -19,6 +19,7 @@ struct Simulate: ParsableCommand {
             simulate --whole --seeds 100      nodes with real actors, workflows and messages in them
             simulate --gossip                 failure detectors of 3, 100 and 1,000 nodes, as a table
             simulate --control-plane 100      control traffic and failover time of 100 nodes
+            simulate --control-plane 100 --drill  the same nodes, through a zone's loss and an upgrade
 
             --gossip measures detection time, false suspicions and traffic. It takes several minutes.
 
@@ -64,8 +65,11 @@ struct Simulate: ParsableCommand {
     @Option(help: ArgumentHelp("Measures the control plane of a cluster of this size.", valueName: "nodes"))
     var controlPlane: Int?
     @Option(help: "The number of partitions for --control-plane. (default: 256)") var partitions: Int?
+    @Flag(help: "Takes the cluster of --control-plane through the loss of a zone and a rolling upgrade.")
+    var drill: Bool = false
 
     func validate() throws {
+        if drill, controlPlane == nil { throw ValidationError("--drill needs --control-plane") }
         if let controlPlane, !(3...1_000 ~= controlPlane) {
             throw ValidationError("--control-plane takes 3 to 1000 nodes")
         }
@@ -110,7 +114,9 @@ struct Simulate: ParsableCommand {
     }
 
     func run() throws {
-        if let controlPlane {
+        if let controlPlane, drill {
+            try drillControlPlane(nodes: controlPlane)
+        } else if let controlPlane {
             try measureControlPlane(nodes: controlPlane)
         } else if gossip {
             measureGossip()
@@ -130,6 +136,16 @@ struct Simulate: ParsableCommand {
             busiest idle node: \(load.messagesPerSecond) messages/s, \(load.bytesPerSecond) bytes/s
             failover: \(load.failoverMillis) ms, \(load.failoverBytes) bytes at the busiest node
             """)
+    }
+
+    private func drillControlPlane(nodes: Int) throws {
+        var drill = try ControlPlaneDrill(nodes: nodes, partitions: partitions ?? 256, seed: seed ?? 1)
+        for stage in ControlPlaneDrill.Stage.allCases {
+            let cost: ControlPlaneDrill.Measurement = try drill.perform(stage)
+            print(
+                "\(stage.rawValue): \(cost.virtualMillis) ms, \(cost.logEntryCount) log entries,",
+                "\(cost.movedReplicaCount) moved replicas, \(cost.busiestBytes) bytes at the busiest node")
+        }
     }
 
     private var gossipSizes: [Int]? {
