@@ -15,6 +15,8 @@ package struct ProcessReplicas: Sendable {
     /// Reads a record's time. It is injected, because the store defines the record format.
     private let timeOf: @Sendable (LogRecord) -> UInt64
     private var configurations: [PartitionID: PartitionConfiguration] = [:]
+    /// The last applied map, without its version and its partitions.
+    private var appliedContext: ClusterMap?
 
     /// Creates the collection from the recovered replicas. `replicas` and `times` are indexed by partition,
     /// and `times` contains the latest record time in each log.
@@ -60,7 +62,16 @@ package struct ProcessReplicas: Sendable {
 
     /// Passes each changed partition configuration in `map` to its replica.
     package mutating func applyMap(_ map: ClusterMap, now: UInt64) {
+        // Most versions change only a few partitions. A configuration depends on no other partition, so the
+        // others need no work unless something else has changed, such as a node.
+        var context: ClusterMap = map
+        context.version = MapVersion(rawValue: 0)
+        context.partitions = []
+        let hasSameContext: Bool = context == appliedContext
+        appliedContext = context
         for (number, state) in map.partitions.enumerated() {
+            let partition = PartitionID(number)
+            if hasSameContext, configurations[partition]?.revision == state.revision.rawValue { continue }
             var configuration = PartitionConfiguration(
                 epoch: state.epoch, revision: state.revision.rawValue, owner: state.owner,
                 inSync: state.inSync, learners: state.learners, leaving: map.leavingReplicas(state),
@@ -68,7 +79,6 @@ package struct ProcessReplicas: Sendable {
             configuration.bypassedReplicas = map.bypassedReplicas(state)
             configuration.dataLossGeneration = state.dataLossGeneration
             configuration.savesTails = map.formatVersion.supports(.uncertainTails)
-            let partition = PartitionID(number)
             guard configurations[partition] != configuration else { continue }
             configurations[partition] = configuration
             replication.handle(.configured(configuration), of: partition, now: now)
