@@ -206,9 +206,9 @@ bench-compare: deps ## Compare benchmarks with the commit BASE (options: PAIRS=1
 	Benchmarks/compare.py --pairs $(PAIRS) $(if $(PROGRAMS),--programs "$(PROGRAMS)") \
 		$(if $(BASE_PROGRAMS),--base-programs "$(BASE_PROGRAMS)") $(BASE) $(SECTIONS)
 
-bench-peers: deps ## Compare durable steps with DBOS and Temporal (needs temporal or micromamba; ROUNDS, SECTIONS)
+bench-peers: deps ## Compare with DBOS, Temporal and etcd (needs micromamba, or temporal and etcd; ROUNDS, SECTIONS)
 	@./Scripts/install-missing python3-venv postgresql strace
-	@$(call build_release,bench example-node)
+	@$(call build_release,bench example-node apus)
 	Benchmarks/peers/compare "$(RELEASE)"
 
 ##@ Documentation

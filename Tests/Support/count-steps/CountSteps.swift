@@ -18,6 +18,8 @@ struct CountSteps: ParsableCommand {
         case step
         case action
         case replicatedWrite = "replicated-write"
+        /// Sends the action over HTTP to the node that does not own the actor, with a bearer token.
+        case forwardedWrite = "forwarded-write"
         /// Prints the journal syncs of each sequential remote step. It runs without Valgrind.
         case remoteStep = "remote-step"
     }
@@ -72,16 +74,28 @@ struct CountSteps: ParsableCommand {
             FileHandle.standardOutput.write(Data("\(syncs)\n".utf8))
             return
         }
-        let nodes = try await CountedNodes(Kinds(), in: directory, isReplicated: workload == .replicatedWrite)
+        let isReplicated: Bool = workload == .replicatedWrite || workload == .forwardedWrite
+        let nodes = try await CountedNodes(Kinds(), in: directory, isReplicated: isReplicated)
         // Wait while the script enables instrumentation, which would have made TLS handshakes time out.
         FileHandle.standardOutput.write(Data("ready\n".utf8))
         _ = readLine()
         for requests in try phases(on: nodes.owner.ring) {
             // One request at a time, so that the size of a group commit does not depend on timing.
-            for request in requests { _ = try await nodes.owner.perform(request) }
+            if workload == .forwardedWrite {
+                try forward(requests, through: nodes)
+            } else {
+                for request in requests { _ = try await nodes.owner.perform(request) }
+            }
             try await nodes.waitUntilApplied()
             Self.endPhase()
         }
+    }
+
+    /// Sends the equivalent of `requests`, which all call the same action, over HTTP.
+    private func forward(_ requests: [ActorRequest], through nodes: CountedNodes) throws {
+        let client = try ActionClient(
+            port: nodes.clientPort, token: CountedNodes.token, action: "add", of: requests[0].target)
+        for _ in requests { try client.call() }
     }
 
     private func runInMemory() throws {

@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusClusterCore
+import ApusGateway
 import ApusMesh
 import ApusProtocol
 import ApusRuntime
@@ -13,8 +14,13 @@ import TestSupport
 struct CountedNodes {
     private struct Status: Decodable { var backlogBytes: Int }
 
+    /// The operator token of all nodes.
+    static let token: String = String(repeating: "0123456789abcdef", count: 4)
+
     /// The host that owns all partitions.
     let owner: ActorHost
+    /// The client port of the follower, or of the single node.
+    let clientPort: Int
     private let hosts: [ActorHost]
     private let retainedNodes: [AnyObject]
 
@@ -23,11 +29,13 @@ struct CountedNodes {
         logger.logLevel = .warning
         var configuration = NodeConfiguration(
             dataDirectory: directory, port: 0, settings: HostSettings(shards: 1))
+        try configuration.gateway.access.require(operatorToken: Self.token)
         guard isReplicated else {
             let node = try await Node.start(kinds, configuration: configuration, logger: logger) {
                 fatalError("the journal failed: \($0)")
             }
             owner = node.host
+            clientPort = node.port
             hosts = [node.host]
             retainedNodes = [node]
             return
@@ -44,6 +52,7 @@ struct CountedNodes {
         let ownerID = try await Self.formCluster(members[0], members[1])
         hosts = members.compactMap(\.host)
         owner = hosts[Int(ownerID) - 1]
+        clientPort = members[ownerID == 1 ? 1 : 0].port
         retainedNodes = members
     }
 
