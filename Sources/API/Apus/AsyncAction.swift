@@ -165,17 +165,24 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     ///
     /// The condition sees the current state and the state after each later turn. The method returns when the
     /// state that met it is committed. The action's next turn records the outcome, which a retried request
-    /// then receives without waiting.
+    /// then receives without waiting. If the action throws, a retry repeats the waits that timed out.
     ///
     /// The wait reserves nothing. To take a shared resource, use ``wait(_:within:until:commit:)``.
     /// - Parameters:
-    ///   - name: Identifies the wait within the action. Pass a name if the order of waits can vary.
     ///   - timeout: The time limit. Choose less than `ActorOptions.actionTimeout`, which still applies.
     ///   - isMet: The condition. It must be fast.
     /// - Throws: `CancellationError` if the task is cancelled or the action ends, as it does if its node
     ///   stops.
     public func wait(
-        _ name: String? = nil, within timeout: Duration,
+        within timeout: Duration, until isMet: @escaping @Sendable (Definition.State) -> Bool
+    ) async throws -> Bool {
+        try await wait(nil, within: timeout, until: isMet)
+    }
+
+    /// Waits like ``wait(within:until:)``, with a name for a wait whose order can vary.
+    @_disfavoredOverload
+    public func wait(
+        _ name: String?, within timeout: Duration,
         until isMet: @escaping @Sendable (Definition.State) -> Bool
     ) async throws -> Bool {
         let request = ActionWaitRequest(name: name, timeout: timeout) { [instance] in isMet(instance.state) }
@@ -194,6 +201,7 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     /// If another turn makes the condition false first, the wait continues.
     /// - Returns: `false` if `timeout` passes first. Nothing is changed in that case.
     /// - Throws: Any error that `commit` throws, or `CancellationError` if the task is cancelled.
+    @_disfavoredOverload
     public func wait(
         _ name: String? = nil, within timeout: Duration,
         until isMet: @escaping @Sendable (Definition.State) -> Bool,

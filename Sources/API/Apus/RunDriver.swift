@@ -82,8 +82,8 @@ package protocol RunDriver: AnyObject, Sendable {
     @concurrent func startChild(
         _ name: String, in scope: WorkflowCore.Node, _ call: OutgoingCall, endsWithParent: Bool
     ) async throws
-    /// Stops tracking a child run that has ended.
-    @concurrent func releaseChild(_ child: ActorAddress) async throws
+    /// Stops tracking a child run that has ended. `hasFailed` is also true for a cancelled run.
+    @concurrent func releaseChild(_ child: ActorAddress, hasFailed: Bool) async throws
     /// Excludes all earlier steps from compensation (W50).
     @concurrent func checkpoint(_ name: String, in scope: WorkflowCore.Node) async throws
     /// Returns the recorded operations of a scope that the replay has not reached.

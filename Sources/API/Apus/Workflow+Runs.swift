@@ -92,11 +92,10 @@ private enum RunEnd {
         } catch let error as ActorError {
             // The target also enforces the timeout. Its error can arrive first if this run was paused.
             if timeout != nil, error == .deadlineExceeded { return nil }
-            // A failed child stays registered, because an operator could revive it after this run has ended.
-            if RunFailure(error) == nil { try await workflow.driver.releaseChild(target) }
+            try await workflow.driver.releaseChild(target, hasFailed: RunFailure(error) != nil)
             throw error
         }
-        if output != nil { try await workflow.driver.releaseChild(target) }
+        if output != nil { try await workflow.driver.releaseChild(target, hasFailed: false) }
         return output
     }
 }

@@ -73,7 +73,7 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
 
     /// Returns a random version 4 UUID that is the same on every replay.
     ///
-    /// If a deploy changes the calls of `uuid()` or `random` before a recorded operation, the run stalls.
+    /// If a deploy would give a recorded call of `uuid()` or `random` the value of another, the run stalls.
     /// - Warning: The value is not secret. Generate tokens and passwords in a step instead.
     public mutating func uuid() -> String { ValueGenerator(of: self).uuid() }
 

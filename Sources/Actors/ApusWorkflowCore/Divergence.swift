@@ -80,7 +80,7 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         }
         if case .generatedValues = reason {
             return """
-                keep the earlier calls of `uuid()` and `random` with their order and ranges, even if you no \
+                keep the earlier calls of `uuid()` and `random` in their order, even if you no \
                 longer use their values, and guard new calls with `workflow.version`
                 """
         }

@@ -35,16 +35,20 @@ package struct GeneratedValues: Hashable, Sendable {
 
 /// Numbers the generated values of one scope in one execution.
 package struct ValueCounter: Sendable {
-    /// The kind of a generated value.
+    /// The kind of a generated value. An integer's range is no part of it, because a range moves no value.
     package enum Form: Sendable {
         case uuid
-        case integer(ClosedRange<Int>)
+        case integer
         case fraction
     }
 
     package private(set) var values: GeneratedValues = GeneratedValues()
     /// The position of the last value that the code has received.
     private var lastPosition: UInt64 = 0
+    /// Whether the code has omitted values that the history has.
+    package private(set) var hasOmittedValues: Bool = false
+    /// Whether the code has generated values before a recorded operation that the history lacks.
+    package private(set) var hasAddedValues: Bool = false
 
     package init() {}
 
@@ -55,10 +59,7 @@ package struct ValueCounter: Sendable {
         switch form {
         case .uuid: writer.byte(0)
         case .fraction: writer.byte(1)
-        case .integer(let range):
-            writer.byte(2)
-            writer.fixed(UInt64(truncatingIfNeeded: range.lowerBound))
-            writer.fixed(UInt64(truncatingIfNeeded: range.upperBound))
+        case .integer: writer.byte(2)
         }
         values.signature = XXH64.hash(writer.bytes, seed: values.signature)
         values.count += 1
@@ -71,6 +72,33 @@ package struct ValueCounter: Sendable {
         let reached: GeneratedValues = values
         values.earlierCount = values.count
         return reached
+    }
+
+    /// Reaches a recorded operation. Since the previous operation, the code must have generated the recorded
+    /// values, unless either the code or the history has none there. Omitted values keep their positions.
+    /// - Parameter recorded: Nil if the entry has no values, as in all entries before format version 10.
+    /// - Returns: `false` if a value may have taken the position of another one.
+    package mutating func reachOperation(recordedWith recorded: GeneratedValues?) -> Bool {
+        defer { values.earlierCount = values.count }
+        guard let recorded else {
+            if values.newCount > 0 { hasAddedValues = true }
+            return true
+        }
+        let followsRecordedValues: Bool =
+            values.count > recorded.count && values.earlierCount >= recorded.count
+        if recorded.newCount == 0, followsRecordedValues {
+            hasAddedValues = true
+            return true
+        }
+        if values != recorded {
+            guard values.newCount == 0, values.count < recorded.count, skip(to: recorded) else {
+                return false
+            }
+            hasOmittedValues = true
+        }
+        // The entry accounts for every value so far.
+        hasAddedValues = false
+        return true
     }
 
     /// Skips the values that were removed together with an operation.

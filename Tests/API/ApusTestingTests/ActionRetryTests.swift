@@ -37,6 +37,15 @@ private struct Garage: DurableActor {
             _ = try await context.wait(within: .days(20)) { $0.isOpen }
             return isFree
         }
+        let insist = AsyncAction<NoInput, NoOutput> { context in
+            // Released programs can refer to the method with and without its labels.
+            let waits = [context.wait(within:until:)]
+            let wait = context.wait
+            _ = try await waits[0](.zero) { _ in true }
+            let isOpen: Bool = try await wait(.zero) { $0.isOpen }
+            try await context.turn { $0.state.log.append("asked") }
+            guard isOpen else { throw ActorError("closed", "try again later") }
+        }
         let reserve = AsyncAction<NoInput, Bool> { context in
             try await context.turn { $0.state.log.append("asked") }
             let isReserved: Bool = try await context.wait(within: .seconds(5)) {
@@ -119,6 +128,19 @@ struct ActionRetryTests {
         try await garage.open()
         #expect(try await call.value == isFree)
         #expect(try await log(reaching: 1) == [isFree ? "parked" : "refused"])
+    }
+
+    @Test("A retry after an error repeats a wait that timed out", arguments: [false, true])
+    func failedActionWaitsAgain(crashes: Bool) async throws {
+        let request = ActorRequest(
+            target: try #require(ActorAddress(path: "garage/a")), operation: .action("insist", input: .null),
+            identity: .key("once"))
+        let error = await #expect(throws: ActorError.self) { try await host.perform(request) }
+        #expect(error?.code == "closed")
+        if crashes { node.crash() }
+        try await garage.open()
+        _ = try await host.perform(request)
+        #expect(try await log(reaching: 1) == ["asked"])
     }
 
     @Test("A wait commits only while its condition is true, and only once")

@@ -29,22 +29,30 @@ extension Workflow where Definition == Lottery {
 @Suite("Generated values after a deploy", .timeLimit(.minutes(2)))
 struct GeneratedValueTests {
     enum Change: CaseIterable {
-        case added, deleted, reordered, otherRange, beforeOpenJoin, atEndOfAttempt
-        case partlyRemoved, movedBeforeRemoved
+        case added, deleted, reordered, beforeOpenJoin, atEndOfAttempt
+        case partlyRemoved, movedBeforeRemoved, movedLater, movedIntoScope, movedOutOfScope
     }
 
     private static func workflow(_ change: Change, isChanged: Bool) -> Body {
         { workflow in
             switch change {
             case .added: try await workflow.issue("a", workflow.draw(isChanged ? 2 : 1))
-            case .deleted: try await workflow.issue("a", workflow.draw(isChanged ? 0 : 1))
+            case .deleted: try await workflow.issue("a", workflow.draw(isChanged ? 1 : 2))
+            case .movedLater:
+                let early: String = workflow.draw(isChanged ? 0 : 1)
+                try await workflow.issue("first", "fixed")
+                try await workflow.issue("a", early + workflow.draw(isChanged ? 1 : 0))
+            case .movedIntoScope, .movedOutOfScope:
+                let isInside: Bool = isChanged == (change == .movedIntoScope)
+                let outer: String = workflow.draw(isInside ? 0 : 1)
+                try await workflow.attempt("scope") { scope in
+                    try await scope.issue("a", outer + scope.draw(isInside ? 1 : 0))
+                }.get()
             case .reordered:
                 if isChanged { _ = workflow.random() }
                 let ticket: String = workflow.uuid()
                 if !isChanged { _ = workflow.random() }
                 try await workflow.issue("a", ticket)
-            case .otherRange:
-                try await workflow.issue("a", "\(workflow.random(in: 0...(isChanged ? 9 : 99)))")
             case .beforeOpenJoin:
                 let ticket: String = workflow.draw(isChanged ? 2 : 1)
                 try await workflow.forEach("all", over: [1]) { branch, _ in
@@ -115,6 +123,39 @@ struct GeneratedValueTests {
         let expected: [String] = try await deploy(original, on: start(original)).state.tickets
         #expect(Set(expected).count == 2)
         #expect(try await deploy(changed, on: start(original)).state.tickets == expected)
+    }
+
+    /// A use of generated values that depends on the latest state, and therefore differs in a replay.
+    enum StateUse: CaseIterable { case omittedCall, addedCall, range }
+
+    @Test(
+        "W8: calls that depend on the state neither stall a run nor move values", arguments: StateUse.allCases
+    )
+    func stateDependentCallsReplay(use: StateUse) async throws {
+        let body: Body = { workflow in
+            try await workflow.issue("first", workflow.draw(1))
+            let tickets: [String] = workflow.latestState.tickets
+            let ticket: String =
+                switch use {
+                case .omittedCall: tickets.dropFirst().first ?? workflow.uuid()
+                case .addedCall: tickets.count == 1 ? "fixed" : workflow.uuid()
+                case .range: "\(workflow.random(in: 0...tickets.count * 1_000))"
+                }
+            try await workflow.issue("second", ticket)
+            try await workflow.pause()
+            if use != .addedCall { try await workflow.issue("third", workflow.draw(1)) }
+        }
+        var outcomes: [[String]] = []
+        for replays in [false, true] {
+            let node = try await start(body)
+            if replays { node.crash() }
+            try await node.client.lottery("a").send(true, to: \.go)
+            try await node.settle()
+            let snapshot: ActorSnapshot<Lottery.State> = try await node.client.lottery("a").snapshot()
+            #expect(snapshot.run?.status == "completed")
+            outcomes.append(snapshot.state.tickets)
+        }
+        #expect(outcomes[0] == outcomes[1])
     }
 
     @Test("A version marker lets a deploy add a value")

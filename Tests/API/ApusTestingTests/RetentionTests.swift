@@ -5,7 +5,9 @@ import ApusTesting
 import Testing
 
 private struct Job: DurableActor {
-    enum Input: String, Codable { case complete, fail, wait, waitWithTimeout, awaitSleeper, sleep }
+    enum Input: String, Codable {
+        case complete, fail, wait, waitWithTimeout, awaitSleeper, sleep, outliveChild
+    }
     struct State: DurableState { var refusesDestruction = false }
     struct Queues: Declarations {
         let signals = Queue<Int>()
@@ -51,6 +53,10 @@ private struct Job: DurableActor {
         case .waitWithTimeout: _ = try await workflow.next("wait", from: \.signals, within: .days(100))
         case .awaitSleeper: try await workflow.awaitRun("await", \Office.job, "sleep")
         case .sleep: try await workflow.sleep("sleep", for: .days(100))
+        case .outliveChild:
+            try await workflow.start("child", \Office.job, "child", input: .fail, endOfParent: .cancels)
+            do { try await workflow.awaitRun("ended", \Office.job, "child") } catch is ActorError {}
+            _ = try await workflow.next("wait", from: \.signals)
         }
     }
 }
@@ -166,6 +172,27 @@ struct RetentionTests {
         #expect(
             try await node.expiredKeys(after: .days(3))
                 == ["awaitSleeper", "complete", "sleep", "wait", "waitWithTimeout"])
+    }
+
+    @Test("A parent that has awaited the failure of its child is idle")
+    func parentOfFailedChildExpires() async throws {
+        let node = try await TestNode(Office(RetentionPolicy(failed: .days(9), idle: .days(1))))
+        try await node.start(.outliveChild)
+        #expect(try await node.expiredKeys(after: .days(2)) == ["outliveChild"])
+    }
+
+    @Test(
+        "The end of an idle parent closes the child whose failure it has awaited", arguments: [false, true])
+    func idleParentClosesFailedChild(crashes: Bool) async throws {
+        let node = try await TestNode(Office(RetentionPolicy(idle: .days(1))))
+        try await node.start(.outliveChild)
+        if crashes { node.crash() }
+        try await node.client.job("outliveChild").send(1, to: \.signals)
+        try await node.settle()
+        let error = await #expect(throws: ActorError.self) {
+            try await node.client.job("child").steer(.recover)
+        }
+        #expect(error?.message.contains("only the parent") == true)
     }
 
     @Test("A query restarts the period", arguments: [false, true])

@@ -4,13 +4,15 @@ import Testing
 
 @Suite("The encodings of closed runs and their parents")
 struct ClosedRunGoldenTests {
-    @Test("A run record of version 17 has its golden bytes", arguments: [RunCloser.operator, .parent])
-    func runRecordEncodingIsStable(closer: RunCloser) throws {
+    @Test(
+        "A run record of version 17 has its golden bytes",
+        arguments: zip([RunCloser.operator, .parent, .notifiedParent], [1, 2, 3] as [UInt8]))
+    func runRecordEncodingIsStable(closer: RunCloser, tag: UInt8) throws {
         var run = RunRecord(status: .failed, since: 9, startedAt: 8)
         run.closer = closer
         run.endingChildren = [SentMessage(target: "c", partition: 3, number: 7)]
         let version16: [UInt8] = [10, 9, 0, 0, 0, 8, 0, 0, 0, 0, 1] + repeatElement(0, count: 26)
-        let version17: [UInt8] = [1, closer == .operator ? 1 : 2, 1, 1, 99, 3, 0, 0, 0, 7]
+        let version17: [UInt8] = [1, tag, 1, 1, 99, 3, 0, 0, 0, 7]
         let golden: [UInt8] = [17] + version16 + version17 + [0, 0]
         #expect(run.encoded() == golden)
         #expect(try RunRecord.decode(golden) == run)

@@ -31,9 +31,8 @@ struct GeneratedValueFormatTests {
         var counter = ValueCounter()
         var expected: UInt64 = 0
         let digest: [UInt8] = [5, 0, 0, 0, 0, 0, 0, 0]
-        let range: [UInt8] = [2, 1, 0, 0, 0, 0, 0, 0, 0, 6, 0, 0, 0, 0, 0, 0, 0]
         let forms: [(ValueCounter.Form, [UInt8])] = [
-            (.uuid, [0]), (.fraction, [1]), (.integer(1...6), range),
+            (.uuid, [0]), (.fraction, [1]), (.integer, [2]),
         ]
         for (form, bytes) in forms {
             _ = counter.next(form, after: InputDigest(rawValue: 5))

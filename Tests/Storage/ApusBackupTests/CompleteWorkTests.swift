@@ -34,6 +34,21 @@ private struct Hospital: Registry {
     let wing: Wing = Wing()
 }
 
+private struct Bed: DurableActor {
+    struct State: DurableState { var floor: String = "" }
+
+    func onCreate(_ turn: inout Turn<Self>, input: Input?) { turn.state.floor = "unknown" }
+}
+
+/// A release that cannot decode the states of `Bed`, and therefore cannot index them.
+private struct IndexedBed: DurableActor {
+    struct State: DurableState { var floor: Int = 1 }
+    struct SearchAttributes: Declarations { let floor: SearchAttribute = .init { $0.floor } }
+}
+
+private struct Beds: Registry { let bed: Bed = Bed() }
+private struct IndexedBeds: Registry { let bed: IndexedBed = IndexedBed() }
+
 @Suite("Commands that must not succeed with incomplete work", .timeLimit(.minutes(5)))
 final class CompleteWorkTests {
     private let directory: String = NSTemporaryDirectory() + "apus-complete-\(UUID())"
@@ -43,10 +58,12 @@ final class CompleteWorkTests {
 
     deinit { try? FileManager.default.removeItem(atPath: directory) }
 
-    private func withNode(_ name: String = "data", _ body: () async throws -> Void) async throws {
+    private func withNode(
+        _ name: String = "data", running registry: any Registry = Hospital(), _ body: () async throws -> Void
+    ) async throws {
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         let node: Node = try await Node.start(
-            Hospital(), configuration: NodeConfiguration(dataDirectory: "\(directory)/\(name)", port: 0),
+            registry, configuration: NodeConfiguration(dataDirectory: "\(directory)/\(name)", port: 0),
             logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         ) { Issue.record($0) }
         port = node.port
@@ -54,7 +71,9 @@ final class CompleteWorkTests {
         try await node.stop()
     }
 
-    private func succeeds(_ words: String...) async throws -> Bool {
+    private func succeeds(_ words: String...) async throws -> Bool { try await succeeds(words) }
+
+    private func succeeds(_ words: [String]) async throws -> Bool {
         let parsed = try OperatorCommand.parseStrictly(words + ["--node", "127.0.0.1:\(port)"])
         var command = try #require(parsed as? any AsyncParsableCommand)
         do {
@@ -184,6 +203,40 @@ final class CompleteWorkTests {
             #expect(try await writers(to: pipe) == [true, true])
             #expect(try type(of: pipe) != .typeRegular)
             #expect(try reader.readToEnd()?.range(of: Data("ward".utf8)) != nil)
+        }
+    }
+
+    @Test("A command overwrites a file beside which it cannot create another", arguments: [1, 100_000])
+    func irreplaceableFileIsOverwritten(earlierSize: Int) async throws {
+        try await withNode { () async throws in
+            try await create("ward/a")
+            let plain: String = directory + "/plain"
+            // Unlike a read-only folder, a name of the maximum length also stops the superuser.
+            let longest: String = directory + "/" + String(repeating: "n", count: 255)
+            try Data(count: earlierSize).write(to: URL(filePath: longest))
+            #expect(try await !succeeds("runs", "save", longest, "--where", "unknown=1"))
+            #expect(FileManager.default.contents(atPath: longest) == Data(count: earlierSize))
+            for path in [plain, longest] {
+                #expect(try await succeeds("runs", "save", path, "--status", "completed"))
+            }
+            let saved: Data = try #require(FileManager.default.contents(atPath: longest))
+            #expect(!saved.isEmpty && saved == FileManager.default.contents(atPath: plain))
+        }
+    }
+
+    @Test("An unindexed actor fails a command only if the filter can have missed it")
+    func unindexedActorOutsideSelection() async throws {
+        try await withNode(running: Beds()) { try await create("bed/old") }
+        try await withNode(running: IndexedBeds()) { () async throws in
+            try await create("bed/new")
+            let file: String = directory + "/runs"
+            #expect(try await !succeeds("runs", "save", file, "--status", "completed", "--where", "floor=2"))
+            #expect(try await succeeds("runs", "save", file, "--status", "failed", "--where", "floor=2"))
+            #expect(try await succeeds("runs", "await", "--key", "new", "--where", "floor=1"))
+            #expect(try await succeeds("actors", "delete", "--key", "new", "--where", "floor=2", "--yes"))
+            let plan: [String] = ["actors", "delete", "--where", "floor=1", "--plan", directory + "/plan"]
+            #expect(try await succeeds(plan))
+            #expect(try await succeeds(plan + ["--yes"]))
         }
     }
 

@@ -28,7 +28,7 @@ struct ValueGenerator {
     }
 
     func integer(_ range: ClosedRange<Int>) -> Int {
-        var source: SplitMix64 = nextSource(for: .integer(range))
+        var source: SplitMix64 = nextSource(for: .integer)
         return Int.random(in: range, using: &source)
     }
 

@@ -303,3 +303,4 @@ extension StoredActor {
         return time
     }
 }
+// rebuild

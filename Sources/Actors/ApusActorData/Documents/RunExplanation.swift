@@ -18,6 +18,7 @@ enum RunExplanation {
         case nil: ""
         case .operator: " Its problem is closed."
         case .parent: " Only its parent, \(run.links.parent ?? "which is unknown"), can repeat its work."
+        case .notifiedParent: " Its parent has received the failure, and may have replaced its work."
         }
     }
 

@@ -149,6 +149,12 @@ final class ActionPart: ActorPart, ActionOwner {
             // Keep the stored turn results, so that a retry does not repeat committed turns.
             let error = host.turns.publicError(cause, of: "action \(action.name)")
             remove(action, cancelling: false, host)
+            // A timeout may have caused the error, which would then recur in every retry.
+            let timeouts: [TurnOperation] = recordedTurns.removeTimeouts(of: action.identity)
+            if !timeouts.isEmpty {
+                host.recordInBatches(timeouts)
+                host.record([]) {}
+            }
             for request in action.requests {
                 var reply: ActorError = request.isStoredCall ? error.markedAsThrownByAction : error
                 if request.scheduledAt != nil, !(cause is ActorError) {

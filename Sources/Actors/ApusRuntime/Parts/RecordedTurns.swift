@@ -46,6 +46,20 @@ final class RecordedTurns {
         return .put(.actionTurn, id: id, turn.encoded())
     }
 
+    /// Returns the operations that remove the waits that timed out from a request's turns.
+    func removeTimeouts(of request: RequestIdentityID?) -> [TurnOperation] {
+        guard let request, let stored = turns?[request.encoded] else { return [] }
+        var operations: [TurnOperation] = []
+        for (id, turn) in stored.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
+            var changed: ActionTurn = turn
+            changed.waits.removeAll { !$0.wasMet }
+            guard changed != turn else { continue }
+            turns?[request.encoded]?[id] = changed
+            operations.append(.put(.actionTurn, id: id, changed.encoded()))
+        }
+        return operations
+    }
+
     /// Returns the operations that delete a request's turns.
     func delete(of request: RequestIdentityID?) -> [TurnOperation] {
         guard let request, turns?.removeValue(forKey: request.encoded) != nil else { return [] }

@@ -16,6 +16,7 @@ struct RepetitionCheck {
     func perform() throws(ActorError) -> RunCommandResult? {
         let record: RunRecord = actor.run.record
         guard request.parent == nil, record.forbidsRepetition(by: steering) else { return nil }
+        if record.closer == .notifiedParent { return .skipped(reason: "its parent has received its failure") }
         guard record.closer == .parent else { return .skipped(reason: "an operator has closed the run") }
         guard let link = record.parent, let path = record.links.parent, let parent = ActorAddress(path: path)
         else { return nil }

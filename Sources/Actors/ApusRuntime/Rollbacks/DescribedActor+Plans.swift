@@ -196,3 +196,4 @@ extension ReadAdvice: ActorReader {
         return advice
     }
 }
+// rebuild

@@ -76,3 +76,4 @@ extension RunRecord {
         return next
     }
 }
+// rebuild

@@ -5,14 +5,16 @@
 package enum RunCloser: UInt8, Sendable {
     /// An operator has cancelled the run after its failure.
     case `operator` = 1
-    /// The parent has compensated or ended this child run, or has received its failure as part of a saga.
-    /// Only the parent may repeat the child's work.
+    /// The parent has compensated or ended this child run. Only the parent may repeat the child's work.
     case parent
+    /// The parent has received this child's failure, and may have continued with a fallback. An operator can
+    /// still repeat the work by naming the child.
+    case notifiedParent
 
     package var name: String {
         switch self {
         case .operator: "operator"
-        case .parent: "parent"
+        case .parent, .notifiedParent: "parent"
         }
     }
 }

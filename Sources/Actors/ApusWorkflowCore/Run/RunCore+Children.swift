@@ -108,3 +108,4 @@ extension RunRecord {
         endingChildren = later.endingChildren
     }
 }
+// rebuild

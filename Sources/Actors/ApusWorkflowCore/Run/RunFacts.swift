@@ -79,3 +79,4 @@ package struct RunFacts: Hashable, Sendable {
         return String(decoding: name, as: UTF8.self).prefix(bytes: HistoryPath.nameBytesMax)
     }
 }
+// rebuild

@@ -298,3 +298,4 @@ package struct RunRecord: Hashable, Sendable {
         }
     }
 }
+// rebuild

@@ -41,7 +41,13 @@ struct SearchAccess {
     /// Kinds outside the token are not named, because the caller must not learn about them.
     func omittedKinds(of filter: ActorFilter) -> [String] {
         guard filter.kinds.isEmpty else { return [] }
-        return service.kinds.filter { caller.covers(kind: $0) && !mayList($0) }.sorted()
+        let removed: [String] = service.kinds.filter { caller.covers(kind: $0) && !mayList($0) }.sorted()
+        let attributes: [String] = filter.attributes.map(\.name) + filter.missingAttributes
+        guard !attributes.isEmpty, let schemas = try? service.searchIndex.attributeSchemas else {
+            return removed
+        }
+        // No actor matches a condition on an attribute that its kind does not declare.
+        return removed.filter { kind in attributes.allSatisfy { schemas[kind]?[$0] != nil } }
     }
 
     /// Returns whether a filter by key may select actors that the token does not cover. The answer depends

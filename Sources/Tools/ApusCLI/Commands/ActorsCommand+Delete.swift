@@ -70,6 +70,7 @@ extension ActorsCommand {
                 isPreview: isPreview)
             var targets = try await actors.targets(at: node, defaultStatuses: [])
             try await warnAboutUndeliveredMessages(at: node)
+            var needsCompleteSelection: Bool = !isPreview
             if let plan, !isPreview {
                 let planned = try DeletionPlan.read(plan)
                 let matching = Set(targets.map(\.address))
@@ -77,6 +78,7 @@ extension ActorsCommand {
                     report.add(.changed, of: target)
                 }
                 targets = planned.filter { matching.contains($0.address) }
+                needsCompleteSelection = targets.count < planned.count
             }
             try await deletion.delete(targets, &report)
             if let plan, isPreview { try DeletionPlan.write(report.deletedTargets, to: plan) }
@@ -84,7 +86,7 @@ extension ActorsCommand {
             if try isErasure, !isPreview { review = try await finishErasure(deletion, &report) }
             report.printSummary()
             try review?.conclude(mustBeGone: untilGone)
-            if !isPreview { try node.omittedKinds.requireCompleteSelection() }
+            if needsCompleteSelection { try node.omittedKinds.requireCompleteSelection() }
             let isOnlyActorSkipped =
                 try !isPreview && actors.singleAddress != nil && report.deletedTargets.isEmpty
             if report.rejectedCount > 0 || isOnlyActorSkipped { throw ExitCode(1) }

@@ -40,8 +40,14 @@ extension NodeConnection {
         search.filter.fields = ["run"]
         var isNone = true
         var unindexed = 0
+        var isIndexSufficient: Bool = false
         repeat {
-            let page: RunsDocument<RunDocument> = try decode(from: await fetchPage(of: search))
+            var page: RunsDocument<RunDocument> = try decode(from: await fetchPage(of: search))
+            if search.cursor == nil, page.unindexed != nil {
+                isIndexSufficient = try await IndexCoverage(of: search.filter, at: self).isComplete()
+                // The result holds only for later pages, because the backfill continues.
+                if isIndexSufficient { page = try decode(from: await fetchPage(of: search)) }
+            }
             do {
                 try page.checkApplied(search, checksAge: false)
             } catch {
@@ -64,7 +70,7 @@ extension NodeConnection {
             search.cursor = try page.nextCursor
         } while search.cursor != nil
         ActorText.warn(unindexed: unindexed)
-        omittedKinds.note(unindexedCount: unindexed)
+        if !isIndexSufficient { omittedKinds.note(unindexedCount: unindexed) }
         try await checkKinds(of: filter, foundNone: isNone)
     }
 

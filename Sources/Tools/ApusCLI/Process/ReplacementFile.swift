@@ -13,7 +13,7 @@ final class ReplacementFile {
     /// `isPrivate` limits it to its owner. A symbolic link at `name` is followed.
     init(path name: String, isPrivate: Bool = false) throws(OperatorFailure) {
         let path: String = try Self.linkChain(from: name).last ?? name
-        let partial: String = path + ".\(UUID().uuidString.prefix(8)).partial"
+        let partial: String = Self.temporaryPath(for: path)
         var status = stat()
         let exists: Bool = stat(path, &status) == 0
         guard !exists || status.st_mode & S_IFMT == S_IFREG else {
@@ -45,6 +45,27 @@ final class ReplacementFile {
             throw Self.systemFailure(file)
         }
         guard rename(temporaryPath, path) == 0 else { throw Self.systemFailure(path) }
+    }
+
+    /// Replaces the destination.
+    /// - Returns: `false` if the destination cannot be replaced, like a mounted file, and is unchanged.
+    func finishIfReplaceable() throws(OperatorFailure) -> Bool {
+        guard fsync(handle.fileDescriptor) == 0 else { throw Self.systemFailure(path) }
+        if rename(temporaryPath, path) == 0 { return true }
+        guard [EBUSY, EXDEV, EPERM, EACCES].contains(errno) else { throw Self.systemFailure(path) }
+        return false
+    }
+
+    /// Whether the folder of `name` accepts the temporary file.
+    static func canBeCreated(for name: String) throws(OperatorFailure) -> Bool {
+        let path: String = try linkChain(from: name).last ?? name
+        var status = stat()
+        if stat(temporaryPath(for: path), &status) != 0, errno == ENAMETOOLONG { return false }
+        return access(folderPrefix(of: path) + ".", W_OK) == 0
+    }
+
+    private static func temporaryPath(for path: String) -> String {
+        path + ".\(UUID().uuidString.prefix(8)).partial"
     }
 
     /// Returns `name`, followed by the target of each symbolic link in turn. The last path need not exist.

@@ -42,6 +42,11 @@ enum TemporaryPaths {
     /// Ends the registration of a path that is complete or has been removed.
     static func release(_ path: String) { state.withLock { _ = $0.paths.remove(path) } }
 
+    /// Runs `body`, and delays the end of the process by a watched signal until it returns.
+    static func withoutInterruption(_ body: () throws(OperatorFailure) -> Void) throws(OperatorFailure) {
+        try state.withLock { _ throws(OperatorFailure) in try body() }
+    }
+
     /// Removes all registered paths, and calls `end`. Other threads cannot register or release any meanwhile.
     static func removeAll(andThen end: () -> Never) -> Never {
         state.withLock { state -> Never in

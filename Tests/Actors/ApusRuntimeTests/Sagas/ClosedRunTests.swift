@@ -71,13 +71,32 @@ struct ClosedRunTests {
         if restartsNode { shop.node.restart() }
         #expect(try shop.problems(of: Self.child).isEmpty)
         for command in Self.repetitions {
+            #expect(try shop.sendInBulk(command, to: Self.child).hasPrefix("skipped: its parent"))
+            if family == .fallback { continue }
             let error = #expect(throws: ActorError.self) { try shop.send(command, to: Self.child) }
             #expect(error?.is(.notRecoverable) == true && error?.message.contains(SagaShop.sale) == true)
-            #expect(try shop.sendInBulk(command, to: Self.child).hasPrefix("skipped: its parent"))
         }
         if family != .fallback { try shop.follow(try #require(try shop.remedies().first)) }
         #expect(try shop.status() == "completed" && shop.provider.balance == 100)
         #expect(try shop.closer(of: Self.child) == (family == .fallback ? "parent" : nil))
+    }
+
+    @Test(
+        "An operator can recover a failed child by name until its parent compensates it",
+        arguments: [false, true])
+    func uncompensatedChildIsRecoverable(isCompensated: Bool) throws {
+        let shop = try shopAfterOutage { workflow, _ in
+            do { try await workflow.payInChild() } catch is ActorError { try await workflow.idle() }
+        }
+        if isCompensated {
+            try shop.send(.cancel(rollback: true))
+            #expect(throws: ActorError.self) { try shop.send(.recover, to: Self.child) }
+        } else {
+            try shop.send(.recover, to: Self.child)
+            #expect(try shop.status(Self.child) == "completed" && shop.provider.balance == 100)
+            try shop.send(.cancel(rollback: true))
+        }
+        #expect(shop.provider.balance == 0)
     }
 
     @Test("A child that its parent never awaited is closed when it is compensated")

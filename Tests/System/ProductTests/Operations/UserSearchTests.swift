@@ -15,7 +15,13 @@ private struct GuardedActor: DurableActor {
     func authorize(_ caller: Caller, _ request: AccessRequest) -> Bool { true }
 }
 private struct WrongSignatureActor: DurableActor { func authorizeSearch(_ caller: Caller) -> Bool { true } }
-private struct Plain: DurableActor {}
+private struct Plain: DurableActor {
+    struct State: DurableState { var level: Int = 1 }
+    struct SearchAttributes: Declarations {
+        let level: SearchAttribute = .init { $0.level }
+        let rank: SearchAttribute = .init { $0.level }
+    }
+}
 private struct Tenants: Registry {
     let shared: SharedActor = SharedActor()
     let guarded: GuardedActor = GuardedActor()
@@ -86,6 +92,7 @@ struct UserSearchTests {
         let cases: [(grant: String, query: String, omitted: [String]?)] = [
             (#""may":["read"]"#, "", ["guarded", "mistaken", "shared"]),
             (#""may":["read"]"#, "kind=plain", nil),
+            (#""may":["read"]"#, "attr.level=1", ["shared"]), (#""may":["read"]"#, "attr.rank=1", nil),
             (#""may":["read"],"kinds":["plain","guarded"]"#, "", ["guarded"]),
             (#""may":["operate"]"#, "", nil),
         ]

@@ -65,3 +65,4 @@ struct ChildRollback {
         return .recorded
     }
 }
+// rebuild

@@ -16,7 +16,8 @@ struct RunClosing {
     func cancel(rollback: Bool) throws -> RunCommandResult {
         let status: StoredRunStatus = record.workflowStatus
         if request.childEnding == .close {
-            if status == .failed || status == .cancelled { closeForParent() }
+            let hasFailed: Bool = status == .failed || status == .cancelled
+            if hasFailed, record.closer != .parent { closeForParent(as: .notifiedParent) }
             return .unchanged(detail: "the run is \(status.name)")
         }
         if request.childEnding == .cancel, status != .completed { closeForParent() }
@@ -27,8 +28,8 @@ struct RunClosing {
     }
 
     /// Closes a child run. The response to a parent is always recorded, and that record has this change.
-    func closeForParent() {
-        if host.formatVersion.supports(.compensatedChildren) { shared.core.markClosed(by: .parent) }
+    func closeForParent(as closer: RunCloser = .parent) {
+        if host.formatVersion.supports(.compensatedChildren) { shared.core.markClosed(by: closer) }
     }
 
     private func closeProblem() -> RunCommandResult {
@@ -52,7 +53,7 @@ struct RunClosing {
 extension RunRecord {
     /// Whether the run is closed against a command that would repeat its work, unless its parent is gone.
     func forbidsRepetition(by steering: Steering) -> Bool {
-        closer == .parent || (closer == .operator && steering.isBulk)
+        closer == .parent || (closer != nil && steering.isBulk)
     }
 }
 

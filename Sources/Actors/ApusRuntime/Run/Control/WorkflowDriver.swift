@@ -316,10 +316,10 @@ final class WorkflowDriver: RunDriver {
         try await run.children.start(name, in: scope, call: call, endsWithParent: endsWithParent)
     }
 
-    @concurrent func releaseChild(_ child: ActorAddress) async throws {
+    @concurrent func releaseChild(_ child: ActorAddress, hasFailed: Bool) async throws {
         try await run.scheduler.performImmediately { [self] in
             try requireCurrentExecution()
-            shared.core.remove(child: child.description)
+            run.cancellations.release(child.description, hasFailed: hasFailed)
         }
     }
 

@@ -1,3 +1,4 @@
+import Apus
 import ApusActorCore
 import ApusActorData
 import ApusBase
@@ -8,6 +9,11 @@ import ApusWorkflowCore
 ///
 /// The caller must write the returned operations in the next record.
 struct ChildCancellations {
+    struct State {
+        /// The failed children that end with the run, but are not in its record. A replay finds them again.
+        fileprivate var releasedChildren: Set<String> = []
+    }
+
     let host: any RunHost
     private let shared: SharedRunState
 
@@ -19,8 +25,23 @@ struct ChildCancellations {
     private var recorder: RunRecorder { RunRecorder(host, shared) }
     private var closesChildren: Bool { host.formatVersion.supports(.compensatedChildren) }
 
+    /// Unregisters a child whose end the run has awaited. The end of the run must still close a failed child,
+    /// which therefore stays registered, unless that would keep the actor from expiring.
+    func release(_ child: String, hasFailed: Bool) {
+        if hasFailed, closesChildren {
+            guard host.kind.retention.idle != nil, shared.core.record.children.contains(child) else { return }
+            if shared.cancellations.releasedChildren.count < RunCore.childrenMax {
+                shared.cancellations.releasedChildren.insert(child)
+            }
+        }
+        shared.core.remove(child: child)
+    }
+
     /// Unregisters the children that end with the run, and posts their cancellations.
     func cancelAll() -> [TurnOperation] {
+        for child in exchange(&shared.cancellations.releasedChildren, with: []).sorted() {
+            _ = shared.core.adopt(child: child, isKnownLinked: true)
+        }
         let children = shared.core.takeChildren()
         // Ask the ending children again, because an actor that could not be loaded has dropped their
         // responses.
@@ -34,7 +55,7 @@ struct ChildCancellations {
         return (unlinked + linked).map(\.operation)
     }
 
-    /// Closes those of `children` that have failed or were cancelled.
+    /// Closes those of `children` that have failed or were cancelled against advice and bulk commands.
     func close(_ children: [String]) -> [TurnOperation] {
         guard closesChildren, !children.isEmpty else { return [] }
         return post(content(of: .close), to: children).map(\.operation)

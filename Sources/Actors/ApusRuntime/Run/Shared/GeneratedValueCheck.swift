@@ -3,8 +3,9 @@ import ApusWorkflowCore
 
 /// Compares the values that the code generates with those of the history, so that none of them moves (W8).
 ///
-/// An entry without values accepts any, because earlier releases recorded none. That is safe for a new entry
-/// too: if an added value moves a later one, the operation after that value detects it.
+/// A replay may omit all values between two operations, as `workflow.state.id ?? workflow.uuid()` does, or
+/// add values where the history has none, as in all entries of earlier releases. If an added value moves a
+/// later one, the operation after that value detects it.
 struct GeneratedValueCheck {
     typealias Node = WorkflowCore.Node
 
@@ -16,14 +17,13 @@ struct GeneratedValueCheck {
     /// Compares or notes the values before an operation that the code has just visited.
     func reach(_ name: String, in scope: Node) throws(Divergence) {
         guard let node = history.node(named: name, in: scope) else { return }
-        try compare(shared.valueCounters.reachOperation(in: scope, of: history), at: .start, of: node)
+        try compare(at: .start, of: node, in: scope)
     }
 
     /// Compares or notes the values at the end of an `attempt`.
     func end(_ scope: Node) throws(Divergence) {
         guard shared.hasGeneratedValues else { return }
-        let values: GeneratedValues = shared.valueCounters.reachOperation(in: scope, of: history)
-        try compare(values, at: .end, of: scope)
+        try compare(at: .end, of: scope, in: scope)
     }
 
     /// Continues after the values of a removed operation, whether the code has kept or deleted their calls.
@@ -43,14 +43,23 @@ struct GeneratedValueCheck {
     }
 
     private func compare(
-        _ values: GeneratedValues, at point: GeneratedValueTable.Point, of node: Node
+        at point: GeneratedValueTable.Point, of node: Node, in scope: Node
     ) throws(Divergence) {
-        if let recorded = history.generatedValues.values(at: point, of: node) {
-            if recorded == values { return }
-            throw Divergence(
-                path: history.path(of: node), reason: .generatedValues(recorded: recorded, asked: values))
+        let values: GeneratedValues = shared.valueCounters.values(in: scope)
+        let recorded: GeneratedValues? = history.generatedValues.values(at: point, of: node)
+        let hasRecordedWork: Bool = point == .start && history.hasChildren(node)
+        if recorded != nil || hasRecordedWork || history.recordedOperation(at: node) != nil {
+            guard shared.valueCounters.reachOperation(recordedWith: recorded, in: scope, of: history) else {
+                throw Divergence(
+                    path: history.path(of: node),
+                    reason: .generatedValues(recorded: recorded ?? GeneratedValues(), asked: values))
+            }
+        } else {
+            _ = shared.valueCounters.reachOperation(in: scope, of: history)
         }
-        guard values.count > 0, host.formatVersion.supports(.generatedValueCounts) else { return }
+        guard recorded == nil, values.count > 0, host.formatVersion.supports(.generatedValueCounts) else {
+            return
+        }
         shared.core.add(values, at: point, of: node)
     }
 }

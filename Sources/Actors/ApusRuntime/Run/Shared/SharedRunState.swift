@@ -31,6 +31,7 @@ final class SharedRunState: @unchecked Sendable {
     let outbox: OutboxGate.State = OutboxGate.State()
     var traces: RunTraces.State = RunTraces.State()
     var catchUp: CatchUp.State?
+    var cancellations: ChildCancellations.State = ChildCancellations.State()
 
     /// Whether the code has generated a value, or the history has recorded one.
     var hasGeneratedValues: Bool { !valueCounters.isEmpty || !core.history.generatedValues.isEmpty }

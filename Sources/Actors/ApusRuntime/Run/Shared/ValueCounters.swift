@@ -35,6 +35,32 @@ struct ValueCounters: ~Copyable, Sendable {
         }
     }
 
+    /// Returns the values that a scope has generated so far.
+    func values(in scope: Node) -> GeneratedValues {
+        table.withLock { $0.counters[scope]?.values ?? GeneratedValues() }
+    }
+
+    /// Reaches a recorded operation, and returns whether every value has kept its position.
+    func reachOperation(
+        recordedWith recorded: GeneratedValues?, in scope: Node, of history: WorkflowCore
+    ) -> Bool {
+        if recorded != nil { hasCounters.store(true, ordering: .relaxed) }
+        return table.withLock { table in
+            guard recorded != nil || table.counters[scope] != nil else { return true }
+            var counter: ValueCounter = table.counters[scope] ?? ValueCounter()
+            let isAligned: Bool = counter.reachOperation(recordedWith: recorded)
+            table.counters[scope] = counter
+            guard isAligned else { return false }
+            guard counter.hasOmittedValues || counter.hasAddedValues else { return true }
+            // A call that is omitted in one place and added in another may have moved.
+            let counters: [ValueCounter] = sequence(first: scope, next: history.parent).compactMap {
+                table.counters[$0]
+            }
+            return !counters.contains(where: \.hasOmittedValues)
+                || !counters.contains(where: \.hasAddedValues)
+        }
+    }
+
     /// See `ValueCounter.skip(to:)`.
     func skip(to recorded: GeneratedValues, in scope: Node) -> Bool {
         hasCounters.store(true, ordering: .relaxed)
