@@ -215,7 +215,7 @@ extension WorkflowCore {
     /// Even a failed compensation may have had its effect.
     private func compensatedSteps(besides deleted: Set<UInt64>) -> [HistoryPath] {
         let rollbacks = Rollbacks(in: self)
-        let ended = rollbacks.all.filter { !rollbacks.isPending($0) && !isCaught($0.index, besides: deleted) }
+        let ended = rollbacks.all.filter { rollbacks.mayHaveRun($0) && !isCaught($0.index, besides: deleted) }
         return ended.map { rollbacks.reference(to: $0).operation }
     }
 

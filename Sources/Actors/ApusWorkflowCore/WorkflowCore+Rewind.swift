@@ -174,7 +174,7 @@ extension WorkflowCore {
             guard let entry = item.entry, !deleted.contains(entry.sequence),
                 case .rollback(_, let attempts, _, _) = entry.operation,
                 attempts > 0 || !entry.operation.isOpen || owed.contains(entry.sequence),
-                !isCaught(Int32(index), besides: deleted)
+                !isCaught(Int32(index), besides: deleted), !Rollbacks(in: self).isOwedList(node(Int32(index)))
             else { continue }
             return HistoryPath(entry.path.components.dropLast())
         }

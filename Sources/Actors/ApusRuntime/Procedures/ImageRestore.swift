@@ -19,7 +19,7 @@ struct ImageRestore: ActorProcedure {
     }
 
     func rejectIfPartlyRestored() throws(ActorError) {
-        guard run.record.parking?.reason.hasPrefix(Steering.restoringPrefix) == true else { return }
+        guard run.record.parking?.isOfUnfinishedRestore == true else { return }
         throw ActorError(
             .halfRestored, "\(address) is only partly restored; run `apus actors restore` again")
     }
@@ -211,4 +211,8 @@ extension ActorError {
     fileprivate static func notRestorable(_ reason: String) -> ActorError {
         ActorError(.notRestorable, reason)
     }
+}
+
+extension Parking {
+    var isOfUnfinishedRestore: Bool { reason.hasPrefix(Steering.restoringPrefix) }
 }

@@ -21,6 +21,13 @@ struct ManagementCommand {
     /// The error to report if the deployed code cannot load the actor.
     private var unreadableError: ActorError? { loadFailure?.rejection }
 
+    /// False for another run, and for a token with only the scope `cancel`. A request from the node's own
+    /// process has no context.
+    private var isFromOperator: Bool {
+        if request.isStoredCall { return false }
+        return request.request.context?.scopes.allow(.operate) ?? true
+    }
+
     /// Performs the command and replies. If `violation` is set, the command's condition was not met, and
     /// `violation` is sent as the reply instead.
     func perform(unless violation: SteeringOutcome? = nil) {
@@ -137,7 +144,8 @@ struct ManagementCommand {
             // Treat an ended run as cancellable while calls to it are suspended, because one may restart it.
             let isMoot = actor.hasRunEnded && !actor.partition.calls.hasSuspended(to: actor.address)
             if isMoot || !deferIfParked() {
-                return try RunClosing(commands: commands).cancel(rollback: rollback)
+                return try RunClosing(commands: commands).cancel(
+                    rollback: rollback, isOperator: isFromOperator)
             }
         case .park: return result(of: park)
         case .release: return try result(of: release)

@@ -108,6 +108,11 @@ extension ReadAdvice: ActorReader {
         if actor.store.formatVersion.supports(.closedProblems) {
             advice.canClose = record.status == .failed && record.closer == nil
         }
+        if let parking = record.parking {
+            advice.isPartlyRestored = parking.isOfUnfinishedRestore.nilIfFalse
+        } else if actor.partition.actors.unreadableActors[actor.id]?.cause == .unreadableState {
+            advice.hasUnreadableState = true
+        }
         let name: [UInt8] = LiveActor.runName(
             actor.store.identity, actor.address, actor.id, record.lineage.withoutRestarts)
         advice.identity = String(ParentLink.hash(actor: name))
@@ -172,20 +177,27 @@ extension ReadAdvice: ActorReader {
         }
     }
 
-    private static func advice(for run: StoredRun) -> Output {
-        var advice = Output()
-        let recovery: RunPlan = run.plan(.recover(by: ""))
+    /// Adds the commands that continue or repeat the workflow.
+    private static func addRepetitions(of run: StoredRun, given recovery: RunPlan, to advice: inout Output) {
         advice.canContinue = recovery.recovery != nil
-        advice.canRetryRollback = !recovery.awaited.isEmpty
         let restart: RunPlan = run.plan(.restart(RepeatOptions(rollsBack: true)))
         advice.canRestart = restart.refusal == nil
-        if case .recovery(.undone(let reversed))? = recovery.refusal, let first = reversed.first,
+        if case .recovery(.undone(let reversed))? = recovery.refusal,
+            let first = InputSources(in: run.history).firstOperation(toRepeat: reversed),
             let rewind = rewind(around: first, in: run),
             rewind.plan.repeatedEffects.count < restart.repeatedEffects.count
         {
             advice.rewindTarget = rewind.target
         }
         advice.awaitedChildren = recovery.recovery.flatMap { children(awaitedBy: $0, in: run).nonEmpty }
+    }
+
+    private static func advice(for run: StoredRun) -> Output {
+        var advice = Output()
+        let recovery: RunPlan = run.plan(.recover(by: ""))
+        advice.canRetryRollback = !recovery.awaited.isEmpty
+        // Only its parent repeats the work of a closed child.
+        if run.record.closer != .parent { addRepetitions(of: run, given: recovery, to: &advice) }
         advice.retryingRollback = Rollbacks(in: run.history).retrying.map { "\(run.history.path(of: $0))" }
         advice.heldMessages = run.skippableMessages.prefix(heldMessagesMax).map { message in
             HeldMessage {

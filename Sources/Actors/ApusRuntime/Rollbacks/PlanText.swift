@@ -51,7 +51,7 @@ struct PlanText {
             redeliveries(.returned, ""), redeliveries(.returnedAfterRollback, " if the rollback succeeds"),
             messages(.deadLetter, "these messages are kept as dead letters"),
             messages(.consumed, "these messages will not return"), expired,
-            Self.clause("these rollbacks become owed", plan.abandoned), owed, unreversed,
+            Self.clause("these rollbacks become owed", plan.abandoned), owed, withdrawn, unreversed,
             Self.clause(
                 "these child runs are not rolled back with this run, so the work of a completed child stays",
                 plan.unreversedChildren),
@@ -83,7 +83,15 @@ struct PlanText {
     var recoveryConsequences: String {
         let count: Int = plan.messages(.returned).count
         let letters: String = count == 1 ? "1 dead letter returns" : "\(count) dead letters return"
-        return Self.joined([count > 0 ? "\(letters) to the run" : nil, expired, Self.unreachable(plan.owed)])
+        let returned: String? = count > 0 ? "\(letters) to the run" : nil
+        return Self.joined([returned, expired, withdrawn, Self.unreachable(plan.owed)])
+    }
+
+    private var withdrawn: String? {
+        let recovery: RunRecovery? = plan.recovery ?? plan.rewind?.recovery
+        return Self.clause(
+            "the run keeps the work of these pruned iterations, so their rollbacks are not owed",
+            (recovery?.withdrawnLists ?? []).map(\.operation))
     }
 
     func refusal(given rollbacks: Rollbacks) -> ActorError? {

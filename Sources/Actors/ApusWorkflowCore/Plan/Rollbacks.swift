@@ -89,6 +89,26 @@ package struct Rollbacks {
         history.parent(of: node).flatMap(history.recordedOperation)?.kind == .pruned
     }
 
+    /// Whether a rollback stands for pruned rollbacks that are owed. Their operations are still in effect.
+    func isOwedList(_ node: Node) -> Bool { history.failedRollbacks.contains(node.index) && isPruned(node) }
+
+    /// Whether a rollback has ended, and may have reversed its operation even if it failed.
+    func mayHaveRun(_ node: Node) -> Bool { !isPending(node) && !isOwedList(node) }
+
+    /// Makes the owed lists of pruned rollbacks pending again if the run continues with their loops (W282).
+    func withdrawOwedLists(in recovery: inout RunRecovery) {
+        let deleted: Set<UInt64> = recovery.deletedSequences
+        for node in failed where isPruned(node) && !history.isCaught(node.index, besides: deleted) {
+            guard var entry = history.entry(at: node), !deleted.contains(entry.sequence),
+                let list = history.parent(of: node).flatMap(history.entry)
+            else { continue }
+            entry.operation = .unstartedRollback
+            // The original time keeps `workflow.now` the same in a replay.
+            entry.recordedAt = list.recordedAt
+            recovery.changedEntries.append(entry)
+        }
+    }
+
     /// Whether a message can be delivered again once `scope` has run a rollback.
     package func precedesRedelivery(_ node: Node, compensating scope: Node) -> Bool {
         history.isInFailedHandler(scope) || isInHandler(node, under: scope)
@@ -239,6 +259,18 @@ extension WorkflowCore {
             numbers += taken.map(\.firstNumber)
         }
         return numbers.sorted()
+    }
+}
+
+extension RunRecovery {
+    /// The lists of pruned rollbacks that are pending again, and therefore not owed.
+    package var withdrawnLists: [RollbackReference] {
+        let references: [RollbackReference] = changedEntries.compactMap { entry in
+            guard entry.operation == .unstartedRollback else { return nil }
+            let operation = HistoryPath(entry.path.components.dropLast())
+            return RollbackReference(id: entry.sequence, operation: operation)
+        }
+        return references.filter(\.isPruned)
     }
 }
 

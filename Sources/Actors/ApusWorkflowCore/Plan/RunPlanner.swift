@@ -114,7 +114,7 @@ struct RunPlanner {
 
     /// Adds the changes that continue a failed run, or returns why it cannot continue.
     private func continueAfterFailure(_ plan: inout RunPlan) -> RunPlan.Refusal? {
-        let recovery: RunRecovery
+        var recovery: RunRecovery
         do {
             recovery = try history.recovery(at: run.time, isFailure: run.isFailure, isQueued: run.isQueued)
         } catch {
@@ -129,6 +129,8 @@ struct RunPlanner {
         let missing = fates.missingMessages(resumedBy: recovery)
         guard missing.deleted.isEmpty else { return .deletedMessages(missing.deleted) }
         plan.expiredMessages = missing.expired
+        rollbacks.withdrawOwedLists(in: &recovery)
+        plan.owed.removeAll(where: recovery.withdrawnLists.contains)
         plan.recovery = recovery
         plan.messages = fates.atRecovery(recovery)
         return nil
@@ -230,6 +232,7 @@ struct RunPlanner {
         var plan = discard(affected, options, phase)
         plan.messages = fates.atRewind(returning: rewind.messagesToRequeue)
         rewind.messagesToRequeue = plan.messages(.returned).map(\.message)
+        rollbacks.withdrawOwedLists(in: &rewind.recovery)
         plan.rewind = rewind
         plan.expiredMessages = missing.expired
         let entries = history.entries.filter { deleted.contains($0.sequence) }
@@ -241,6 +244,7 @@ struct RunPlanner {
             if work.isPerMessage { return !returning.isDisjoint(with: work.messages) }
             return work.rollback.operation.prefixes.contains(where: discarded.contains)
         }
+        plan.owed.removeAll(where: rewind.recovery.withdrawnLists.contains)
         return plan
     }
 

@@ -33,14 +33,15 @@ struct ExampleReader {
         case .undelivered: example.message = actor["undelivered"]?["last"]?.elements?.last?["error"]?.string
         default: break
         }
+        if example.isParked, example.advice == nil { example.advice = await read(ReadAdvice(), of: address) }
         return example
     }
 
     /// Adds the details that select the remedies for a run with an error.
     func addRunDetails(to example: inout ProblemExample) async {
-        let statuses: [RunStatus] = [.failed, .retrying, .rollingBack, .quarantined]
+        let statuses: [RunStatus] = [.failed, .retrying, .rollingBack, .quarantined, .parked]
         guard statuses.contains(example.status) else { return }
-        example.advice = await read(ReadAdvice(), of: example.address)
+        if example.advice == nil { example.advice = await read(ReadAdvice(), of: example.address) }
         if example.status == .quarantined { example.subject = await dueSchedule(of: example.address) }
         for child in example.advice?.awaitedChildren ?? [] {
             guard await isClosedByParent(child.address) else { continue }

@@ -20,7 +20,7 @@ package struct ProblemExample: Sendable {
     package let status: RunStatus
     package var subject: Subject?
     package var message: String?
-    /// Nil if the advice was not read. A failed run then has no remedy that changes it.
+    /// Nil if the advice was not read. A failed or parked run then has no remedy that changes it.
     package var advice: ReadAdvice.Output?
 
     package init(_ address: ActorAddress, status: RunStatus, subject: Subject? = nil) {
@@ -29,9 +29,11 @@ package struct ProblemExample: Sendable {
         self.subject = subject
     }
 
+    package var isParked: Bool { status == .parked || status == .quarantined }
+
     package func remedies(for reason: ProblemReason) -> [Remedy] {
-        // A parked actor rejects the commands that run its code.
-        if status == .parked, reason == .owedRollback || reason == .failedSchedule { return runRemedies }
+        // A parked or quarantined actor rejects the commands that run its code.
+        if isParked, reason == .owedRollback || reason == .failedSchedule { return runRemedies }
         if let subject { return remedies(for: subject) }
         switch reason {
         case .failed, .quarantined, .stalled, .retrying, .paused, .parked, .backoff, .noWorker, .rollingBack:
@@ -106,6 +108,19 @@ package struct ProblemExample: Sendable {
         ]
     }
 
+    private var parkingRemedy: Remedy {
+        guard let advice else {
+            return remedy("Read why the actor is parked, and its remedies", "actors show")
+        }
+        if advice.isPartlyRestored == true {
+            return remedy("Check the source of the unfinished restore, then repeat it", "actors show")
+        }
+        if advice.hasUnreadableState == true {
+            return remedy("Read the error, then deploy code that can decode the state", "actors show")
+        }
+        return remedy("Release the actor", "actors release")
+    }
+
     private var retryRemedies: [Remedy] {
         let retry: Remedy = remedy("Fix the cause, then retry without the delay", "runs retry")
         if let path = advice?.retryingRollback {
@@ -122,7 +137,7 @@ package struct ProblemExample: Sendable {
         case .stalled: return [remedy("Deploy compatible code, then continue", "runs recover")]
         case .retrying, .rollingBack: return retryRemedies
         case .paused: return [remedy("Resume the run", "runs resume")]
-        case .parked: return [remedy("Release the actor", "actors release")]
+        case .parked: return [parkingRemedy]
         default: return [remedy("Read the run's history", "runs show")]
         }
     }

@@ -17,6 +17,10 @@ package struct ReadAdvice: ReadOperation {
         package var rewindTarget: String?
         /// Whether `cancel` closes the problem of the failed run. Nil before format version 10.
         package var canClose: Bool?
+        /// Whether `release` is rejected because the deployed code cannot decode the state.
+        package var hasUnreadableState: Bool?
+        /// Whether `release` is rejected because the actor's restore has not ended.
+        package var isPartlyRestored: Bool?
         /// The child runs whose results `recover` would await again.
         package var awaitedChildren: [AwaitedChild]?
         /// The hash by which the actor's children recognize it, as a decimal number.

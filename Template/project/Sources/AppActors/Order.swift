@@ -16,16 +16,21 @@ struct Order: DurableActor {
             return
         }
 
-        // Call your payment service here. Once the step's result is recorded, the step never runs again.
+        // Call your payment service in steps. Once a step's result is recorded, the step never runs again.
         // Pass the values that it needs as `input:`, so that they are recorded too.
-        let id: String = workflow.key.description
-        let receipt: String = try await workflow.reversible("charge", input: id) { id, attempt in
-            print("charging order \(id) with the key \(attempt.idempotencyKey)")
+        let order: String = workflow.key.description
+        // A refund needs the payment's ID, so create the payment first, without charging anything.
+        let payment: String = try await workflow.step("create-payment", input: order) { order, attempt in
+            print("creating a payment for order \(order) with the key \(attempt.idempotencyKey)")
+            return "payment-\(Int.random(in: 1_000...9_999))"
+        }
+        let receipt: String = try await workflow.reversible("charge", input: payment) { payment, attempt in
+            print("confirming \(payment) with the key \(attempt.idempotencyKey)")
             return "receipt \(Int.random(in: 1_000...9_999))"
-        } rollback: { id, charge in
+        } rollback: { payment, _ in
             // Runs if the charge or a later operation fails, or after `apus runs restart --rollback`.
-            // The refund must succeed if there is no such charge, and must block one that arrives later.
-            print("refunding the charge of order \(id) with the key \(charge.idempotencyKey)")
+            // Read the payment: cancel it if it is unpaid, and refund it if it is paid.
+            print("cancelling or refunding \(payment)")
         }
         try await workflow.turn("paid") { turn in
             turn.state.status = "paid, \(receipt)"

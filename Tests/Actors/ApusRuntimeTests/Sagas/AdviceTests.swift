@@ -6,6 +6,27 @@ import Testing
 
 @testable import ApusRuntime
 
+/// An actor whose stored state cannot be decoded once its text is "unreadable".
+private struct Note: DurableActor {
+    struct Text: Codable, Sendable {
+        var value: String = ""
+
+        init() {}
+
+        init(from decoder: any Decoder) throws {
+            value = try decoder.container(keyedBy: CodingKeys.self).decode(String.self, forKey: .value)
+            if value == "unreadable" { throw Unretryable("the text is unreadable") }
+        }
+    }
+
+    struct State: DurableState { var text: Text = Text() }
+    struct Actions: Declarations {
+        let write = Action<String, NoOutput> { turn, text in turn.state.text.value = text }
+    }
+}
+
+private struct Notes: Registry { let note = Note() }
+
 @Suite("Advice, previews and wake times that derive from a plan")
 struct AdviceTests {
     private func advises(_ member: String, _ billing: Billing) throws -> Bool? {
@@ -115,6 +136,35 @@ struct AdviceTests {
             #expect(try billing.send(command, .preview).contains("; the command is rejected for now: "))
             #expect(throws: ActorError.self) { try billing.send(command) }
         }
+    }
+
+    @Test("A release is advised only if the actor accepts it", arguments: [false, true])
+    func releaseIsAdvisedIfAccepted(isUnreadable: Bool) throws {
+        let node = try SteppedNode(Notes())
+        try node.call("write", isUnreadable ? #""unreadable""# : #""readable""#, on: "note/a")
+        node.restart()
+        if isUnreadable {
+            #expect(throws: ActorError.self) { try node.call("write", #""again""#, on: "note/a") }
+            #expect(throws: ActorError.self) { try node.command(.release, on: "note/a") }
+        } else {
+            try node.command(.park(reason: "audit"), on: "note/a")
+        }
+        #expect(try node.status(of: "note/a") == "parked")
+        #expect(
+            try node.commands(for: .parked, of: "note/a") == [isUnreadable ? "actors show" : "actors release"]
+        )
+    }
+
+    @Test(
+        "A quarantined actor is not advised to run its code",
+        arguments: [ProblemReason.owedRollback, .failedSchedule])
+    func quarantineEndsFirst(reason: ProblemReason) throws {
+        let subject: ProblemExample.Subject =
+            reason == .owedRollback ? .rollback(7, operation: "charge", canRetry: true) : .schedule("daily")
+        let address: ActorAddress = try #require(ActorAddress(path: "note/a"))
+        var example = ProblemExample(address, status: .quarantined, subject: subject)
+        example.advice = ReadAdvice.Output()
+        #expect(example.remedies(for: reason).map(\.command) == ["apus runs recover note/a"])
     }
 
     @Test("A preview does not postpone expiry", arguments: [false, true])

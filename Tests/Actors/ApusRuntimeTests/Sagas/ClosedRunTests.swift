@@ -210,6 +210,25 @@ struct ClosedRunTests {
         #expect(try shop.problems() == ["failed"])
     }
 
+    @Test("Only a caller with the scope `operate` closes a problem", arguments: [false, true])
+    func closingNeedsOperateScope(mayOperate: Bool) throws {
+        let shop = try SagaShop(["card": .rejecting], SagaShop.payment)
+        var request = ActorRequest(
+            target: try #require(ActorAddress(path: SagaShop.sale)),
+            operation: .steer(Steering(.cancel(rollback: false))))
+        request.context = RequestContext(name: "ada", scopes: mayOperate ? .operate : .cancel)
+        shop.node.host.submit(request) { _ in }
+        try shop.node.run()
+        #expect(try shop.problems() == (mayOperate ? [] : ["failed"]))
+    }
+
+    @Test("No advice repeats a closed child that has another problem")
+    func closedChildIsNotAdvisedToRepeat() throws {
+        let shop = try shopAfterOutage(Family.saga.parent)
+        let remedies: [String] = try shop.node.commands(for: .fullQueue, .fullQueue("orders"), of: Self.child)
+        #expect(remedies.first == "runs show" && !remedies.contains("runs restart"))
+    }
+
     @Test(
         "A deploy check replays a completed child or grandchild only while a parent can roll it back",
         arguments: [false, true], ["child", "middle"])

@@ -52,6 +52,23 @@ struct DeferredRollbackTests {
         #expect(shop.node.logLines(with: "let edition = Edition.v1").count == (hasEdition ? 0 : 1))
     }
 
+    @Test(
+        "A parent waits for its child's failing rollback only if it compensates the child",
+        arguments: [false, true])
+    func parentWaitsOnlyToCompensate(compensates: Bool) throws {
+        let shop = try SagaShop(Self.outage, edition: .v1) { workflow, provider in
+            do {
+                _ = try await workflow.attempt("first", rollback: compensates) { try await $0.payInChild() }
+            } catch is ActorError {
+                try await workflow.pay(provider, by: "wallet")
+            }
+        }
+        try shop.node.run(for: .minutes(3))
+        #expect(try shop.paid() == (compensates ? 0 : 100) && shop.owed("sale/child").count == 1)
+        try expectSettlement(shop, as: "completed")
+        #expect(try shop.paid() == 100 && shop.owed("sale/child").isEmpty)
+    }
+
     @Test("A retry and `recover` interrupt no step")
     func retryInterruptsNothing() throws {
         let health = Self.outage.merging(["wallet": .hangs]) { $1 }

@@ -56,6 +56,81 @@ struct DroppedRollbackTests {
         #expect(preview.contains(#"precedes a checkpoint: "months""#))
     }
 
+    /// Charges two items on each of three pages. The first item of the last page waits, and then needs stock.
+    private static let pagedCharges: Sale.Script = { workflow, provider in
+        try await workflow.forEach("all", startingAt: 0, limit: 1, failFast: true) { _, first in
+            ItemPage([first, first + 1], next: first < 4 ? first + 2 : nil)
+        } each: { branch, item in
+            if item == 4 {
+                try await branch.sleep("pause", for: .minutes(2))
+                try await branch.step("check") {
+                    if provider.state.health["stock"] == .rejecting { throw Unretryable("sold out") }
+                }
+            }
+            try await branch.use("card", of: provider)
+        }
+    }
+
+    private func owedKeys(_ shop: SagaShop) throws -> [String] {
+        let operations: [Payload] = try shop.owed().flatMap { $0["input"]?.elements ?? [] }
+        return operations.compactMap { $0["idempotencyKey"]?.string }
+    }
+
+    @Test("W282: the finished slices of a paged `forEach` are owed if their branch is compensated")
+    func finishedSlicesAreOwed() throws {
+        let shop = try SagaShop(edition: .v1) { workflow, provider in
+            do {
+                try await workflow.withDeadline("limit", in: .minutes(1)) { body in
+                    try await Self.pagedCharges(&body, provider)
+                }
+            } catch is StepFailure {
+                try await workflow.step("report") {
+                    if !provider.state.isDeployed { throw Unretryable("the service is down") }
+                }
+            }
+        }
+        shop.node.restart()
+        try shop.node.run(for: .minutes(3))
+        #expect(try shop.status() == "failed" && shop.provider.open.count == 4)
+        #expect(try owedKeys(shop) == shop.provider.open.map(\.key))
+        shop.deploy()
+        try shop.send(.recover)
+        #expect(try shop.status() == "completed" && owedKeys(shop).count == 4)
+    }
+
+    @Test("W282: a recovery keeps the finished slices, which are owed only while the run is failed")
+    func recoveryWithdrawsOwedSlices() throws {
+        let shop = try SagaShop(["stock": .rejecting], Self.pagedCharges)
+        try shop.node.run(for: .minutes(3))
+        #expect(try shop.status() == "failed" && owedKeys(shop).count == 4)
+        try shop.send(.recover)
+        #expect(try shop.status() == "failed" && owedKeys(shop).count == 4)
+        shop.provider.set([:])
+        #expect(try shop.send(.recover).contains(#"are not owed: "all/(pruned)""#))
+        shop.node.restart()
+        #expect(try shop.status() == "completed" && shop.problems().isEmpty && shop.owed().isEmpty)
+        #expect(shop.provider.balance == 600)
+    }
+
+    @Test(
+        "A rewind continues after pruned iterations, unless they were reversed by hand",
+        arguments: [false, true])
+    func rewindWithdrawsOwedIterations(isResolved: Bool) throws {
+        let shop: SagaShop = try subscription(ship: .rejecting)
+        try shop.node.run(for: .minutes(2))
+        shop.provider.set([:])
+        let rewind: ActorCommand = .rewind(step: "months/#3/card", isPreview: false)
+        if isResolved {
+            try shop.send(.resolveRollback(nil))
+            #expect(throws: ActorError.self) { try shop.send(rewind, .rollback) }
+            return
+        }
+        try shop.send(rewind, .rollback)
+        shop.node.restart()
+        try shop.node.run(for: .minutes(2))
+        #expect(try shop.status() == "completed" && shop.owed().isEmpty && shop.provider.balance == 500)
+    }
+
     @Test("The list of pruned operations is bounded")
     func listIsBounded() throws {
         let shop: SagaShop = try subscription(months: 104, ship: .rejecting)

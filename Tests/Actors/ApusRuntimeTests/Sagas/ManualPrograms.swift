@@ -60,13 +60,16 @@ enum ManualPrograms {
                 turn.call(\Shop.article, order.article) { $0.deliver(1) }
             }
 
+            let payment = try await workflow.step("create-payment", input: order.cents) { cents, attempt in
+                try await payments.create(cents, order: id, key: attempt.idempotencyKey)
+            }
             let receipt = try await workflow.reversible(
-                "charge", input: order.cents, retryIf: { !($0 is CardDeclined) }
-            ) { [payments] cents, attempt in
+                "charge", input: payment, retryIf: { !($0 is CardDeclined) }
+            ) { payment, attempt in
                 // All attempts have the same key, so the service charges only once.
-                try await payments.charge(cents, order: id, key: attempt.idempotencyKey)
-            } rollback: { [payments] cents, charge in
-                try await payments.refund(cents, chargeKey: charge.idempotencyKey)
+                try await payments.charge(payment, key: attempt.idempotencyKey)
+            } rollback: { payment, _ in
+                try await payments.cancelOrRefund(payment)
             }
             try await workflow.turn("paid") { turn in
                 turn.state.status = "paid, \(receipt)"
@@ -84,9 +87,12 @@ enum ManualPrograms {
 
     /// The payment service. Tests substitute a fake.
     protocol Payments: Sendable {
-        func charge(_ cents: Int, order: String, key: String) async throws -> String
-        /// Refunds the charge with this key if there is one, and rejects it if it arrives later.
-        func refund(_ cents: Int, chargeKey: String) async throws
+        /// Creates a payment without charging anything, and returns its ID.
+        func create(_ cents: Int, order: String, key: String) async throws -> String
+        /// Confirms the payment, and returns a receipt.
+        func charge(_ payment: String, key: String) async throws -> String
+        /// Reads the payment, and cancels it if it is unpaid or refunds it if it is paid.
+        func cancelOrRefund(_ payment: String) async throws
     }
 
     struct CardDeclined: Error, Codable {}

@@ -38,8 +38,6 @@ final class FakeVendor: ManualPrograms.Payments, ManualPrograms.Bookings, Paymen
         state.withLock { $0.keys = $0.keys.mapValues { $0.subtracting([key]) } }
     }
 
-    func refund(_ cents: Int, chargeKey: String) async throws { try await cancel(key: chargeKey) }
-
     func create(cents: Int, key: String) async throws -> String { key }
     func cancel(_ id: String) async throws {}
     func refund(_ id: String) async throws { try await cancel(key: id) }
@@ -53,8 +51,11 @@ final class FakeVendor: ManualPrograms.Payments, ManualPrograms.Bookings, Paymen
         state.withLock { $0.keys["a"]?.contains(id) == true ? .paid : .unpaid }
     }
 
-    func charge(_ cents: Int, order: String, key: String) async throws -> String {
-        try await book(order, key: key)
+    func create(_ cents: Int, order: String, key: String) async throws -> String { key }
+    func cancelOrRefund(_ payment: String) async throws { try await cancel(key: payment) }
+
+    func charge(_ payment: String, key: String) async throws -> String {
+        try await book("a", key: payment)
         return "receipt"
     }
 }

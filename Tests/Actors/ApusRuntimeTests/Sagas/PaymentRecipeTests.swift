@@ -115,6 +115,25 @@ struct PaymentRecipeTests {
         #expect(try ["failed", "cancelled"].contains(shop.status()))
     }
 
+    @Test("The advised command creates a new payment after the rollback", arguments: [false, true])
+    func adviceRepeatsCreation(hasFinalWork: Bool) throws {
+        let provider = Provider(.none)
+        let shop = try SagaShop(["ship": .rejecting], edition: .v1) { workflow, services in
+            if hasFinalWork {
+                // This result equals the input of a later step, but a checkpoint has made it final.
+                _ = try await workflow.step("order") { SagaProvider.Request(order: "lamp") }
+                try await workflow.rollbackCheckpoint("ordered")
+            }
+            try await workflow.charge(100, with: provider)
+            try await workflow.use("ship", of: services)
+        }
+        let remedy: [String] = try #require(try shop.remedies().first)
+        #expect(hasFinalWork ? remedy.last == "create-payment" : remedy[1] == "restart")
+        shop.provider.set([:])
+        try shop.follow(remedy)
+        #expect(try shop.status() == "completed" && Set(provider.statuses) == [.refunded, .paid])
+    }
+
     @Test("The state follows the recorded charge after a deploy has changed the price")
     func stateFollowsCharge() throws {
         let provider = Provider(.none)

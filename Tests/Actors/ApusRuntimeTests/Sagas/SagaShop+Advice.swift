@@ -50,3 +50,18 @@ extension SagaShop {
         return outcome["detail"]?.string ?? ""
     }
 }
+
+extension SteppedNode {
+    /// Returns the names of the commands that a node advises for one problem of an actor.
+    func commands(
+        for reason: ProblemReason, _ subject: ProblemExample.Subject? = nil, of actor: String
+    ) throws -> [String] {
+        let status = RunStatus(rawValue: try #require(try status(of: actor)))
+        var example = ProblemExample(
+            try #require(ActorAddress(path: actor)), status: status, subject: subject)
+        if case .document(let json) = try perform(.read(ReadAdvice()), on: actor) {
+            example.advice = try PayloadCoding.decode(ReadAdvice.Output.self, from: json.bytes)
+        }
+        return example.remedies(for: reason).map { $0.arguments.prefix(2).joined(separator: " ") }
+    }
+}

@@ -13,7 +13,8 @@ struct RunClosing {
     private var record: RunRecord { shared.core.record }
 
     /// Cancels the run, and closes it if the sender and the run's status call for that.
-    func cancel(rollback: Bool) throws -> RunCommandResult {
+    /// - Parameter isOperator: Whether the sender may close a problem, which ends its alert.
+    func cancel(rollback: Bool, isOperator: Bool) throws -> RunCommandResult {
         let status: StoredRunStatus = record.workflowStatus
         if request.childEnding == .close {
             let hasFailed: Bool = status == .failed || status == .cancelled
@@ -21,7 +22,7 @@ struct RunClosing {
             return .unchanged(detail: "the run is \(status.name)")
         }
         if request.childEnding == .cancel, status != .completed { closeForParent() }
-        guard status == .failed, !request.isFromRun, request.steering.selectsFailedRuns else {
+        guard status == .failed, isOperator, request.steering.selectsFailedRuns else {
             return try commands.cancel(rollback: rollback)
         }
         return closeProblem()

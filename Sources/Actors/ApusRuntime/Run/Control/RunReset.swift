@@ -149,6 +149,7 @@ struct RunReset {
     /// Changes the history and the queues in memory, and returns the operations that store the changes.
     func apply(_ recovery: RunRecovery) -> [TurnOperation] {
         shared.core.apply(recovery, at: host.now)
+        run.ledger.withdraw(recovery.withdrawnLists)
         host.report(.unstalled)
         host.queues.remove(numbers: recovery.reclaimedMessages)
         return recovery.changedEntries.map(TurnOperation.init)

@@ -167,8 +167,7 @@ struct ScopeRunner {
         guard current > retained else { return }
         if let first = shared.core.history.firstIterationToCompensate(of: loop), first < current - retained {
             warnOfPrunedCompensations(in: loop, retained: retained)
-            // The finished slices of a paged `forEach` are final.
-            if keepsIterations { recordPrunedCompensations(of: loop, before: current - retained) }
+            recordPrunedCompensations(of: loop, before: current - retained)
         }
         let deletions = shared.core.prune(loop, before: current - retained).map(
             TurnOperation.deleteEntry)
@@ -244,7 +243,11 @@ struct ScopeRunner {
         try recorder.leave(scope)
         if failure == nil {
             try recorder.requireUnreversed(scope)
-            do { try recorder.generatedValues.end(scope) } catch { throw recorder.stall(error) }
+            do {
+                try recorder.generatedValues.end(scope)
+            } catch {
+                throw recorder.stall(error)
+            }
         }
         guard shared.core.history.recordedOperation(at: scope) == nil else {
             recorder.leaveRecordedScope(scope)
@@ -303,7 +306,9 @@ struct ScopeRunner {
         try recorder.requireOpen(scope)
         let abandonsImplicitly = kind != .sleep && !abandonsAttempts
         recorder.review?.declaration(of: name, in: scope, abandons: abandonsImplicitly)
-        do { try recorder.generatedValues.skipValues(ofRemoved: name, in: scope) } catch {
+        do {
+            try recorder.generatedValues.skipValues(ofRemoved: name, in: scope)
+        } catch {
             throw recorder.stall(error)
         }
         // A sleep that has begun keeps its deadline, so that its end does not depend on the next wake (W107).

@@ -37,9 +37,9 @@ struct RollbackDeferrals {
     /// Whether a rollback is deferred after its failed attempt. Warns if only the edition is missing.
     func defers(_ step: StepProgress, advisedDelay: Duration?) -> Bool {
         if step.isDeferred { return true }
-        let isFailing: Bool =
-            step.countedAttempts >= Self.awaitedAttemptsMax || advisedDelay ?? .zero > Self.awaitedDelayMax
-        guard isFailing, mayContinue(past: step) else { return false }
+        let hasFailedRepeatedly: Bool = step.countedAttempts >= Self.awaitedAttemptsMax
+        let hasLongDelay: Bool = advisedDelay.map { $0 > Self.awaitedDelayMax } ?? false
+        guard hasFailedRepeatedly || hasLongDelay, mayContinue(past: step) else { return false }
         if shared.core.record.edition != nil { return true }
         host.kind.oldRules.report(
             .blockingRollback, detail: "\"\(history.path(of: step.node))\" of \(host.address)")

@@ -81,6 +81,11 @@ struct RollbackLedger {
         host.logger.error("\(host.address) failed to roll back: \(reason) (see `apus runs owed`)")
     }
 
+    /// Removes the owed lists of pruned rollbacks whose loops a recovery or a rewind keeps (W282).
+    func withdraw(_ lists: [RollbackReference]) {
+        for list in lists { settle(list.id) }
+    }
+
     /// Ends the background retries of a rollback that the code no longer has. It stays owed.
     func endDeferral(of node: Node) {
         guard case .rollback(_, _, let log, _)? = shared.core.history.recordedOperation(at: node) else {
