@@ -324,6 +324,9 @@ static const unsigned char sidebar_js[] = {
 static const unsigned char statuses_js[] = {
 #embed "pages/inspector/statuses.js"
 };
+static const unsigned char stoppable_work_js[] = {
+#embed "pages/inspector/stoppable-work.js"
+};
 static const unsigned char style_css[] = {
 #embed "pages/inspector/style.css"
 };
@@ -464,6 +467,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/settlements.js", SCRIPT, settlements_js),
     PAGE("/inspector/sidebar.js", SCRIPT, sidebar_js),
     PAGE("/inspector/statuses.js", SCRIPT, statuses_js),
+    PAGE("/inspector/stoppable-work.js", SCRIPT, stoppable_work_js),
     PAGE("/inspector/style.css", STYLE, style_css),
     PAGE("/inspector/task-list.js", SCRIPT, task_list_js),
     PAGE("/inspector/timeline.js", SCRIPT, timeline_js),

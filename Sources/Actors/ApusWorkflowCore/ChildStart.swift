@@ -30,9 +30,12 @@ extension HistoryOperation {
 }
 
 extension SentMessage.Request {
+    /// Identifies an `awaitRun` in the history of a saga, from format version 10.
+    package static let awaitRun: Self = Self(name: "apus:await-run", argument: ChildStart.omittedInput)
+
     /// The argument, unless it is omitted or is the binary request of a parent run.
     var json: [UInt8]? {
         let isOmitted: Bool = name == ChildStart.requestName && argument == ChildStart.omittedInput
-        return isOmitted || name == ChildCall.action ? nil : argument
+        return isOmitted || self == .awaitRun || name == ChildCall.action ? nil : argument
     }
 }

@@ -32,6 +32,9 @@ package struct Fork: Sendable {
     /// The number of branches that have started but not finished.
     package var runningCount: Int { startedCount - finishedCount }
 
+    /// The number of branches that have started, and are running or have ended without a result.
+    var incompleteCount: Int { startedCount - completedCount }
+
     package mutating func begin() -> [Effect] { advance() }
 
     /// Records the outcome of a branch that returned or threw.

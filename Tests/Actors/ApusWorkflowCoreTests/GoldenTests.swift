@@ -355,7 +355,8 @@ struct GoldenTests {
             #expect(try RunRecord.decode(record.encoded()) == record)
         }
         try check(.join, .branches(count: 3), [1, 1, 3, 0])
-        try check(.join, .branches(count: 100, completed: 7), [1, 1, 100, 7])
+        let progress = ActiveOperation.Progress(completed: 7, incomplete: 2)
+        try check(.join, .branches(count: 100, progress: progress), [1, 1, 100, 0x87, 0x80, 0x08])
         try check(.branch, nil, [3, 1, 0, 0])
         try check(.step, .attempt(number: 2, startedAt: 9), [4, 1, 2, 9])
         try check(.wait, .terms(ActiveOperation.Terms(retries: 16_385)), [7, 1, 5, 0])

@@ -36,6 +36,40 @@ struct RollbackTextTests {
         return text.lines(now: Self.now, .plain).map { $0.split(separator: " ").joined(separator: " ") }
     }
 
+    @Test("A cancellation names its sender, and is neither a failure nor by hand")
+    func cancellationNamesItsSender() {
+        var run = RunDocument { $0.status = .cancelled }
+        run.failure = FailureDocument {
+            $0.type = RollbackCommand.cancel.rawValue
+            $0.message = "cancelled by order/a"
+        }
+        let text = RunText(actor: ActorDocument { $0.run = run }, history: HistoryDocument())
+        let output: String = text.lines(now: Self.now, .plain).joined(separator: "\n")
+        #expect(output.contains("cancelled by order/a"))
+        #expect(!output.contains("by hand") && !output.contains("failed"))
+    }
+
+    @Test(
+        "Work with a deadline shows its outcome in words",
+        arguments: [
+            ["timer", #"{"stopped":{"_0":null}}"#, "deadline passed"],
+            ["work", #"{"finished":{"_0":7}}"#, "finished 7"],
+            ["work", #"{"failed":{"_0":{"message":"declined"}}}"#, "failed: declined"],
+            ["work", "7", "work 7"],
+        ])
+    func deadlineShowsItsOutcome(example: [String]) throws {
+        let value = try JSONValue(Array(example[1].utf8))
+        var race: EntryDocument = entry("booking", "race", "completed")
+        race.branches = ["work", "timer"].map { (name: String) -> EntryDocument.Branch in
+            var branch = EntryDocument.Branch()
+            branch.name = name
+            branch.status = name == example[0] ? "completed" : "cancelled"
+            branch.value = name == example[0] ? value : nil
+            return branch
+        }
+        #expect(RunText.result(race, Self.now) == example[2])
+    }
+
     @Test("The header and the row of an operation name its state", arguments: RollbackState.allCases)
     func stateIsNamed(state: RollbackState) {
         let lines: [String] = lines([

@@ -145,6 +145,10 @@ export async function openCommand(actor, name, values, known) {
       typed.canPause && h("p.preview.first-step",
         "The rollback is still being retried. Stop that first, so that the operation is not reversed twice.",
         confirmButton("Pause the run", { disabled: isBusy, onclick: pause })),
+      typed.isRetriedInBackground && h("p.preview.first-step",
+        "The rollback is still being retried in the background, so a reversal by hand can double it. "
+        + "Confirm this dialog first, which stops the retries. Then check that no attempt has succeeded, and "
+        + "only then reverse the operation."),
       typed.resume !== undefined
         && h("p.preview", "The run is paused, so you can reverse the operation now."),
       plan.text && !error && h("p.preview.plan", { role: "status" }, plan.text),

@@ -15,7 +15,8 @@ import { groups, isOpen } from "./statuses.js"
  * @property {boolean} [hasPlan] `perform` changes nothing and returns the plan if `values.preview` is set
  * @property {Record<string, any>} [defaults] the initial values of fields
  * @property {(values: Record<string, any>, run: any, entries: readonly any[]) => object} [valuesFor]
- *   returns the initial values that depend on the run. `canPause` makes the dialog offer a pause first.
+ *   returns the initial values that depend on the run. `canPause` makes the dialog offer a pause first,
+ *   and `isRetriedInBackground` makes it warn of retries that only the command stops.
  * @property {(actor: any, values: Record<string, any>) => Promise<any>} perform
  */
 
@@ -32,6 +33,21 @@ const repeating = ({ rollback, abandon }) => ({ rollback: required(rollback), ab
 async function deletionPlan(actor) {
   const { consequences } = await ask(`${requestPath(actor)}/deletion-plan`)
   return { detail: ["the actor would be deleted", ...consequences].join("; ") }
+}
+
+/**
+ * How the dialog prevents a second reversal by the retries of a rollback.
+ * @param {any} rollback its history entry
+ * @param {string} status of the run
+ */
+function retriesOf(rollback, status) {
+  if (status === "paused") return { resume: true }
+  if (rollback?.failure?.type !== "(deferred)") {
+    return { canPause: going.includes(status) && isOpen(rollback?.status) }
+  }
+  // An ended run cannot be paused. During each round of retries, its status is `rollingBack`.
+  const canPause = going.includes(status) && status !== "rollingBack"
+  return { canPause, isRetriedInBackground: !canPause }
 }
 
 /**
@@ -115,11 +131,7 @@ export const commands = {
     says: "Records that you have reversed the operation by hand. The rollback's commit then updates the "
       + "actor's state.",
     fields: ["resume", "reason", "by"], fits: [], isGrave: true, hasPlan: true,
-    valuesFor: ({ step }, run, entries) => ({
-      canPause: going.includes(run?.status)
-        && entries.some(({ path, status }) => path === step && isOpen(status)),
-      resume: run?.status === "paused" ? true : undefined,
-    }),
+    valuesFor: ({ step }, run, entries) => retriesOf(entries.find(({ path }) => path === step), run?.status),
     perform: completeRollback,
   },
   skip: {

@@ -52,7 +52,10 @@ export function queryOfFilter(filter) {
  */
 export function chipsOf(query) {
   return Object.entries(query).flatMap(([name, value]) => {
-    if (name === "failing") return [[name, value.toLowerCase() === "false" ? "has no error" : "has an error"]]
+    if (name === "failing") {
+      const negative = query.group === "failed" ? "closed" : "has no error"
+      return [[name, value.toLowerCase() === "false" ? negative : "has an error"]]
+    }
     if (name === "none") return [[name,
       value.split(",").map(part => `no ${labels[part] ?? part}`).join(", ")]]
     if (Object.hasOwn(labels, name)) return [[name, `${labels[name]}: ${value}`]]

@@ -75,8 +75,8 @@ const firstKept = children => children.length > 0 ? numberOf(children[0]) : 0
 const numberOf = operation => Number(operation.name.slice(1))
 
 /**
- * Whether an operation may be folded into a group. The node reports no status for the branches of a large
- * join that is in progress.
+ * Whether an operation may be folded into a group. The status of a branch can be unknown while its large
+ * join is in progress.
  * @param {Operation} operation
  */
 export const isUneventful = ({ kind, status, failures, isLive, isWinner, isPinned, rollbacks }) =>
@@ -143,10 +143,13 @@ export function groupLabel(scope, group) {
   const retries = group.reduce((sum, { retries }) => sum + retries, 0)
   const rest = retries > 0 ? `, ${several(retries, "retry", "retries")}` : ""
   if (scope.kind !== "loop") return `${several(group.length, "branch", "branches")}${rest}`
-  const first = firstOf(scope, group) === firstKey ? 0 : numberOf(group[0])
+  const first = numberOf(group[0])
   const last = numberOf(group[group.length - 1])
-  if (first === last) return `iteration #${first}${rest}`
-  return `iterations #${first} to #${last}${rest}`
+  // The history can keep a single old iteration, whose rollback was owed.
+  const share = group.length <= last - first ? `${count(group.length)} of ` : ""
+  const range = first === last ? `iteration #${first}` : `${share}iterations #${first} to #${last}`
+  const dropped = hasForgotten(scope, group) ? `, ${count(first)} earlier not shown` : ""
+  return range + rest + dropped
 }
 
 /**
@@ -182,6 +185,7 @@ export function captionOf({ kind, status, children, entry, open, isWinner, capti
   if (kind === "branch") return isWinner ? "★ winner" : status === "cancelled" ? "cancelled branch" : "branch"
   if (kind === "rollback" && status === "ready") return "not started"
   if (entry?.startsChild) return "child run"
+  if (kind === "checkpoint") return "earlier work is final"
   const winner = kind === "race" && children.find(child => child.isWinner)
   if (winner) return `race, won by ${winner.name}`
   if (kind === "race" || kind === "join") {

@@ -105,10 +105,14 @@ export class RunGraph extends View {
     return graph
   }
 
-  /** Starts at the selected operation, or else at a failure or one in progress. @param {Layout} graph */
-  #open(graph) {
+  /**
+   * Starts at the selected operation, or else at an owed rollback, a failure or an operation in progress.
+   * @param {Layout} graph
+   */
+  #open({ boxes }) {
     this.#viewport.isFollowing = !this.selected && !this.tree?.ending
-    this.#scrollTo(graph.boxes.findLast(({ operation }) => isFocusOf(operation, this.selected)), "center")
+    const owed = boxes.find(({ operation }) => !this.selected && operation?.rollbackState === "owed")
+    this.#scrollTo(owed ?? boxes.findLast(({ operation }) => isFocusOf(operation, this.selected)), "center")
   }
 
   /** Shows the last operation in progress or, if there is none, the last box. @param {Layout} graph */

@@ -2,7 +2,7 @@ import { createActor } from "./create-actor.js"
 import { h } from "./dom.js"
 import { filterOf } from "./filter.js"
 import { ask, follow, followHealth, load } from "./node.js"
-import { clusterCard, statusTiles } from "./overview-cards.js"
+import { closedRunsNote, closedRunsPath, clusterCard, statusTiles } from "./overview-cards.js"
 import { problemList, undeliveredList } from "./problem-list.js"
 import { omissionIn, owingProblemsPath, problemsPath, severityColors, undeliveredPath } from "./problems.js"
 import { distinctReport } from "./repeated-problems.js"
@@ -55,6 +55,8 @@ export class HomePage extends View {
     const owes = totals.some(({ reason, count }) => reason === "owedRollback" && count > 0)
     const owing = owes ? this.polls.get(owingProblemsPath, { intervalMs: 3_000 }) : undefined
     const report = problems.value && distinctReport(problems.value, owing?.value)
+    const hasFailedRuns = census.value?.groups?.some(({ values }) => values.status === "failed")
+    const closed = hasFailedRuns ? this.polls.get(closedRunsPath, { intervalMs: 3_000 }) : undefined
     // Search results must be visible without scrolling.
     const isSearching = String(filterOf(this.query)) !== ""
     const senders = totals.find(({ reason }) => reason === "undelivered")?.count ?? 0
@@ -69,6 +71,7 @@ export class HomePage extends View {
       h("div.overview",
         h("div.cards.primary",
           !isSearching && guarded("the runs by status", () => statusTiles(census.value?.groups)),
+          !isSearching && guarded("the closed runs", () => closedRunsNote(closed?.value?.count)),
           guarded("the problems",
             () => problemList(this.#shownProblems(report?.problems ?? [], isSearching), report)),
           h("actor-list", { key: "actors", ".query": this.query, ".reasons": totals, ".kinds": kinds }),

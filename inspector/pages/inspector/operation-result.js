@@ -28,7 +28,7 @@ export const inputOf = ({ entry }) =>
   isPresent(entry?.input) ? { type: "input", text: excerptOf(entry.input) } : undefined
 
 /** @param {import("./tree.js").Operation} operation @returns {Excerpt | undefined} */
-export function resultOf({ entry = {}, status, note }) {
+export function resultOf({ entry = {}, status, note, children }) {
   const { failure, failures = [], retryAt, messages = [], until, value, branches, startsChild } = entry
   const lastFailure = failures.at(-1)
   const error = failure ?? (retryAt && lastFailure)
@@ -36,6 +36,11 @@ export function resultOf({ entry = {}, status, note }) {
   if (note) return { type: status === "failed" ? "error" : "note", text: brief(note, charactersMax) }
   if (entry.kind === "rollback" && decisionTypes.includes(lastFailure?.type)) {
     return { type: "note", text: brief(lastFailure.message, charactersMax) }
+  }
+  // A child run responds to its rollback with the reason why some of its work may remain.
+  const report = entry.kind === "rollback" ? children[0]?.entry?.value : undefined
+  if (report?.rollbackState && report.detail) {
+    return { type: "note", text: brief(report.detail, charactersMax) }
   }
   if (messages.length > 0) {
     const bodies = messages.slice(0, charactersMax).map(({ body }) => excerptOf(body))

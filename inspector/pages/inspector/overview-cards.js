@@ -3,7 +3,7 @@
 import { h } from "./dom.js"
 import { link } from "./route.js"
 import { groupOf, groups } from "./statuses.js"
-import { count } from "./words.js"
+import { count, several } from "./words.js"
 
 /** @typedef {{ values: { kind: string, status: string }, count: number }[]} Census */
 
@@ -19,6 +19,14 @@ export function statusTiles(census) {
   })
   return h("ul.card.tiles", { key: "tiles", "aria-label": "Runs by status" }, tiles)
 }
+
+export const closedRunsPath = "actors/count?status=failed&failing=false"
+
+/** Explains why the tiles count more failed runs than the problems do. @param {number} [number] */
+export const closedRunsNote = (number = 0) => number > 0 && h("p.quiet.closed-runs", { key: "closed" },
+  h("a", { href: link({ query: { group: "failed", failing: "false" } }) }, several(number, "failed run")),
+  ` ${number === 1 ? "is" : "are"} not listed as a problem, because an operator or a parent run has closed`
+  + ` ${number === 1 ? "it" : "them"}.`)
 
 /**
  * @param {any} response that of `GET /cluster`. Without the `cluster` scope, a member reports no facts.

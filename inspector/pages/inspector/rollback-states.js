@@ -14,7 +14,7 @@ export const rollbackStates = {
   owed: { title: "rollback owed", color: "failed",
     meaning: "The rollback has failed or was abandoned. Its error says what remains to be done." },
   notRolledBack: { title: "not rolled back", color: "retrying",
-    meaning: "The operation or its run did not complete, and any effect was left in place." },
+    meaning: "The operation or its run has failed or was cancelled, but any effect was left in place." },
   rollingBack: { title: "rolling back", color: "running", meaning: "The rollback is due or in progress." },
   unknown: { title: "rollback unknown", color: "none",
     meaning: "The node cannot tell whether the effect was reversed." },

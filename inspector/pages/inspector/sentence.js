@@ -1,6 +1,7 @@
 // What a run waits for, since when, and who can end that.
 
 import { branchActivities, mainActivity } from "./run-fields.js"
+import { isCancellation } from "./statuses.js"
 import { brief, clock, duration, instant, messageOf, several, since } from "./words.js"
 
 /**
@@ -54,7 +55,8 @@ const retryCount = retrying => retrying.length > 1 ? `${several(retrying.length,
 const subjectOf = ({ kind, path }) =>
   kind === "rollback" ? `The rollback of “${path.replace(/\/#\d+$/, "")}”` : `Step “${path}”`
 
-const failureText = failure => failure && `${failure.type}: ${messageOf(failure)}`
+const failureText = failure =>
+  failure && (isCancellation(failure) ? messageOf(failure) : `${failure.type}: ${messageOf(failure)}`)
 const took = run => duration((instant(run.since) ?? 0) - (instant(run.startedAt) ?? 0))
 const because = ({ reason }) => reason ? `; ${reason}` : ""
 /** The first of some times. @param {any[]} times */

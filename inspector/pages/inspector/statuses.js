@@ -47,3 +47,6 @@ export const isOpen = status => ["running", "retrying", "sleeping", "waiting"].i
 
 /** Whether a run has ended. @param {string | undefined} status */
 export const hasEnded = status => ["completed", "failed", "cancelled"].includes(status ?? "")
+
+/** Every cancellation has this type, even that of a child by its parent. @param {any} failure of a run */
+export const isCancellation = failure => failure?.type === "cancelled by hand"

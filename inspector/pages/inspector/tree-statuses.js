@@ -2,7 +2,7 @@
 // has ended, and scopes have no entry until they end, so the status depends on the surrounding scopes.
 
 import { addCounts, stateOf } from "./rollback-states.js"
-import { hasEnded, isOpen } from "./statuses.js"
+import { hasEnded, isCancellation, isOpen } from "./statuses.js"
 
 /** @typedef {import("./tree.js").Operation} Operation */
 /**
@@ -20,7 +20,7 @@ const endsInFailure = ({ name, entry }) =>
 /** Sets `status`, `isLive` and the counts of all operations. @param {Operation} root @param {any} run */
 export function resolveStatuses(root, run) {
   // A run that has a failure and has not ended is only running compensations.
-  const outcome = run.failure?.type === "cancelled by hand" ? "cancelled" : "failed"
+  const outcome = isCancellation(run.failure) ? "cancelled" : "failed"
   const context = hasEnded(run.status) ? run.status : run.failure ? outcome : "running"
   resolveChildren(root, context, run)
   root.status = run.status ?? ""
@@ -34,6 +34,9 @@ function resolveChildren(scope, context, run) {
     const isPast = !isFork(scope) && child !== last && !child.open?.isDetached
       || child.kind === "iteration" && Number(child.name.slice(1)) < scope.entry?.iteration
     resolve(child, isPast ? "completed" : context, run)
+  }
+  if (scope.open?.branchCount) resolveUnlistedBranches(scope, run)
+  for (const child of scope.children) {
     scope.size += child.size
     scope.failures += child.failures
     scope.retries += child.retries
@@ -41,6 +44,23 @@ function resolveChildren(scope, context, run) {
     if (child.rollbacks) scope.rollbacks = addCounts(scope.rollbacks ?? {}, child.rollbacks)
     if (child.kind === "rollback") scope.rollbackState = stateOf(child.entry ?? {})
   }
+}
+
+/**
+ * The node only counts the branches of a large join. If every incomplete one is known, the others have
+ * completed.
+ * @param {Operation} join
+ * @param {any} run
+ */
+function resolveUnlistedBranches({ children, open }, { failedBranches = [] }) {
+  const failed = new Set(failedBranches.map(({ path }) => path))
+  for (const branch of children.filter(({ status, path }) => status === "" && failed.has(path))) {
+    branch.status = "failed"
+    branch.failures ||= 1
+  }
+  const unlisted = children.filter(({ status }) => status === "")
+  if (children.length - unlisted.length !== open.incompleteCount) return
+  if (unlisted.length <= open.completedCount) for (const branch of unlisted) branch.status = "completed"
 }
 
 /** @param {Operation} operation @param {Context} context @param {any} run */

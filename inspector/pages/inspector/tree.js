@@ -4,6 +4,7 @@ import { mainActivity } from "./run-fields.js"
 import { resolveStatuses } from "./tree-statuses.js"
 import { resolveTimes } from "./tree-times.js"
 import { hasEnded, isOpen } from "./statuses.js"
+import { endingOfWork } from "./stoppable-work.js"
 
 /**
  * @typedef {object} Operation
@@ -97,6 +98,18 @@ function addEntry(root, entry) {
     caption: entry.kind === "race" && entry.status === "completed" && branch.status === "cancelled"
       ? "lost the race" : undefined,
   }))
+  const ending = endingOfWork(entry)
+  if (ending) applyEnding(operation, ending)
+}
+
+/** @param {Operation} race @param {import("./stoppable-work.js").Ending} ending */
+function applyEnding(race, { caption, status, winner }) {
+  Object.assign(race, { caption, status })
+  for (const branch of race.children) {
+    const hasEndedRace = branch.name === winner.name
+    Object.assign(branch, { isWinner: false, caption: hasEndedRace ? caption : "cancelled" },
+      hasEndedRace && { entry: winner, status: winner.status })
+  }
 }
 
 /**

@@ -96,7 +96,10 @@ export class VirtualRows extends View {
   #hold() {
     if (this.rows === this.#drawnRows && !this.#isToShow) return
     // Before the first rows are there one cannot scroll.
-    if (!this.firstElementChild) return
+    if (!this.firstElementChild) {
+      this.#drawnRows = this.rows
+      return
+    }
     const { key, offset } = this.#anchor
     // Nobody is in the middle of something: the newest of a list may come in on top.
     const isFree = this.scrollTop === 0 && !this.matches(":hover, :focus-within")

@@ -74,7 +74,11 @@ extension RunDocument {
             ]
             let detail: JSONMembers =
                 switch operation.detail {
-                case .branches(let count, let completed): ["branchCount": count, "completedCount": completed]
+                case .branches(let count, let progress):
+                    [
+                        "branchCount": count, "completedCount": progress?.completedCount,
+                        "incompleteCount": progress?.incompleteCount,
+                    ]
                 case .attempt(let number, let start): ["attempts": number, "attemptStartedAt": start.instant]
                 case .terms, nil: [:]
                 }

@@ -46,7 +46,7 @@ final class ChildRollbacks {
                 switch record {
                 case .success(let run) where waiter.ending == .cancel:
                     Self.outcomeOfCancellation(of: run, by: waiter.parent)
-                case .success(let run): Self.outcome(of: run, at: child, for: waiter.parent)
+                case .success(let run): self.outcome(of: run, at: child, for: waiter.parent)
                 // This error makes the partition repeat the call.
                 case .failure: .failure(.storeUnavailable)
                 }
@@ -68,14 +68,13 @@ final class ChildRollbacks {
     }
 
     /// Returns nil while the child is still rolling back.
-    private static func outcome(
+    private func outcome(
         of run: RunRecord?, at child: ActorAddress, for parent: ParentLink
     ) -> Outcome? {
         guard let run, run.status != .destroyed, let link = run.parent, link.actorHash == parent.actorHash
         else { return .failure(.notRecoverable("the child run was deleted or has expired")) }
-        let success: Outcome = .success(.output(.null))
         // Another operation of the parent can restart a child only after its rollback.
-        guard link.isSameOperation(as: parent) else { return success }
+        guard link.isSameOperation(as: parent) else { return .success(.output(.null)) }
         if run.status == .stalled {
             return .failure(.notRecoverable("the child run is stalled: \(run.detail)"))
         }
@@ -87,7 +86,19 @@ final class ChildRollbacks {
             return .failure(ActorError(.rollbackOwed, "the child run owes rollbacks; \(remedy)"))
         }
         guard run.isRolledBack else { return .failure(.notRecoverable("a command interrupted its rollback")) }
-        return run.endingChildren.isEmpty ? success : nil
+        guard run.endingChildren.isEmpty else { return nil }
+        // Without a report, the parent shows the outcome as unknown.
+        return .success(.output((try? report(of: run, at: child))?.payload ?? .null))
+    }
+
+    private func report(of run: RunRecord, at child: ActorAddress) throws -> ChildRollbackReport? {
+        let store: any HostStore = partition.shard.store
+        guard store.formatVersion.supports(.compensatedChildren) else { return nil }
+        if let actor = partition.actors.occupant(of: child) {
+            return try DescribedActor.live(actor).rollbackReport(of: run)
+        }
+        guard let actor = try store.actor(at: child, in: partition.id) else { return nil }
+        return try DescribedActor.stored(actor, partition).rollbackReport(of: run)
     }
 }
 

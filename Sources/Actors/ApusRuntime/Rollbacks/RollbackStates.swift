@@ -57,7 +57,8 @@ struct RollbackStates {
     func state(of entry: HistoryEntry) -> RollbackState? {
         guard case .rollback(let progress, let attempts, let log, _) = entry.operation else { return nil }
         switch progress {
-        case .completed: return .rolledBack
+        case .completed:
+            return unstarted.responseOfChild(to: entry).map(ChildRollbackReport.state) ?? .rolledBack
         case .uncommitted: return .unknown
         case .failed:
             // `resolve` does not change the history of the previous run.
@@ -77,27 +78,41 @@ struct RollbackStates {
         let operation: HistoryOperation? = unstarted.operation(of: entry)?.operation
         if operation?.hasHadNoEffect == true { return .notApplicable }
         if phase == .reversing || awaited.contains(entry.sequence) { return .rollingBack }
+        if hasEnded, operation?.startsChild == true { return state(ofChildReversedBy: entry) }
         if phase == .stopped { return .notRolledBack }
         let due: RollbackState = hasEnded ? .notRolledBack : .rollingBack
-        if unstarted.mark(around: entry) != nil { return due }
+        if unstarted.mark(around: entry) != nil || isInCancelledHandler(entry) { return due }
+        let isAbandoned: Bool = hasEnded || BranchCancellation.isInside(entry, of: cancelledBranches)
         guard let operation, operation.kind != .step || !operation.isOpen else {
             // A reversible step's rollback is marked as due before each attempt, in case of an interruption.
-            return BranchCancellation.isInside(entry, of: cancelledBranches) ? due : .notApplicable
+            return isAbandoned ? due : .notApplicable
         }
         guard entry.operation == .unstartedRollback else { return due }
-        if case .step(.failed, _, _, _) = operation { return .notRolledBack }
-        return operation.startsChild ? state(ofChildReversedBy: entry) : .kept
+        switch operation {
+        case .step(.failed, _, _, _), .step(.uncommitted, _, _, _): return .notRolledBack
+        case .call(_, _, .waiting): return isAbandoned ? .unknown : .notApplicable
+        case .call(_, _, .timedOut): return .unknown
+        default: return operation.startsChild ? state(ofChildReversedBy: entry) : .kept
+        }
+    }
+
+    /// The work of an interrupted consumer is reversed before its message is delivered again.
+    private func isInCancelledHandler(_ entry: HistoryEntry) -> Bool {
+        let path: [PathComponent] = entry.path.components
+        guard !cancelledBranches.isEmpty, let handler = path.lastIndex(of: .handler) else { return false }
+        return (0...handler).contains { cancelledBranches.contains(Array(path[..<$0])) }
     }
 
     /// A child can fail, or be cancelled by the end of its parent, without a trace in the parent's history.
+    /// Only a successful `awaitRun` proves that its work is in effect.
     private func state(ofChildReversedBy rollback: HistoryEntry) -> RollbackState {
-        guard let call = unstarted.lastCallToChild(of: rollback) else { return .unknown }
-        if case .call(_, _, .answered(let reply)) = call.operation {
-            return ReplyRecord.isFailure(reply) ? .unknown : .kept
+        guard let wait = unstarted.lastWaitForChild(of: rollback) else { return .unknown }
+        if case .call(_, _, .answered(let reply)) = wait.operation {
+            if ReplyRecord.isFailure(reply) { return .unknown }
+            return phase == .stopped ? .notRolledBack : .kept
         }
-        let isAwaited: Bool =
-            call.operation.isOpen && !BranchCancellation.isInside(call, of: cancelledBranches)
-        return isAwaited ? .kept : .unknown
+        let isAbandoned: Bool = hasEnded || BranchCancellation.isInside(wait, of: cancelledBranches)
+        return wait.operation.isOpen && !isAbandoned ? .notApplicable : .unknown
     }
 }
 

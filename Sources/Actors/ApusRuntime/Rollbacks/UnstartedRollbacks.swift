@@ -1,21 +1,24 @@
 import ApusWorkflowCore
 
 /// Keeps the entries on which the state of a rollback without attempts depends: its operation, the marks of
-/// unused branches, and the last call to a child. An observer's notification has only the changed entries.
+/// unused branches and failed handlers, and the last wait for a child. It also keeps the responses of
+/// children that were rolled back. An observer's notification has only the changed entries.
 struct UnstartedRollbacks {
     private struct Pair {
         var rollback: HistoryEntry
         /// Nil during the first attempt of a step.
         var operation: HistoryEntry?
-        /// The last call to the child run that the operation has started.
-        var lastCall: HistoryEntry?
+        /// The last `awaitRun` for the child run that the operation has started.
+        var lastWait: HistoryEntry?
     }
 
     /// The pairs by the path of the operation.
     private var pairs: [HistoryPath: Pair] = [:]
     /// The marks by the path of the part that they mark.
     private var marks: [HistoryPath: HistoryEntry] = [:]
-    /// The keys of `pairs` and `marks` by sequence number.
+    /// The answered calls that roll back a child run, by the path of their rollback.
+    private var childResponses: [HistoryPath: HistoryEntry] = [:]
+    /// The keys of `pairs`, `marks` and `childResponses` by sequence number.
     private var paths: [UInt64: HistoryPath] = [:]
     /// The keys of the `pairs` that start a child run, by the child's address.
     private var starts: [String: Set<HistoryPath>] = [:]
@@ -27,10 +30,19 @@ struct UnstartedRollbacks {
         return pairs[path]?.operation
     }
 
-    /// Returns the last call to the child run that a rollback reverses, such as `awaitRun`.
-    func lastCallToChild(of rollback: HistoryEntry) -> HistoryEntry? {
+    /// Returns the last `awaitRun` for the child run that a rollback reverses.
+    func lastWaitForChild(of rollback: HistoryEntry) -> HistoryEntry? {
         guard rollback.operation.kind == .rollback, let path = paths[rollback.sequence] else { return nil }
-        return pairs[path]?.lastCall
+        return pairs[path]?.lastWait
+    }
+
+    /// Returns the response with which a child run has completed its rollback. Returns nil for any other
+    /// rollback, and for one that an operator has completed.
+    func responseOfChild(to rollback: HistoryEntry) -> [UInt8]? {
+        guard let call = childResponses[rollback.path], call.recordedAt <= rollback.recordedAt else {
+            return nil
+        }
+        return call.operation.recordedResult
     }
 
     /// Returns the mark that has made a rollback due, if there is one.
@@ -44,15 +56,20 @@ struct UnstartedRollbacks {
     func changeTime(of entry: HistoryEntry) -> UInt64 {
         max(
             entry.recordedAt, operation(of: entry)?.recordedAt ?? 0, mark(around: entry)?.recordedAt ?? 0,
-            lastCallToChild(of: entry)?.recordedAt ?? 0)
+            lastWaitForChild(of: entry)?.recordedAt ?? 0)
     }
 
     /// Adds new and changed entries.
-    /// - Returns: The unstarted rollbacks whose operations, marks or calls to children are among `entries`.
+    /// - Returns: The unstarted rollbacks whose operations, marks or waits for children are among `entries`.
     mutating func update(with entries: some Collection<HistoryEntry>) -> [HistoryEntry] {
         var newMarks: Set<UInt64> = []
         for entry in entries {
-            if let part = entry.unusedPart {
+            if entry.answersChildRollback {
+                let rollback = HistoryPath(entry.path.components.dropLast())
+                childResponses[rollback] = entry
+                paths[entry.sequence] = rollback
+            }
+            if let part = entry.unusedPart ?? entry.failedHandler {
                 marks[part] = entry
                 paths[entry.sequence] = part
                 newMarks.insert(entry.sequence)
@@ -74,7 +91,7 @@ struct UnstartedRollbacks {
             affected.append(rollback)
             if let child = entry.startedChild { starts[child, default: []].insert(entry.path) }
         }
-        affected += updateCallsToChildren(with: entries)
+        affected += updateWaitsForChildren(with: entries)
         guard !newMarks.isEmpty else { return affected }
         let marked: [HistoryEntry] = pairs.values.map(\.rollback).filter { rollback in
             mark(around: rollback).map { newMarks.contains($0.sequence) } == true
@@ -82,18 +99,19 @@ struct UnstartedRollbacks {
         return affected + marked
     }
 
-    /// - Returns: The unstarted rollbacks whose children are called in `entries`.
-    private mutating func updateCallsToChildren(with entries: some Collection<HistoryEntry>) -> [HistoryEntry]
-    {
+    /// - Returns: The unstarted rollbacks whose children are awaited in `entries`.
+    private mutating func updateWaitsForChildren(
+        with entries: some Collection<HistoryEntry>
+    ) -> [HistoryEntry] {
         guard !starts.isEmpty else { return [] }
         var affected: [HistoryEntry] = []
         for entry in entries {
-            guard case .call(let sent, _, _) = entry.operation, !entry.operation.startsChild else { continue }
+            guard case .call(let sent, _, _) = entry.operation, sent.request == .awaitRun else { continue }
             for path in starts[sent.target] ?? [] {
-                guard let pair = pairs[path], let latest = pair.lastCall ?? pair.operation,
+                guard let pair = pairs[path], let latest = pair.lastWait ?? pair.operation,
                     entry.sequence >= latest.sequence
                 else { continue }
-                pairs[path]?.lastCall = entry
+                pairs[path]?.lastWait = entry
                 affected.append(pair.rollback)
             }
         }
@@ -110,10 +128,22 @@ struct UnstartedRollbacks {
         guard let path = paths.removeValue(forKey: sequence) else { return }
         if pairs[path]?.rollback.sequence == sequence { removePair(at: path) }
         if marks[path]?.sequence == sequence { marks[path] = nil }
+        if childResponses[path]?.sequence == sequence { childResponses[path] = nil }
     }
 }
 
 extension HistoryEntry {
+    /// If this entry records the failure of a consumer's handler, its path. All rollbacks in it are then due.
+    fileprivate var failedHandler: HistoryPath? {
+        guard case .attempt(.some) = operation, path.components.last == .handler else { return nil }
+        return path
+    }
+
+    fileprivate var answersChildRollback: Bool {
+        guard case .call(let sent, _, .answered) = operation else { return false }
+        return sent.request?.name == ChildCall.action
+    }
+
     /// The address of the child run that this entry starts.
     fileprivate var startedChild: String? {
         guard operation.startsChild, case .call(let sent, _, _) = operation else { return nil }

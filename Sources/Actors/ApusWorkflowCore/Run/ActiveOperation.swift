@@ -13,13 +13,32 @@ package struct ActiveOperation: Hashable, Sendable {
 
     /// The facts that depend on the kind of operation.
     package enum Detail: Hashable, Sendable {
-        /// The size of a join or race. If it has too many branches to list, `completed` counts those that
-        /// have completed. It is nil if there are none, or if an earlier release wrote the record.
-        case branches(count: UInt64, completed: UInt64? = nil)
+        /// The size of a join or race. It has `progress` if it has too many branches to list, unless none
+        /// has completed, or an earlier release wrote the record.
+        case branches(count: UInt64, progress: Progress? = nil)
         /// The running attempt of a step or compensation, and its start in microseconds since 1970.
         case attempt(number: UInt64, startedAt: UInt64)
         /// The conditions under which a wait began.
         case terms(Terms)
+    }
+
+    /// The outcomes of the branches that have started.
+    package struct Progress: Hashable, Sendable {
+        /// The size of the lower count, which `BranchRecord.countMax` cannot exceed.
+        private static let countBits: UInt64 = 16
+
+        /// Both counts, because an operation has only one unused number.
+        fileprivate let stored: UInt64
+
+        package var completedCount: UInt64 { stored & (1 << Self.countBits - 1) }
+        /// The number of branches that are running or have failed.
+        package var incompleteCount: UInt64 { stored >> Self.countBits }
+
+        fileprivate init(stored: UInt64) { self.stored = stored }
+
+        package init(completed: Int, incomplete: Int) {
+            stored = UInt64(incomplete) << Self.countBits | UInt64(completed)
+        }
     }
 
     /// A hash of a wait's queues or retry limit, with which a deploy check detects a change.
@@ -56,9 +75,9 @@ package struct ActiveOperation: Hashable, Sendable {
         var number: UInt64 = 0
         var time: UInt64 = 0
         switch detail {
-        case .branches(let count, let completed):
+        case .branches(let count, let progress):
             number = count
-            time = completed ?? 0
+            time = progress?.stored ?? 0
         case .attempt(let attempt, let startedAt):
             number = attempt
             time = startedAt
@@ -75,7 +94,7 @@ package struct ActiveOperation: Hashable, Sendable {
         let number = try reader.varint()
         let time = try reader.varint()
         switch kind {
-        case .join, .race: return .branches(count: number, completed: time == 0 ? nil : time)
+        case .join, .race: return .branches(count: number, progress: time == 0 ? nil : Progress(stored: time))
         case .step, .rollback: return .attempt(number: number, startedAt: time)
         case .next, .wait: return number == 0 ? nil : .terms(Terms(digest: number))
         case .branch: return nil
@@ -207,7 +226,8 @@ struct ActiveOperationList {
 extension Fork {
     fileprivate var detail: ActiveOperation.Detail {
         let isCounted: Bool = outcomes.count > ActiveOperation.countMax && completedCount > 0
-        return .branches(count: UInt64(outcomes.count), completed: isCounted ? UInt64(completedCount) : nil)
+        let progress = ActiveOperation.Progress(completed: completedCount, incomplete: incompleteCount)
+        return .branches(count: UInt64(outcomes.count), progress: isCounted ? progress : nil)
     }
 }
 

@@ -218,7 +218,7 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
 
     /// A run records its edition.
     case runEditions
-    /// A child records that its parent compensated or ended it.
+    /// A child records that its parent compensated or ended it, and the parent records the child's outcome.
     case compensatedChildren
     /// Cancelling a failed run closes it.
     case closedProblems

@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 
 /// Formats a run and its history for the terminal.
@@ -64,7 +65,14 @@ package struct RunText: Sendable {
         for strike in run.strikes ?? [] where strike.reason != run.reason {
             problems.append(("fault", "\(Phrases.time(strike.at)): \(Phrases.oneLine(strike.reason))"))
         }
-        if let failure = run.failure { problems.append(("failed with", failureSummary(failure))) }
+        if let failure = run.failure {
+            // Every cancellation has this type, although the message may name a parent run.
+            if failure.type == RollbackCommand.cancel.rawValue {
+                problems.append(("cause", Phrases.truncated(Phrases.oneLine(failure.message), 160)))
+            } else {
+                problems.append(("failed with", failureSummary(failure)))
+            }
+        }
         return problems
     }
 
@@ -159,9 +167,7 @@ package struct RunText: Sendable {
             return [entry.to ?? "", value].filter { !$0.isEmpty }.joined(separator: " ")
         case "completion": return entry.message.map { "message \($0)" } ?? ""
         case "join": return (entry.branches ?? []).map(\.name).joined(separator: ", ")
-        case "race":
-            let winner = entry.branches?.first { $0.status == "completed" }
-            return winner.map { "\($0.name) \(Phrases.preview($0.value))" } ?? ""
+        case "race": return RaceText.result(of: entry.branches ?? [])
         default:
             if entry.outcome == "unknown", let key = entry.idempotencyKey {
                 return "outcome unknown, idempotency key \(key)"

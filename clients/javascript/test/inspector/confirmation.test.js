@@ -60,9 +60,10 @@ async function open(context, program) {
 /**
  * Runs in the page. Clicks each control that is no confirmation, also in the dialogs that open. Controls with
  * the same label in the same kind of view are clicked once.
+ * @param {string} text shows that the page has loaded
  * @returns {Promise<string[]>} the titles of the dialogs
  */
-async function clickEveryControl() {
+async function clickEveryControl(text) {
   const clicked = globalThis.clicked ??= new Set()
   const controls = "button:not([data-confirms], :disabled), summary, [type=checkbox], .row, .node"
   const pause = () => new Promise(resolve => setTimeout(resolve, 20))
@@ -92,7 +93,10 @@ async function clickEveryControl() {
     }
     if (location.hash !== hash) {
       location.hash = hash
-      await new Promise(resolve => setTimeout(resolve, 300))
+      await new Promise(resolve => addEventListener("hashchange", resolve, { once: true }))
+      // Each level of views is drawn in its own frame.
+      for (let frame = 0; frame < 4; frame++) await new Promise(requestAnimationFrame)
+      while (!document.body.innerText.includes(text)) await pause()
     }
   }
   return titles
@@ -108,7 +112,7 @@ async function crawl(page, places) {
   for (const [hash, text] of Object.entries(places)) {
     await page.evaluate(`location.hash = "#${hash}"`)
     await page.shows(text)
-    titles.push(...await page.evaluate(`(${clickEveryControl})()`))
+    titles.push(...await page.evaluate(`(${clickEveryControl})(${JSON.stringify(text)})`))
   }
   assert.deepEqual(page.complaints, [])
   return titles

@@ -80,6 +80,14 @@ for (const [key, words] of Object.entries(
   })
 }
 
+test("the graph opens at an owed refund, even if a later operation has failed", async () => {
+  await page.evaluate(`location.hash = "#/cluster"`)
+  await page.shows("single node")
+  await visit("purchase/owed")
+  await has(`${boxOf("charge-card")} .effect`, /owed/)
+  assert.ok(await isInView('.node[data-path="charge-card"]'))
+})
+
 test("a child run shows its address and status, and opens in place", async () => {
   await visit("purchase/refunded")
   await has(boxOf("tracking"), /the address does not exist/)
@@ -107,6 +115,8 @@ test("the graph follows a run until the user moves it, and opens its groups", as
   assert.ok(await page.evaluate("document.querySelectorAll('.node').length < 12"))
   await page.evaluate(`document.querySelector(".node.group").dispatchEvent(new MouseEvent("click"))`)
   await page.shows("item 49")
+  await until("the item has its status", () =>
+    page.evaluate(`document.querySelector('.node[aria-label^="item 49"]').ariaLabel.endsWith("completed")`))
   assert.equal(await isFollowing(), false)
   await page.press("Follow")
   await until("the last item is visible", () => isInView(".viewport svg > .node:last-of-type"))
@@ -151,6 +161,28 @@ test("a rejected refund is one problem, and one dialog settles it by hand", asyn
   await page.press("Complete rollback", "dialog")
   await has(`${boxOf("charge-card")} .effect`, /^rolled back$/)
   await page.shows(/Failed .* ago/)
+})
+
+test("the dialog that completes a deferred rollback warns of its retries", async () => {
+  for (const status of ["completed", "rollingBack", "waiting"]) {
+    await page.evaluate(`import("./inspector/command-dialog.js").then(({ openCommand }) => {
+      const actor = { call: async () => ({ detail: "nothing" }), toString: () => "purchase/deferred" }
+      const entries = [{ path: "charge/#0", status: "failed", failure: { type: "(deferred)" } }]
+      return openCommand(actor, "completeRollback", { step: "charge/#0" },
+        { bodies: {}, steps: [], run: { status: "${status}" }, entries })
+    })`)
+    await has("dialog .first-step", status === "waiting" ? /Pause the run/ : /Confirm this dialog first/)
+    await page.press("Close", "dialog")
+    await until("the dialog is closed", () => page.evaluate("!document.querySelector('dialog')"))
+  }
+})
+
+test("the overview explains the failed runs that are no problem", async () => {
+  await request("purchase/refunded/cancel", "POST", {})
+  await page.evaluate(`location.hash = "#/"`)
+  await page.shows(/\d failed runs? (is|are) not listed as a problem/)
+  await page.click(".closed-runs a")
+  await page.shows(/Search[^]*closed[^]*refunded/)
 })
 
 test("a preview of a command without a plan lists the runs and changes nothing", async () => {

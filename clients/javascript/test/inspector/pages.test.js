@@ -205,33 +205,36 @@ test("a bulk command changes only the confirmed runs, and lists those that it sk
 test("new rows do not move those that somebody looks at", async () => {
   const page = await open("#/cluster")
   await page.shows("This is a single node")
-  const tops = await page.evaluate(`(async () => {
-    const frame = () => new Promise(resolve => setTimeout(resolve, 200))
-    const list = document.createElement("virtual-rows")
-    const rows = (from, to) =>
-      Array.from({ length: to - from }, (_, place) => ({ key: "row " + (from + place) }))
-    Object.assign(list, { id: "test", rows: rows(1000, 51000), height: 28 })
+  await page.evaluate(`{
+    window.list = Object.assign(document.createElement("virtual-rows"), { id: "test", height: 28 })
     list.style.cssText = "position: fixed; inset: 0; height: 500px"
+    window.rowsOf = (from, to) =>
+      Array.from({ length: to - from }, (_, place) => ({ key: "row " + (from + place) }))
+    list.rows = rowsOf(1000, 51000)
     document.body.append(list)
-    await frame()
+    // The second drawing must not undo a scroll that follows the first.
+    list.showNow()
     list.scrollTop = 28 * 20000 + 5
-    await frame()
-    const top = () => {
-      const row = [...list.querySelectorAll(".row")].find(row => row.textContent === "row 21000")
-      return [row?.getBoundingClientRect().top, list.querySelectorAll(".row").length < 60]
-    }
-    const seen = [top()]
-    for (const [from, to] of [[500, 51000], [990, 52000], [20990, 51000]]) {
-      list.rows = rows(from, to)
-      list.update()
-      await frame()
-      seen.push(top())
-    }
-    list.remove()
-    return seen
-  })()`)
+  }`)
+  /** @param {number} from @param {number} to */
+  const showRows = async (from, to) => {
+    await page.evaluate(`list.rows = rowsOf(${from}, ${to}); list.update()`)
+    await until(`the list has the rows from ${from}`,
+      () => page.evaluate(`list.querySelector('.row[aria-setsize="${to - from}"]') !== null`),
+      () => page.evaluate("list.outerHTML"))
+  }
+  const top = () => page.evaluate(`{
+    const rows = [...list.querySelectorAll(".row")]
+    const row = rows.find(row => row.textContent === "row 21000");
+    [row?.getBoundingClientRect().top, rows.length < 60]
+  }`)
+  await until("the list has scrolled", async () => typeof (await top())[0] === "number")
+  const tops = [await top()]
+  for (const [from, to] of [[500, 51_000], [990, 52_000], [20_990, 51_000]]) {
+    await showRows(from, to)
+    tops.push(await top())
+  }
   assert.deepEqual(tops, Array(4).fill([tops[0][0], true]))
-  assert.equal(typeof tops[0][0], "number")
   await page.close()
 })
 

@@ -6,6 +6,7 @@ const { buildTree } = await import(`${pages}/tree.js`)
 const { captionOf, fold } = await import(`${pages}/folding.js`)
 const { layout } = await import(`${pages}/graph-layout.js`)
 const { anchorOf, partToDraw } = await import(`${pages}/graph-visibility.js`)
+const { resultOf } = await import(`${pages}/operation-result.js`)
 const { makeScale } = await import(`${pages}/timescale.js`)
 
 const begin = Date.parse("2026-03-01T12:00:00Z")
@@ -41,7 +42,7 @@ test("rows stand in the order of the code", () => {
 test("iterations without news are one row", () => {
   const entries = loop(9_980, 9_998, number => number === 9_998 ? "failed" : "completed")
   assert.deepEqual(rows(run("failed"), entries),
-    ["jobs", "  iterations #0 to #9997", "  iteration #9998", "    work"])
+    ["jobs", "  iterations #9980 to #9997, 9,980 earlier not shown", "  iteration #9998", "    work"])
 })
 
 test("an iteration in the middle that has failed parts the others", () => {
@@ -131,11 +132,54 @@ test("a large join in progress has a count, and folds the branches whose status 
   assert.deepEqual(rows(run("waiting", { open }), entries), ["all", "  90 branches"])
 })
 
+test("the other items of a large join have completed if all incomplete ones are known", () => {
+  const entries = history("all/0/work", "all/1/work", "all/2/work", "all/3/work retrying")
+  const statuses = (counts, more = {}) => {
+    const open = [{ path: "all", kind: "join", status: "running", branchCount: 100, ...counts }]
+    const [all] = buildTree(run("retrying", { open, ...more }), entries).children
+    return all.children.map(({ status }) => status).join()
+  }
+  assert.equal(statuses({ completedCount: 3, incompleteCount: 1 }), "completed,completed,completed,running")
+  assert.equal(statuses({ completedCount: 2, incompleteCount: 2 }), ",,,running")
+  assert.equal(statuses({ completedCount: 2, incompleteCount: 1 }), ",,,running")
+  assert.equal(statuses({ completedCount: 2, incompleteCount: 2 }, { failedBranches: [{ path: "all/1" }] }),
+    "completed,failed,completed,running")
+})
+
+test("a group does not claim the iterations that are missing from its range", () => {
+  assert.deepEqual(rows(run(), [...history("jobs/#0/work"), ...loop(20, 29)]),
+    ["jobs", "  11 of iterations #0 to #29"])
+})
+
+test("work with a deadline shows its outcome in words", () => {
+  const outcome = (winner, value) => {
+    const branches = ["work", "timer"].map(name =>
+      name === winner ? { name, status: "completed", value } : { name, status: "cancelled" })
+    const race = { path: "booking", kind: "race", status: "completed", at: time(10), branches }
+    const { byPath } = buildTree(run("completed"), [race])
+    const [scope, branch] = [byPath.get("booking"), byPath.get(`booking/${winner}`)]
+    return [captionOf(scope), scope.status, resultOf(branch)?.text]
+  }
+  assert.deepEqual(outcome("timer", { stopped: { _0: null } }), ["deadline passed", "timedOut", undefined])
+  assert.deepEqual(outcome("work", { finished: { _0: 7 } }), ["finished", "completed", "7"])
+  assert.deepEqual(outcome("work", { failed: { _0: { type: "Declined", message: "no funds" } } }),
+    ["work failed", "failed", "no funds"])
+  assert.deepEqual(outcome("work", 7), ["race, won by work", "completed", "7"])
+})
+
+test("the rollback of a child says why some of its work remains", () => {
+  const value = { rollbackState: "notRolledBack", detail: "the child keeps its work" }
+  const entries = history("pay completed call", "pay/#0 completed rollback", "pay/#0/#0 completed call")
+  entries[2].value = value
+  assert.equal(resultOf(buildTree(run("cancelled"), entries).byPath.get("pay/#0")).text, value.detail)
+})
+
 test("the pruned rollbacks of a loop appear before it, and a mark has no row", () => {
   const mark = { path: "jobs/#29/(no result)", kind: "attempt", failure: { type: "(no result)" } }
   const entries = [...loop(20, 29), ...history("jobs/(pruned)/#0 failed rollback"), mark]
   assert.deepEqual(rows(run("failed"), entries),
-    ["earlier iterations of jobs", "  rollback", "jobs", "  iterations #0 to #29"])
+    ["earlier iterations of jobs", "  rollback", "jobs",
+      "  iterations #20 to #29, 20 earlier not shown"])
 })
 
 test("the end of a message is not called a reply", () => {

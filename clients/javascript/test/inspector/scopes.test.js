@@ -23,7 +23,10 @@ after(() => browser?.stop())
 
 /** Runs in the page. Opens a place, and waits until every level of views has been drawn. */
 async function navigate(place) {
-  location.hash = `#${place}`
+  if (location.hash !== `#${place}`) {
+    location.hash = `#${place}`
+    await new Promise(resolve => addEventListener("hashchange", resolve, { once: true }))
+  }
   for (let frame = 0; frame < 4; frame++) await new Promise(requestAnimationFrame)
 }
 

@@ -79,6 +79,12 @@ test("a sentence says what a run waits for, since when, and who can end that", (
   }
 })
 
+test("a child that its parent cancels is not cancelled by hand", () => {
+  const failure = { type: "cancelled by hand", message: "cancelled by order/a" }
+  const { detail } = explain({ run: { status: "rollingBack", since: time(-1), failure } }, [], now)
+  assert.equal(detail, "cancelled by order/a")
+})
+
 test("lengths of time", () => {
   const cases = [[0, "0 ms"], [12.4, "12 ms"], [1_234, "1.2 s"], [59_900, "1 min"], [125_000, "2 min 5 s"],
     [3_600_000, "1 h"], [90_000_000, "1 d 1 h"], [-5, "0 s"], [NaN, "0 s"]]

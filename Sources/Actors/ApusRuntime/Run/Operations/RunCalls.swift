@@ -92,6 +92,7 @@ struct RunCalls {
                 if let start = outgoing.childStart, host.formatVersion.supports(.callArguments) {
                     sent.request = start.request
                 }
+                if outgoing.awaitsRun { sent.request = awaitedRuns.requestToRecord }
                 let deadline = timeout.map { (host.now + $0).rawValue }
                 let entry = recorder.addEntry(.call(sent, deadline: deadline, .waiting), at: node)
                 let compensation: [TurnOperation] =
@@ -120,9 +121,11 @@ struct RunCalls {
         var message = try makeMessage(for: outgoing, at: node, in: scope)
         if let target = ActorAddress(path: old.target) { message.target = target }
         let withdrawal = awaitedRuns.withdraw([old])
-        let (sent, post) = host.post(message)
+        let posted = host.post(message)
+        var sent: SentMessage = posted.message
+        sent.request = awaitedRuns.requestToRecord
         let entry = recorder.addEntry(.call(sent, deadline: deadline, .waiting), at: node)
-        host.record(withdrawal + [post, entry])
+        host.record(withdrawal + [posted.operation, entry])
         return sent
     }
 

@@ -5,7 +5,7 @@ import ApusWorkflowCore
 
 /// Withdraws a cancelled `awaitRun` from its target, which would otherwise keep it until its run ends (W151).
 ///
-/// It works on the history, because a run can be cancelled before its replay reaches the wait. An entry does
+/// It works on the history, because a run can be cancelled before its replay reaches the wait. An entry need
 /// not name its action, so the target may also receive the withdrawal of another call, which it ignores.
 struct AwaitedRuns {
     /// Bounds the withdrawals in one record. Further waits stay until their targets end.
@@ -47,6 +47,13 @@ struct AwaitedRuns {
             operations.append(operation)
         }
         return operations
+    }
+
+    /// The request to record for a new `awaitRun`. Its result proves that a child's work is in effect, which
+    /// is reported only for a `start` with a pending rollback.
+    var requestToRecord: SentMessage.Request? {
+        let isSaga: Bool = shared.core.history.lastRollback(under: .root) != nil
+        return isSaga && host.formatVersion.supports(.compensatedChildren) ? .awaitRun : nil
     }
 
     /// Whether the call at `node` was sent before a command that can reopen a cancelled wait.
