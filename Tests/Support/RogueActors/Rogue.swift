@@ -61,6 +61,12 @@ public struct Rogue: DurableActor {
         bug.deed.happen(bugFix)
     }
 
+    /// Whether the bug blocks an attempt of the step or of its rollback, until that attempt times out.
+    private func blocksStep(_ bug: Bug?) -> Bool {
+        guard let bug, bug.deed.isHold, !bugFix.isDone.load(ordering: .relaxed) else { return false }
+        return [.effect, .effectGroup, .rollback].contains(bug.place)
+    }
+
     public func onCreate(_ turn: inout Turn<Self>, input: Bug?) throws {
         turn.state.bug = input
         pass(.onCreate, input)
@@ -114,8 +120,8 @@ public struct Rogue: DurableActor {
             turn.state.count += 1
         }
         let retry = RetryPolicy(retries: 5, initial: .milliseconds(1), cap: .milliseconds(1))
-        // On a busy machine, using up a stack can take longer than the time that ends a hold.
-        let timeout: Duration = bug?.deed.isHold == true ? .milliseconds(400) : .seconds(30)
+        // On a busy machine, a correct attempt or a stack overflow can take longer than the short timeout.
+        let timeout: Duration = blocksStep(bug) ? .milliseconds(400) : .seconds(30)
         try await workflow.step("effect", retry: retry, timeout: timeout) { [self] in
             pass(.effect, bug)
             await withTaskGroup(of: Void.self) { group in

@@ -15,7 +15,9 @@ struct RogueNode {
         let marks = environment["ROGUE_MARKS"] ?? "."
         let isFixed = FileManager.default.fileExists(atPath: marks + "/fixed")
         let bugFix = Rogue.BugFix(isDone: isFixed, blockingSeconds: 60)
-        let limit = environment["ROGUE_TURN_MILLIS"].flatMap { Int($0) } ?? 300
+        // Only a bug needs the short limit, which a correct turn can exceed on a busy machine.
+        let defaultLimit: Int = isFixed ? 30_000 : 300
+        let limit = environment["ROGUE_TURN_MILLIS"].flatMap { Int($0) } ?? defaultLimit
         let rogue = Rogue(bugFix: bugFix, turnTimeout: .milliseconds(limit))
         Rogue.running.withLock { $0 = rogue }
         let registry = RogueRegistry(rogue, gate: marks + "/open")

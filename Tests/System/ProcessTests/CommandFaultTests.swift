@@ -45,7 +45,7 @@ final class CommandFaultTests {
     }
 
     private static let earlier: Data = Data("an earlier file".utf8)
-    private static let patience: Duration = .seconds(180)
+    private static let timeout: Duration = .seconds(180)
 
     private let site: String = NSTemporaryDirectory() + "apus-command-faults-\(UUID())"
     private var port: Int = 0
@@ -104,20 +104,20 @@ final class CommandFaultTests {
             site + "/token",
         ]
         let node = try ChildProcess(try Programs.path("example-node"), common + options)
-        port = try node.port(in: await node.line(containing: "listening on ", within: Self.patience))
+        port = try node.port(in: await node.line(containing: "listening on ", within: Self.timeout))
         return node
     }
 
     private func stop(_ node: ChildProcess) async throws {
         node.send(SIGTERM)
-        try await node.waitForExit(within: Self.patience)
+        try await node.waitForExit(within: Self.timeout)
     }
 
     private func check(_ row: CommandRow, usesNode: Bool) async throws {
         let command: String = "apus \(row.name) \(row.arguments)"
         if row.preparation != ":" { try await shell(row.preparation) }
         let control: Run = try start("exec \(command) > ../output")
-        let controlExit: ProcessExit = try await control.process.waitForExit(within: Self.patience)
+        let controlExit: ProcessExit = try await control.process.waitForExit(within: Self.timeout)
         #expect((controlExit != .exited(0)) == row.isRejected, "\(command): \(control.process.output.text)")
         #expect(controlExit != .exited(64), "\(command): \(control.process.output.text)")
         let hasOutput: Bool = !control.contents("output").isEmpty
@@ -129,7 +129,7 @@ final class CommandFaultTests {
             let script: String = "\(fault.setUp); exec \(command)"
             let run: Run =
                 fault == .termination ? try await interrupt(script, usesNode: usesNode) : try start(script)
-            let exit: ProcessExit = try await run.process.waitForExit(within: Self.patience)
+            let exit: ProcessExit = try await run.process.waitForExit(within: Self.timeout)
             let context: Comment = "\(command) with \(fault): \(exit) \(run.process.output.text)"
             let mustFail: Bool =
                 switch fault {
@@ -165,9 +165,9 @@ final class CommandFaultTests {
             {
                 #expect($0.paths(in: "tmp") != [])
             }
-            #expect(try await run.process.waitForExit(within: Self.patience) == .signalled(signal))
+            #expect(try await run.process.waitForExit(within: Self.timeout) == .signalled(signal))
             if signal == SIGKILL {
-                try await waitUntil("an empty folder", within: Self.patience) { run.paths(in: "tmp").isEmpty }
+                try await waitUntil("an empty folder", within: Self.timeout) { run.paths(in: "tmp").isEmpty }
             }
             #expect(run.paths(in: "tmp") == [])
         }
@@ -186,9 +186,9 @@ final class CommandFaultTests {
         defer { silentNode.close(promise: nil) }
         let run: Run = try start(script, port: try #require(silentNode.localAddress?.port))
         if usesNode {
-            _ = try await connected.value(within: Self.patience, "a connection from \(script)")
+            _ = try await connected.value(within: Self.timeout, "a connection from \(script)")
         } else {
-            _ = try await run.process.line(containing: " ", within: Self.patience)
+            _ = try await run.process.line(containing: " ", within: Self.timeout)
         }
         beforeSignal(run)
         run.process.send(signal)
@@ -198,7 +198,7 @@ final class CommandFaultTests {
     private func shell(_ script: String) async throws {
         let process: ChildProcess = try start("set -e; " + script).process
         defer { process.send(SIGKILL) }
-        let exit: ProcessExit = try await process.waitForExit(within: Self.patience)
+        let exit: ProcessExit = try await process.waitForExit(within: Self.timeout)
         try #require(exit == .exited(0), "\(script): \(process.output.text)")
     }
 

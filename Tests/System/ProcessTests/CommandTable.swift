@@ -25,7 +25,7 @@ struct CommandRow {
 
 extension CommandRow {
     /// A filter that matches no actor, so that a command has the same result in every run.
-    private static let nobody: String = "--kind counter --prefix none"
+    private static let noActors: String = "--kind counter --prefix none"
     private static let ended: String = "apus actors create counter ended; apus runs cancel counter ended"
 
     /// The commands that contact a node.
@@ -34,9 +34,9 @@ extension CommandRow {
     private static let actors: [CommandRow] = [
         .init("actors create", "counter a"), .init("actors call", "counter a --action getState"),
         .init("actors list", "--all --json"), .init("actors count"), .init("actors show", "counter a"),
-        .init("actors park", nobody), .init("actors release", nobody), .init("actors keep", "counter a"),
+        .init("actors park", noActors), .init("actors release", noActors), .init("actors keep", "counter a"),
         .init("actors unkeep", "counter a"),
-        .init("actors delete", "\(nobody) --plan earlier", writesFiles: true),
+        .init("actors delete", "\(noActors) --plan earlier", writesFiles: true),
         .init("actors restore", "counter a --from $SITE/backups --yes", writesFiles: true),
         .init("actors export", "library a earlier", writesFiles: true),
         .init("actors export", "--kind library folder", writesFiles: true),
@@ -46,27 +46,28 @@ extension CommandRow {
 
     private static let runs: [CommandRow] = [
         .init("runs list"), .init("runs show", "counter a"),
-        .init("runs watch", "counter ended", after: ended, isRejected: true), .init("runs await", nobody),
-        .init("runs recover", nobody), .init("runs retry", nobody), .init("runs pause", nobody),
-        .init("runs resume", nobody), .init("runs cancel", nobody),
-        .init("runs rewind", "\(nobody) --to first --yes"), .init("runs restart", nobody),
+        .init("runs watch", "counter ended", after: ended, isRejected: true), .init("runs await", noActors),
+        .init("runs recover", noActors), .init("runs retry", noActors), .init("runs pause", noActors),
+        .init("runs resume", noActors), .init("runs cancel", noActors),
+        .init("runs rewind", "\(noActors) --to first --yes"), .init("runs restart", noActors),
         .init("runs fail", "counter a --reason test", isRejected: true),
         .init("runs complete", "counter a --reason test", isRejected: true), .init("runs owed"),
-        .init("runs resolve", "\(nobody) --all --reason test"), .init("runs stuck"),
+        .init("runs resolve", "\(noActors) --all --reason test"), .init("runs stuck"),
         .init("runs save", "--kind library earlier", writesFiles: true),
         .init("runs verify", "--kind library --with $PROGRAM", writesFiles: true),
     ]
 
     private static let work: [CommandRow] = [
         .init("schedules list"), .init("schedules show", "counter a"),
-        .init("schedules pause", "\(nobody) --name daily"),
-        .init("schedules resume", "\(nobody) --name daily"),
-        .init("schedules run", "\(nobody) --name daily"), .init("schedules cancel", "\(nobody) --name daily"),
+        .init("schedules pause", "\(noActors) --name daily"),
+        .init("schedules resume", "\(noActors) --name daily"),
+        .init("schedules run", "\(noActors) --name daily"),
+        .init("schedules cancel", "\(noActors) --name daily"),
         .init("queues send", #"counter b --queue requests --body '{"delta":1}'"#),
         .init("queues show", "counter a"), .init("queues cancel", "counter a --queue requests --message 1"),
-        .init("queues skip", nobody), .init("queues purge", "counter a --queue requests --yes --preview"),
-        .init("queues redeliver", "\(nobody) --queue requests"), .init("queues undelivered"),
-        .init("queues resend", nobody), .init("queues discard", "\(nobody) --yes"), .init("limits list"),
+        .init("queues skip", noActors), .init("queues purge", "counter a --queue requests --yes --preview"),
+        .init("queues redeliver", "\(noActors) --queue requests"), .init("queues undelivered"),
+        .init("queues resend", noActors), .init("queues discard", "\(noActors) --yes"), .init("limits list"),
         .init("limits set", "mail --concurrency 2"), .init("limits show", "mail"),
         .init("limits reset", "mail"), .init("tasks"),
     ]

@@ -19,6 +19,8 @@ struct Evidence: Sendable {
         var attempts: Int
         /// The number of attempts that the step's policy allows.
         var attemptsMax = 4
+        /// The number of attempts that a crash or a stop has interrupted. They cost no retry (W13).
+        var interruptions = 0
         /// Whether other steps can run concurrently with this one.
         var isInBranch: Bool { path.contains("/") }
     }
@@ -43,8 +45,10 @@ struct Evidence: Sendable {
         var worker: String
         var sentPaths: [String]
         var processedCount: Int
-        /// The number of attempts allowed for each job.
+        /// The number of attempts allowed for each job, besides the interrupted ones.
         var attemptsMax = 6
+        /// The jobs' steps in the final history.
+        var steps: [Step] = []
         var queuedMessages = 0
         /// The step that ended the worker's run, if it failed.
         var failedStep: Step?

@@ -28,7 +28,9 @@ final class Load: Sendable {
 
     /// The number of operations on one counter before the next counter is used.
     static let changesPerCounter = 400
+    /// A worker's history retains the steps of this many jobs.
     static let jobsPerWorker = 20
+    private static let interruptionTypes: Set<String> = ["ProcessDied", "Interrupted"]
 
     let fixture: any LoadTarget
     private let seed: UInt64
@@ -190,9 +192,12 @@ final class Load: Sendable {
         try expect(history, 200, to: "GET \(path)/history")
         let entries = history.json["entries"] as? [[String: Any]] ?? []
         return entries.filter { $0["kind"] as? String == "step" }.map { entry in
-            Evidence.Step(
+            let failures = entry["failures"] as? [[String: Any]] ?? []
+            let types: [String] = failures.compactMap { $0["type"] as? String }
+            return Evidence.Step(
                 path: entry["path"] as? String ?? "", key: entry["idempotencyKey"] as? String ?? "",
-                status: entry["status"] as? String ?? "", attempts: entry["attempts"] as? Int ?? 0)
+                status: entry["status"] as? String ?? "", attempts: entry["attempts"] as? Int ?? 0,
+                interruptions: types.count(where: Self.interruptionTypes.contains))
         }
     }
 
@@ -315,7 +320,8 @@ final class Load: Sendable {
             let (status, state, left) = try await finalState(client, jobs.worker)
             jobs.processedCount = state["processed"] as? Int ?? 0
             jobs.queuedMessages = left
-            if status == "failed" { jobs.failedStep = try await steps(client, jobs.worker).last }
+            if status != "absent" { jobs.steps = try await steps(client, jobs.worker) }
+            if status == "failed" { jobs.failedStep = jobs.steps.last }
             evidence.jobs.append(jobs)
         }
         evidence.lines = try await serviceLog(client)

@@ -106,9 +106,11 @@ final class RogueHarness: Sendable {
                 if cell.bug.place == .onDestroy, try await runStatus(cell, client) == "quarantined" { break }
                 let answer = try await sendRequest(client, method, path, body)
                 #expect(answer.status >= 500, "\(cell): \(answer.text)")
-                // Count a timeout only if the bug blocks its thread. On a busy machine, a recursive action
-                // can time out before it overflows the stack.
-                if cell.bug.deed.isHold || !answer.text.contains("timed out") { failuresLeft -= 1 }
+                // On a busy machine, an action can time out before it reaches its bug or overflows its stack.
+                // Count a timeout only if it is the bug's expected result.
+                let isTimeout: Bool =
+                    (answer.json["error"] as? [String: Any])?["code"] as? String == "action_timed_out"
+                if !isTimeout || cell.expectedStatus != "quarantined" { failuresLeft -= 1 }
             }
         } else if cell.bug.place == .onWake {
             // Call the actor until a request fails. The bug occurs only once the actor has hibernated.

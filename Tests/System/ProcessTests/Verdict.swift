@@ -209,7 +209,9 @@ struct Verdict: Sendable {
                 faults.append(.doubled("\(jobs.worker): \(path) was \(keys.count) messages"))
             }
             guard let key = keys.first, let calls = record.calls[key] else { continue }
-            if calls.count > jobs.attemptsMax || !calls.contains(where: { $0.status == 200 }) {
+            let interruptions: Int = jobs.steps.first { $0.key == key }?.interruptions ?? 0
+            let exceedsRetries: Bool = calls.count > jobs.attemptsMax + interruptions
+            if exceedsRetries || !calls.contains(where: { $0.status == 200 }) {
                 faults.append(.wrong("\(jobs.worker): \(path) was answered \(calls.map(\.status))"))
             }
             steps.append((path, key))

@@ -158,6 +158,21 @@ extension ProcessTests {
             #expect(behind == ["lost: w: 1 of 1 jobs, left 0"])
         }
 
+        @Test("W13: a job may exceed its attempts only by the interruptions in its history")
+        func allowsOnlyRecordedInterruptions() {
+            func faultsOfEightCalls(interruptions: Int) -> [String] {
+                faults { evidence in
+                    let call = Evidence.Line.call(key: "j1", path: "/j/1", status: 200)
+                    evidence.lines += Array(repeating: call, count: 7)
+                    var step = Evidence.Step(path: "process", key: "j1", status: "completed", attempts: 8)
+                    step.interruptions = interruptions
+                    evidence.jobs[0].steps = [step]
+                }
+            }
+            #expect(faultsOfEightCalls(interruptions: 2).isEmpty)
+            #expect(faultsOfEightCalls(interruptions: 1).count == 1)
+        }
+
         @Test("A message that is lost or doubled is detected")
         func detectsLostOrDoubledMessage() {
             #expect(faults { $0.jobs[0].processedCount = 1 } == ["lost: w: 1 of 2 jobs, left 0"])

@@ -129,6 +129,29 @@ struct ProductTests {
         if let finding = try await ScriptRunner.run(script) { Issue.record("\(finding)") }
     }
 
+    /// The script's reference run covers a single node.
+    @Test("W281 W282: a failing `onWake` and deferred or pruned rollbacks are reported after a failover")
+    func lastingFailuresKeepInvariants() async throws {
+        func line(_ failure: LastingFailure) throws -> Script.Line {
+            try Script.Line(Causes.self, .lasting(failure), target: "a")
+        }
+        let scripts = try (UInt64(1)...20).map { try Script(seed: $0, nodes: 3, only: []) }
+        var script = try #require(scripts.first { $0.actors.contains("a") })
+        script.lines = [
+            try line(.deferRollback),
+            try Script.Line(Causes.self, .decline(1), target: "a"),
+            try Script.Line(Agents.self, .generate(3), target: "a"),
+            try line(.failWakeHook),
+            try line(.expectOwed(["card"], of: "a")),
+            try Script.Line(Time.self, .advance(seconds: 120), target: ActorKeys.deployment),
+            try line(.expectOwed([], of: "a")),
+            try line(.pruneRollback),
+            try Script.Line(Crashes.self, .failOver(node: 0), target: ActorKeys.deployment),
+            try line(.expectOwed(["(pruned)"], of: LastingFailure.pruningActor)),
+        ]
+        if let finding = try await ScriptRunner.run(script) { Issue.record("\(finding)") }
+    }
+
     /// Adding a feature changes the script of every seed, so the failure message suggests seeds to add.
     @Test("The fixed seeds use every feature, and crash a cluster")
     func fixedSeedsUseEveryFeature() throws {

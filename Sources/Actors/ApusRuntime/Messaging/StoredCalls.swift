@@ -372,7 +372,7 @@ final class StoredCalls {
 }
 
 extension ActorError {
-    var isRetriedForStoredCalls: Bool { [.moved, .overloaded, .storeUnavailable].contains(self) }
+    var isRetriedForStoredCalls: Bool { isMoveOrReload || self == .overloaded || self == .storeUnavailable }
 }
 
 extension ActorRequest.Operation {

@@ -262,7 +262,8 @@ final class SchedulePart: ActorPart {
         case .success(.output(let output)):
             host.record(end(firing, .completed(output: output.bytes), host)) {}
         case .success: host.record(end(firing, .failed("the action returned no output"), host)) {}
-        case .failure(let error) where error == .moved || error == .stopping || error == .stoppingBeforeStart:
+        case .failure(let error)
+        where error.isMoveOrReload || error == .stopping || error == .stoppingBeforeStart:
             table.interrupt(firing)
         case .failure(let error):
             let reason: String =

@@ -48,7 +48,7 @@ struct CodeFaults: ActorProcedure {
     /// Responds to a caller whose turn was about to begin when the condition of another action trapped.
     private func askToRetry(_ caller: TurnCaller) {
         switch caller {
-        case .request(let request): request.reply(.failure(.moved))
+        case .request(let request): request.reply(.failure(.reloaded))
         case .message(_, _, let done): done(.unavailable)
         }
     }

@@ -138,7 +138,7 @@ struct Deactivation: ActorProcedure {
         run.interruptSteps()
         run.scheduleReplay()
         actor.recordWake()
-        parts.stop(with: .moved, actor)
+        parts.stop(with: .reloaded, actor)
         run.close()
         unloadWhenCommitted()
     }
@@ -297,15 +297,15 @@ struct Deactivation: ActorProcedure {
         shard.logger.warning("a change to \(address) was not stored: \(error.message)")
         actor.revertMessaging()
         actor.lifecycle.leave()
-        parts.stop(with: .moved, actor)
+        parts.stop(with: .reloaded, actor)
         actor.commit.isDiscarded = true
         var isCommand = false
         if case .request(let request)? = shard.caller, request.request.target == address {
             var response = error
             switch request.request.operation {
             case .steer: isCommand = true
-            // Reply with `moved` (outcome unknown), because an earlier record may have stored the message.
-            case .send, .request: response = .moved
+            // The outcome is unknown, because an earlier record may have stored the message.
+            case .send, .request: response = .reloaded
             default: break
             }
             shard.whenCommitted(partition, .call { [response] in request.reply(.failure(response)) })
@@ -359,4 +359,17 @@ struct Deactivation: ActorProcedure {
         guard wake == .nextStart else { return wake.storedValue }
         return hasStalledHere ? nil : WakeTime.atOnce.storedValue
     }
+}
+
+extension ActorError {
+    /// The actor stays on its node, but the request's outcome is as unknown as after a move.
+    static let reloaded: ActorError = ActorError(
+        .actorMoved,
+        """
+        the actor was reloaded during the request, for example after other code trapped; retry with the \
+        same idempotency key
+        """)
+
+    /// Whether the host has interrupted a request, and can repeat it in the actor's next activation.
+    var isMoveOrReload: Bool { self == .moved || self == .reloaded }
 }

@@ -43,7 +43,8 @@ struct RepetitionCheck {
             target: parent, operation: .read(ReadAdvice()), timeLeftMillis: Self.timeoutMillis)
         shard.sendRequest(read) { [request] response in
             let exists: Result<Bool, ActorError> = Self.isParent(in: link, given: response)
-            shard.post {
+            // The response arrives on the parent's shard.
+            shard.executor.post {
                 request.parentExists = exists
                 if !request.isFinished { partition.dispatcher.retry(request) }
             }

@@ -114,31 +114,33 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
 
     /// The end of an action cancels its task, and thereby this wait.
     @concurrent func wait(_ request: ActionWaitRequest) async throws -> Bool {
-        var owned: ActionWaitRequest = request
-        owned.isMet = { self.owningTraps(request.isMet) }
-        if let commit = request.commit { owned.commit = { now in try self.owningTraps { try commit(now) } } }
-        let wait = ActionConditions.Wait(owned, of: action) { [actor] in
+        var ownedRequest: ActionWaitRequest = request
+        ownedRequest.isMet = { self.owningTraps(request.isMet) }
+        ownedRequest.commit = request.commit.map(turnOwningTraps)
+        let wait = ActionConditions.Wait(ownedRequest, of: action) { [actor] in
             WaitInterruption(actor: actor).failRequestsIfStopping()
         }
         return try await withTaskCancellationHandler {
-            try await onShard { [actor] (call: OpenOperation<Bool>) in
-                actor.whenOutsideTurn {
-                    do { try actor.parts.actions.begin(wait, actor, call.resume) } catch {
-                        call.resume(.failure(error))
-                    }
-                }
+            try await onShard { [self] (call: OpenOperation<Bool>) in
+                actor.whenOutsideTurn { self.begin(wait, resuming: call) }
             }
         } onCancel: { [actor] in
             actor.shard.executor.perform { actor.parts.actions.makeConditions().cancel(wait) }
         }
     }
 
-    @concurrent func runTurn(
-        _ name: String?, _ body: @escaping @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects)
-    ) async throws -> OperationResult {
-        let turn: @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects) = { now in
-            try self.owningTraps { try body(now) }
+    private func begin(_ wait: ActionConditions.Wait, resuming call: OpenOperation<Bool>) {
+        do {
+            try actor.parts.actions.begin(wait, actor, call.resume)
+        } catch {
+            call.resume(.failure(error))
         }
+    }
+
+    @concurrent func runTurn(
+        _ name: String?, _ body: @escaping ActionTurnBody
+    ) async throws -> OperationResult {
+        let turn: ActionTurnBody = turnOwningTraps(body)
         return try await onShard { [actor, action] call in
             actor.whenOutsideTurn { actor.parts.actions.runTurn(name, of: action, turn, actor, call.resume) }
         }
@@ -210,24 +212,26 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
             request.actorTrace = action.trace
             let executor = actor.shard.executor
             actor.shard.sendRequest(request) { result in
-                executor.perform {
-                    actor.parts.actions.callTimeouts.removeAll { $0.call === call }
-                    guard case .failure(let error) = result, error == .stopping,
-                        actor.shard.gracefulStop.interruptsWaits, actor.isActive, !action.hasEnded
-                    else {
-                        call.resume(result.mapError { $0 })
-                        return
-                    }
-                    // This node's stop has interrupted the callee's wait, so this action waits too. The error
-                    // would otherwise become the final response to a stored call.
-                    action.waitCount += 1
-                    actor.whenOutsideTurn { WaitInterruption(actor: actor).failRequestsIfStopping() }
-                }
+                executor.perform { self.callEnded(call, with: result) }
             }
         }
         if case .timedOut = reply { return nil }
         guard case .output(let output) = reply else { throw ActorError.internalError }
         return output.bytes
+    }
+
+    private func callEnded(_ call: OpenOperation<ActorReply>, with result: Result<ActorReply, ActorError>) {
+        actor.parts.actions.callTimeouts.removeAll { $0.call === call }
+        let isInterruptedByStop: Bool =
+            actor.shard.gracefulStop.interruptsWaits && result == .failure(.stopping)
+        guard isInterruptedByStop, actor.isActive, !action.hasEnded else {
+            call.resume(result.mapError { $0 })
+            return
+        }
+        // This node's stop has interrupted the callee's wait, so this action waits too. The error would
+        // otherwise become the final response to a stored call.
+        action.waitCount += 1
+        actor.whenOutsideTurn { WaitInterruption(actor: self.actor).failRequestsIfStopping() }
     }
 
     @concurrent func search(_ search: ActorSearch) async throws -> SearchResult {
@@ -256,6 +260,10 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         ownsTurn.store(true, ordering: .releasing)
         defer { ownsTurn.store(false, ordering: .releasing) }
         return try body()
+    }
+
+    private func turnOwningTraps(_ body: @escaping ActionTurnBody) -> ActionTurnBody {
+        { now in try self.owningTraps { try body(now) } }
     }
 
     /// Returns the action whose code was running in the turn that has just lost its thread, if any.

@@ -41,6 +41,8 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
         self.base = base
         self.effects = effects
         base.settings.steppedSeed = 1
+        // The shared clock counts the pauses of the test process, which must not shift a step's timeout.
+        executor.runningClock = RunningClock { 1 }
         var core = RunCore(startedAt: base.now)
         if let record { core = RunCore(record, wake: .atOnce) }
         committedRun = core.record

@@ -106,20 +106,13 @@ struct RandomNode {
         for number in pendingRequests.keys {
             guard let answer = replies.results.withLock({ $0[number] }) else { continue }
             pendingRequests[number] = nil
-            if case .success(.output(let output)) = answer, Self.changesRun(SteeringOutcome(output)) {
+            if case .success(.output(let output)) = answer, SteeringOutcome(output)?.changed == true {
                 appliedCommands[number]?.effectsAfter = mockService.successes
                 appliedCommands[number]?.compensationCountAfter = mockService.compensations.count
             } else {
                 appliedCommands[number] = nil
             }
         }
-    }
-
-    /// Whether a command took effect. Cancelling a failed run only closes its problem, so that run must still
-    /// end like any other failed run.
-    private static func changesRun(_ outcome: SteeringOutcome?) -> Bool {
-        guard let outcome, outcome.changed else { return false }
-        return !outcome.detail.hasPrefix("the problem of the failed run was closed")
     }
 
     /// Advances the clock to the next deadline. Returns false if there is none.
@@ -205,6 +198,7 @@ struct RandomNode {
 
     mutating func outcome() throws -> Outcome {
         var outcome = Outcome()
+        var isClosed: Bool = false
         for (kind, key) in [("scripted", "a"), ("peer", "p")] {
             sendRequest(kind, key, .describe)
             runUntilIdle()
@@ -222,6 +216,7 @@ struct RandomNode {
             } else {
                 outcome.status = run["status"] as? String ?? "not there"
                 outcome.reason = run["explanation"] as? String ?? ""
+                isClosed = run["closedBy"] is String
                 outcome.result = state["result"] as? Int ?? 0
                 outcome.turns = state["turns"] as? Int ?? 0
                 outcome.queuedMessageCount = (json["queues"] as? [String: Any])?["numbers"] as? Int ?? 0
@@ -234,6 +229,10 @@ struct RandomNode {
             outcome.history = try JSONDecoder().decode(History.self, from: Data(document.bytes)).entries
         }
         outcome.appliedCommands = appliedCommands.sorted { $0.key < $1.key }.map(\.value)
+        // Cancelling a failed run only closes its problem, so that run must end like any other failed run.
+        if isClosed, case .cancel? = outcome.appliedCommands.last?.command {
+            outcome.appliedCommands.removeLast()
+        }
         return outcome
     }
 

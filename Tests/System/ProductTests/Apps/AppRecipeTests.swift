@@ -77,6 +77,20 @@ struct AppRecipeTests {
         ["invoice/acme,1", "payout/p", "export/e", "purchase/o"].map { "/v2/actors/" + $0 } + [expense]
     }
 
+    @Test("With a deterministic cipher, equal values have equal bytes, and therefore equal idempotency keys")
+    func sealedValuesAreStable() throws {
+        enum Unencrypted: Cipher {
+            static func seal(_ bytes: Data) -> Data { bytes }
+            static func open(_ bytes: Data) -> Data { bytes }
+        }
+        let encodings: [String] = try (1...20).map { (capacity: Int) in
+            var accounts = [String: Int](minimumCapacity: capacity * 16)
+            for number in 1...8 { accounts["account \(number)"] = number }
+            return try jsonText(Sealed<[String: Int], Unencrypted>(accounts))
+        }
+        #expect(Set(encodings).count == 1)
+    }
+
     @Test("Every recipe works with authentication, and survives the failure of each node")
     func recipesSurviveFailover() async throws {
         let deployment = try Deployment(nodes: 3, idleTimeout: .seconds(30))

@@ -42,8 +42,10 @@ struct Sealed<Value: Codable & Equatable & Sendable, Key: Cipher>: Codable, Equa
     }
 
     func encode(to encoder: any Encoder) throws {
+        let json = JSONEncoder()
+        json.outputFormatting = .sortedKeys
         var container = encoder.singleValueContainer()
-        try container.encode(Key.seal(JSONEncoder().encode(value)))
+        try container.encode(Key.seal(json.encode(value)))
     }
 }
 

@@ -17,7 +17,7 @@ struct ChangedProgram: Registry {
     let folder: ChangedDossier = ChangedDossier()
     let purse: Purse<Cents> = Purse()
     let courier: Courier<CourierAttributes>
-    let stepMiddleware: [any StepMiddleware] = [TenantMiddleware()]
+    let stepMiddleware: [any StepMiddleware] = [TenantMiddleware(), Causes.Transaction()]
 
     init() { self.init(Program()) }
     init(_ original: Program) {

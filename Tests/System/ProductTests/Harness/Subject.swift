@@ -19,7 +19,7 @@ struct Program: Registry {
     let memo: Dossier = Dossier()
     let purse: Purse<Euros> = Purse()
     let courier: Courier<NoDeclarations>
-    let stepMiddleware: [any StepMiddleware] = [TenantMiddleware()]
+    let stepMiddleware: [any StepMiddleware] = [TenantMiddleware(), Causes.Transaction()]
 
     init() { self.init(services: MockServices().connect(), release: 1, addedMigrations: 0) }
     init(services: ServiceClient, release: Int, addedMigrations: Int) {
@@ -78,12 +78,15 @@ struct Subject: DurableActor {
         let tagCount = SearchAttribute { $0.lists[Searches.name]?.count ?? 0 }
     }
 
+    static let retainedIterations: Int = 200
+
     let services: ServiceClient
     /// The version of the workflow code. Release 2 adds a turn in the middle of the job loop.
     let release: Int
     let addedMigrations: Int
     /// The turn timeout is long, because a debug build needs many seconds to encode the largest values.
-    let options = ActorOptions(retainedIterations: 200, turnTimeout: .minutes(10), uploadBytesMax: 8 << 20)
+    let options = ActorOptions(
+        retainedIterations: retainedIterations, turnTimeout: .minutes(10), uploadBytesMax: 8 << 20)
     var migrations: [SQL] {
         let initial: [SQL] = Features.all.flatMap { $0.migrations }
         return initial + [SQL](repeating: Migrations.addedMigration, count: addedMigrations)
