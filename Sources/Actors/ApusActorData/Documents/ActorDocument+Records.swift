@@ -307,4 +307,3 @@ extension StoredActor {
         return time
     }
 }
-// rebuild

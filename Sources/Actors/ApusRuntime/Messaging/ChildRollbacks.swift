@@ -106,4 +106,3 @@ extension RunRecord {
     /// Whether the run has ended with a rollback of all its work.
     var isRolledBack: Bool { status.hasEnded && failure != nil }
 }
-// rebuild

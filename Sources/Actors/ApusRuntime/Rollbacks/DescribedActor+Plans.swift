@@ -208,4 +208,3 @@ extension ReadAdvice: ActorReader {
         return advice
     }
 }
-// rebuild

@@ -76,4 +76,3 @@ extension RunRecord {
         return next
     }
 }
-// rebuild

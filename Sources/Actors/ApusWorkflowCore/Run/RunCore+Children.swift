@@ -108,4 +108,3 @@ extension RunRecord {
         endingChildren = later.endingChildren
     }
 }
-// rebuild

@@ -79,4 +79,3 @@ package struct RunFacts: Hashable, Sendable {
         return String(decoding: name, as: UTF8.self).prefix(bytes: HistoryPath.nameBytesMax)
     }
 }
-// rebuild

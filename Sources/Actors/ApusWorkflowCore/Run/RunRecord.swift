@@ -298,4 +298,3 @@ package struct RunRecord: Hashable, Sendable {
         }
     }
 }
-// rebuild

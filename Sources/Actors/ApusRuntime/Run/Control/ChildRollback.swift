@@ -65,4 +65,3 @@ struct ChildRollback {
         return .recorded
     }
 }
-// rebuild
