@@ -1,5 +1,6 @@
 import ApusBase
 import ApusClusterCore
+import ApusExecutor
 import ApusReplicationCore
 import ApusRuntime
 

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusWorkflowCore
 

@@ -1,5 +1,6 @@
 import Apus
 import ApusBase
+import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import Testing
