@@ -143,7 +143,18 @@ final class CompleteWorkTests {
             #expect(try await succeeds("actors", "delete", "--kind", "wing", "--yes"))
             try await MessageBarrier(node: connection).wait()
             #expect(try await succeeds("backup", "create", "--to", folder.path, "--full", "--keep", "1"))
-            #expect(try !backupsContain("PATIENT-one") && backupsContain("PATIENT-two"))
+            #expect(try !backupsContain("PATIENT-one"))
+            #expect(try backupsContain("PATIENT-two"))
+        }
+    }
+
+    @Test("A404: a backup right after an erasure has none of the deleted actors' delivered messages")
+    func deliveredMessagesAreErased() async throws {
+        try await withNode { () async throws in
+            for number in 0..<20 { try await create("wing/one,\(number)") }
+            #expect(try await succeeds("actors", "delete", "--key", "one/%", "--yes", "--until-gone"))
+            #expect(try await succeeds("backup", "create", "--to", folder.path, "--full", "--keep", "1"))
+            #expect(try !backupsContain("PATIENT-one"))
         }
     }
 

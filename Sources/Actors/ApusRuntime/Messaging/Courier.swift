@@ -50,7 +50,7 @@ final class Courier {
 
     /// Returns the largest delivery lag of the shard's outboxes. An unknown lag counts as `unknownLag`.
     func measureDeliveryLag(on shard: Shard) -> Duration {
-        let outboxes: [Outbox] = busyPartitions.compactMap { shard.partitions[$0]?.outbox }
+        let outboxes: [Outbox] = shard.partitions.servedIDs.compactMap { shard.partitions[$0]?.outbox }
         return outboxes.map { $0.measureDeliveryLag() ?? Self.unknownLag }.max() ?? .zero
     }
 

@@ -157,6 +157,7 @@ final class Outbox {
     func trim(in body: inout TurnBody) {
         guard core.untrimmedCount > 0 else { return }
         trimAt = nil
+        watermark.lastDeletion = partition.position.next
         for operation in core.trim() { body.append(operation) }
     }
 
@@ -282,11 +283,13 @@ final class Outbox {
         notifyWaiters()
     }
 
-    /// Returns an age above which all messages are acknowledged, or nil if none is known yet.
+    /// Returns an age above which all messages are acknowledged and deleted, or nil if none is known yet.
     func measureDeliveryLag() -> Duration? {
+        // An erasure waits for this deletion, so it does not wait for `trimMicros`.
+        if core.untrimmedCount > 0, !shard.isStopping { partition.record([]) }
         // Clients compare the age with their own clocks, so it ignores a simulated one.
         let now: ContinuousClock.Instant = .now
-        return watermark.read(core, now: now).map { now - $0 }
+        return watermark.read(core, committed: partition.committedPosition, now: now).map { now - $0 }
     }
 
     private func notifyWaiters() {

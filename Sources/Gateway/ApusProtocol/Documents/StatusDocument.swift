@@ -24,8 +24,9 @@ package struct StatusDocument: WireDocument {
     package var messagesReceived: UInt64?
     package var messagesUndelivered: UInt64?
     package var answersDropped: UInt64?
-    /// All messages that this node's actors sent longer ago have been delivered. It is only an upper bound,
-    /// which each request for the status tightens. Nodes of earlier releases omit it.
+    /// All messages that this node's actors sent longer ago have been delivered, and deleted from the
+    /// outbox. It is only an upper bound, which each request for the status tightens. Nodes of earlier
+    /// releases omit it.
     package var deliveryLagMicros: UInt64?
     package var backlogBytes: UInt64 = 0
     /// The name under which this deployment writes backups. Unlike `cluster`, it changes with a restore.

@@ -16,7 +16,7 @@ struct IndexCoverage {
     func isComplete() async throws -> Bool {
         var others: ActorFilter = filter
         others.attributes = []
-        others.missing.subtract(filter.missingAttributes)
+        others.missing.subtract(filter.missingAttributes.map { "attr." + $0 })
         others.text = nil
         let candidates: Set<ActorAddress> = try await actors(matching: others)
         if candidates.isEmpty { return true }
@@ -33,7 +33,7 @@ struct IndexCoverage {
         _ name: String, for candidates: Set<ActorAddress>, matching others: ActorFilter
     ) async throws -> Bool {
         var withoutValue: ActorFilter = others
-        withoutValue.missing.insert(name)
+        withoutValue.missing.insert("attr." + name)
         let remaining: Set<ActorAddress> = try await candidates.subtracting(actors(matching: withoutValue))
         if remaining.isEmpty { return true }
         do {

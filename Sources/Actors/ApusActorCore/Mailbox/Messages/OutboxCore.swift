@@ -65,9 +65,15 @@ package struct OutboxCore: Sendable {
     /// The number of unacknowledged messages.
     package var count: Int { pendingStreams.reduce(0) { $0 + (streams[$1]?.count ?? 0) } }
 
-    /// The number of the last message of each stream that has unacknowledged messages.
-    package var lastPendingNumbers: [Stream: UInt64] {
-        pendingStreams.reduce(into: [:]) { $0[$1] = streams[$1]?.lastNumber }
+    /// The number of the last message of each stream that has stored messages, acknowledged or not.
+    package var lastStoredNumbers: [Stream: UInt64] {
+        pendingStreams.union(untrimmedStreams).reduce(into: [:]) { $0[$1] = streams[$1]?.lastNumber }
+    }
+
+    /// Returns whether a stream still stores a message whose number is at most `number`.
+    package func stores(through number: UInt64, of stream: Stream) -> Bool {
+        guard let state = streams[stream] else { return false }
+        return state.lastTrimmed < min(number, state.lastNumber)
     }
 
     /// Changes a stream, and updates the totals.
