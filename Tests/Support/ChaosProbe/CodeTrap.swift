@@ -44,12 +44,14 @@ package struct CodeTrap: Sendable {
         throw OperatorFailure.ended("\(actor) is not quarantined after \(Self.requestsMax) requests")
     }
 
-    /// Returns the `apus-load` counter with the highest value, or nil if none is positive. Only a positive
-    /// value overflows when `Int.max` is added.
+    /// Returns the node's `apus-load` counter with the highest value, or nil if none is positive. Only a
+    /// positive value overflows when `Int.max` is added.
     private func findTargetCounter() async throws -> ActorAddress? {
         let list: ListDocument
+        let routes: RoutingMap?
         do throws(OperatorFailure) {
             list = try node.decode(from: await node.get("/actors?kind=counter&limit=1000"))
+            routes = try await fetchRoutes()
         } catch {
             // Let the caller retry after a node error, because partitions may still be moving.
             guard case .refused(let refusal) = error, refusal.group == "node" else { throw error }
@@ -61,7 +63,27 @@ package struct CodeTrap: Sendable {
             else { return nil }
             return (actor.key, count)
         }
-        guard let busiest = counters.max(by: { $0.count < $1.count }) else { return nil }
-        return ActorAddress(kind: try ActorKind("counter"), key: try ActorKey(busiest.key))
+        let busiestFirst: [ActorAddress] = try counters.sorted { $0.count > $1.count }.map {
+            ActorAddress(kind: try ActorKind("counter"), key: try ActorKey($0.key))
+        }
+        guard let routes else { return busiestFirst.first }
+        return Self.firstLocalActor(of: busiestFirst, in: routes)
+    }
+
+    /// Returns the node's partition map, or nil if it is a single node.
+    private func fetchRoutes() async throws(OperatorFailure) -> RoutingMap? {
+        let cluster: ClusterDocument = try await node.fetch(ClusterAPI.describe.request())
+        guard cluster.member else { return nil }
+        let bytes: [UInt8] = try await node.send(ClusterAPI.map.request())
+        guard let routes = try? RoutingMap.decode(Payload(bytes)) else {
+            throw .foreign(node.location, "its partition map is invalid")
+        }
+        return routes
+    }
+
+    /// Returns the first actor that runs on the node that sent `routes`. A list has the actors of all nodes.
+    static func firstLocalActor(of actors: [ActorAddress], in routes: RoutingMap) -> ActorAddress? {
+        let owned: [PartitionID] = routes.entries.filter { $0.owner == routes.sourceNode }.map(\.partition)
+        return actors.first { owned.contains(routes.ring.partition(of: $0)) }
     }
 }

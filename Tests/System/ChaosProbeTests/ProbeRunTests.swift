@@ -92,4 +92,25 @@ struct ProbeRunTests {
         #expect(String(decoding: other, as: UTF8.self).contains("10"))
         try await node.stop()
     }
+
+    @Test("In a cluster, the trap chooses a counter on the given node")
+    func trapChoosesCounterOnGivenNode() throws {
+        let ring: HashRing = try #require(HashRing(partitionCount: 4, seed: (1, 2)))
+        let counters: [ActorAddress] = try (0..<64).map {
+            ActorAddress(kind: try ActorKind("counter"), key: try ActorKey(["load-1", "\($0)"]))
+        }
+        let entries: [RoutingMap.Entry] = (0..<4).map { (number: Int) in
+            RoutingMap.Entry(
+                partition: PartitionID(number), epoch: Epoch(rawValue: 1), revision: 1,
+                owner: NodeID(rawValue: UInt64(number + 1)))
+        }
+        for number in 0...4 {
+            let routes = RoutingMap(
+                cluster: ClusterID(high: 1, low: 2), sourceNode: NodeID(rawValue: UInt64(number + 1)),
+                version: 1, ring: ring, nodes: [], entries: entries)
+            let chosen: ActorAddress? = CodeTrap.firstLocalActor(of: counters, in: routes)
+            // The fifth node owns no partition.
+            #expect(chosen.map(ring.partition(of:)) == (number < 4 ? PartitionID(number) : nil))
+        }
+    }
 }

@@ -49,7 +49,7 @@ note() {
 }
 
 # Calls a fault script's `inject NODE` or `heal NODE`, and records the event in the history.
-# `applies NODE` succeeds if the node meets the fault's precondition.
+# `applies NODE` succeeds if the node meets the fault's precondition, for which an injection waits.
 run_fault() {
     local fault act=${1:-} node=${2:-}
     fault=$(basename "$0")
@@ -58,6 +58,9 @@ run_fault() {
     case $act in
     applies) ! declare -F applies > /dev/null || applies "$node" ;;
     inject)
+        if declare -F applies > /dev/null; then
+            until_within 120 applies "$node" || stop "$node does not meet the precondition of $fault"
+        fi
         note "$fault" inject "$node" "$(declare -F describe > /dev/null && describe)"
         inject "$node"
         # The node keeps serving while the Docker command runs, so also record when the command ended.
@@ -109,6 +112,22 @@ control_get() { # NODE NAME
     text=$(dd if="$(node_control "$1")" bs=1 skip=$(($(control_row "$2") * 32 + 20)) count=11 status=none)
     echo $((10#${text#[+-]}))
 }
+
+# MARK: Preconditions
+
+# A node that was restarted, replaced or marked as slow receives its partitions only after a while.
+
+# Succeeds if the node serves at least half of its share of the partitions.
+serves_share() { # NODE
+    local status served
+    status=$(in_client apus status --json --node "$(node_url "$1")" 2> /dev/null) || return 1
+    served=$(json_number partitionsServed <<< "$status")
+    ((served * 2 * CHAOS_NODES >= $(json_number partitions <<< "$status")))
+}
+
+# Lists the node's state stores, except those that are so new that they have no page yet.
+list_stores() { find "$(node_disk "$1")/data/parts" -name state.db -size +4095c | sort; } # NODE
+has_stores() { (($(list_stores "$1" | wc -l) >= $2)); } # NODE COUNT
 
 # MARK: Traps in actor code
 
@@ -175,7 +194,8 @@ json_number() { # NAME < JSON
 
 node_serves() { in_client apus status --node "$(node_url "$1")" > /dev/null 2>&1; } # NODE
 
-# Succeeds if every node serves requests, and every partition has an owner and all its replicas.
+# Succeeds if every node serves requests, every partition has an owner and all its replicas, and the voters
+# would keep their majority through the next fault.
 is_whole() {
     local node description name
     for node in $(node_names); do node_serves "$node" || return 1; done
@@ -183,6 +203,7 @@ is_whole() {
     for node in $(node_names); do
         description=$(in_client apus cluster show --json --node "$(node_url "$node")" 2> /dev/null) || return 1
         [[ $description != *replicasDamaged* ]] || return 1
+        ((CHAOS_NODES < 3)) || [[ $description == *'"survivesNodeLoss":true'* ]] || return 1
         for name in partitionsAtRisk partitionsWithoutOwner partitionsOffline; do
             [[ $(json_number "$name" <<< "$description") == 0 ]] || return 1
         done
@@ -194,7 +215,7 @@ describe_cluster() {
     local node missing=
     for node in $(node_names); do node_serves "$node" || missing+="$node does not serve; "; done
     in_client apus cluster show --json --node "$(node_url "$founder")" 2> /dev/null \
-        | grep -oE '"(partitionsAtRisk|partitionsWithoutOwner|partitionsOffline)":[1-9][0-9]*' \
+        | grep -oE '"partitions(AtRisk|WithoutOwner|Offline)":[1-9][0-9]*|"survivesNodeLoss":false' \
         | tr -d '"' | tr '\n' ' ' | sed "s/^/$missing/" || echo "$missing"
 }
 
