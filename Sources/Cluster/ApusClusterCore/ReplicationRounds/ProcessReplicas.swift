@@ -71,7 +71,7 @@ package struct ProcessReplicas: Sendable {
         appliedContext = context
         for (number, state) in map.partitions.enumerated() {
             let partition = PartitionID(number)
-            if hasSameContext, configurations[partition]?.revision == state.revision.rawValue { continue }
+            if hasSameContext, hasApplied(state, of: partition) { continue }
             var configuration = PartitionConfiguration(
                 epoch: state.epoch, revision: state.revision.rawValue, owner: state.owner,
                 inSync: state.inSync, learners: state.learners, leaving: map.leavingReplicas(state),
@@ -83,6 +83,13 @@ package struct ProcessReplicas: Sendable {
             configurations[partition] = configuration
             replication.handle(.configured(configuration), of: partition, now: now)
         }
+    }
+
+    /// Returns whether the partition's configuration was computed from `state`. `MapFollower` accepts a
+    /// changed entry only if it has a newer epoch or revision (I9), so these two numbers identify the entry.
+    private func hasApplied(_ state: PartitionState, of partition: PartitionID) -> Bool {
+        guard let applied = configurations[partition] else { return false }
+        return applied.epoch == state.epoch && applied.revision == state.revision.rawValue
     }
 
     /// Appends the host's records. Records of an epoch that this process no longer owns are dropped.
