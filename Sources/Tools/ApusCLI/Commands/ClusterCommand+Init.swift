@@ -17,7 +17,7 @@ extension ClusterCommand {
 
                 The number of partitions cannot be changed later. Choose at least 16 for each node of \
                 your largest planned cluster. Apus has been run with up to 12 nodes, and its control plane \
-                has been simulated with 18.
+                has been simulated with 100 nodes and 256 partitions.
 
                 The node's data directory can be empty, contain a restored backup, or belong to a single \
                 node that you have restarted with --mesh. The cluster takes over that data, its access \
