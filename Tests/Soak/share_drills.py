@@ -161,9 +161,51 @@ def restore_without_one_node(drill: ShareDrill) -> None:
     drill.verify_transfers(lost_at)
 
 
+def restore_after_losing_first_node(drill: ShareDrill) -> None:
+    drill.launch(drill.nodes)
+    drill.shell(f"deploy/cluster-init --partitions {drill.partitions} $NODES")
+    lost_at = drill.lose_everything()
+    for index, node in enumerate(drill.nodes):
+        drill.stage(index + 1, node)
+    first, second, *_, last = drill.nodes
+    drill.launch([first, second])
+    error = drill.shell("! deploy/cluster-init $NODES 2>&1", APUS_ACCESS_TOKEN="mistyped")
+    if f"the node at {first.url}" not in error or "not this node's operator token" not in error:
+        raise Failure(f"a wrong token is not explained: {error}")
+    output = drill.shell("! deploy/cluster-init $NODES", APUS_INIT_WAIT_SECONDS="3")
+    if "missing shares: 1" in output or "if the only voter is lost" not in output:
+        raise Failure(f"the first node gives wrong advice: {output}")
+    first.kill()
+    drill.launch([last])
+    if "if it is lost" not in (error := drill.shell("! deploy/cluster-init $NODES 2>&1")):
+        raise Failure(f"the loss of the only voter is not explained: {error}")
+    drill.kill_all()
+
+    # Begin again. The abandoned attempt must not affect a new plan.
+    for node in drill.nodes:
+        shutil.rmtree(node.directory)
+    Path(drill.environment["PLAN"]).unlink()
+    drill.follow("Restore in shares", DATA=str(first.directory))
+    for index, node in enumerate(drill.nodes):
+        drill.stage(index + 1, node)
+    drill.launch(drill.nodes[:-1])
+    drill.shell("! deploy/cluster-init $NODES", APUS_INIT_WAIT_SECONDS="3")
+    wait_for("another node to admit nodes", lambda: second.request("GET", "/cluster")[1]["founder"])
+    wait_for("three voters", lambda: len(second.request("GET", "/cluster")[1]["voters"]) == 3)
+
+    # With other voters, the first node is replaced like any other.
+    first.kill()
+    shutil.rmtree(first.directory)
+    drill.stage(1, first)
+    drill.launch([first, last])
+    drill.follow("Start the new cluster", APUS_NODE=first.url)
+    drill.verify_transfers(lost_at)
+
+
 DRILLS: dict[str, Callable[[ShareDrill], None]] = {
     "shares": restore_on_same_disks,
     "missing-share": restore_without_one_node,
+    "lost-first-node": restore_after_losing_first_node,
 }
 
 

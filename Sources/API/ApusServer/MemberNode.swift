@@ -101,7 +101,10 @@ package final class MemberNode: Sendable {
         if let count = configuration.partitionCount, count != directory.storeConfiguration?.partitionCount {
             logger.warning("--partitions has no effect with --mesh; only `apus cluster init` accepts it")
         }
-        let service = DeferredActorService(directory.membership == nil ? .notMember : .startingInCluster)
+        let problem: ActorError =
+            directory.membership == nil
+            ? ClusterAdministrator.notMemberError(for: directory) : .startingInCluster
+        let service = DeferredActorService(problem)
         func profile(_ port: Int) -> NodeProfile {
             let only = configuration.gateway.tlsListener.flatMap { $0.isOnlyPort ? $0 : nil }
             let address = MeshAddress(host: only?.host ?? configuration.host, port: UInt16(clamping: port))

@@ -95,6 +95,24 @@ struct ActorTextTests {
         #expect(text(served: 80, in: cluster).contains("serving, but 3 of 256 partitions are unavailable"))
     }
 
+    @Test("The status does not report a bootstrapping node without partitions as serving")
+    func statusDuringBootstrap() {
+        var status = StatusDocument()
+        status.partitions = 4
+        status.partitionsServed = 0
+        var cluster = ClusterDocument(member: true)
+        func title() -> String {
+            ActorText.status(status, in: cluster, at: .localDefault, now: .zero, .plain)[0]
+        }
+        #expect(title().hasSuffix("  running, but this node serves no partition"))
+        cluster.bootstrapping = true
+        cluster.partitionsOffline = 0
+        cluster.partitionsWithoutOwner = 4
+        #expect(title().hasSuffix("  not serving: 4 of 4 partitions are unavailable"))
+        cluster.partitionsWithoutOwner = 0
+        #expect(title().hasSuffix("  bootstrapping"))
+    }
+
     @Test(
         "Durations are formatted compactly",
         arguments: [

@@ -178,8 +178,8 @@ import Testing
                 for: nodes[0].1, at: nodes[0].0, seeds: Array(nodes.dropFirst()))
         }
         #expect(reason([("a", 2), ("a", 1), nil]) == nil)
-        #expect(reason([nil, ("a", 1)])?.contains("but the first node does not") == true)
-        #expect(reason([("a", 1), ("b", 2)])?.contains("but the first node does not") == true)
+        #expect(reason([nil, ("a", 1)])?.contains("run this command with --node http://a:2") == true)
+        #expect(reason([("a", 1), ("b", 2)])?.contains("a at http://a:1, and b at http://a:2") == true)
         #expect(reason([("a", 1), ("a", 1)])?.contains("both have share 1") == true)
     }
 

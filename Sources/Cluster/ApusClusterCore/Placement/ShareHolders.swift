@@ -6,6 +6,9 @@ package struct ShareHolders: Hashable, Sendable {
     /// The holder of each share, or nil if no node has joined with it. Share 1 is first.
     fileprivate var replicas: [ReplicaID?]
 
+    /// The plan's digest as operators see it, as in `RestoreShare.planName`.
+    package var planName: String { String(plan, radix: 16) }
+
     /// Returns the numbers of the shares that no running node holds.
     package func missingShares(in map: ClusterMap) -> [Int] {
         var missing: [Int] = []
@@ -14,6 +17,14 @@ package struct ShareHolders: Hashable, Sendable {
             missing.append(index + 1)
         }
         return missing
+    }
+
+    /// Returns the numbers of the shares whose holders are members, but are starting or down.
+    package func waitingShares(in map: ClusterMap) -> [Int] {
+        missingShares(in: map).filter { number in
+            guard let holder = replicas[number - 1] else { return false }
+            return map[holder.node]?.store == holder.store
+        }
     }
 
     /// Whether a share belongs to this plan.

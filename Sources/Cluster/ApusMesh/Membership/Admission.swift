@@ -69,8 +69,14 @@ struct Admission: Sendable {
                 """)
         }
         let cause: String =
-            holders.includes(share) ? "a member already holds it" : "the cluster has another plan"
-        return .notAdmitted("the node has \(share), but \(cause); see `apus cluster show`")
+            holders.includes(share)
+            ? "a member already holds it"
+            : "the cluster waits for the shares of the plan \(holders.planName)"
+        return .notAdmitted(
+            """
+            the node has \(share), but \(cause); stop the node, and restore one of the shares that `apus \
+            cluster show` lists as missing, with the plan file of the first node
+            """)
     }
 
     private static func errorMessage(_ error: WireError) -> String {
@@ -152,10 +158,13 @@ struct Admission: Sendable {
                 "the key is on node \($0.id.rawValue) at \($0.profile.clientAddress): "
                     + "send the command to that node"
             }
+            let needsFirstNode: Bool = map?.shareHolders != nil && voters?.voters.count == 1
+            let fallback: String = needsFirstNode ? "; \(ClusterMap.lostFirstNodeAdvice)" : ""
             return ActorError(
                 .notFounder,
                 "this node needs the authority key to admit nodes; "
-                    + (advice ?? "start a node that has it, or add a saved key (docs/operating/backup.md)"))
+                    + (advice ?? "start a node that has it, or add a saved key (docs/operating/backup.md)")
+                    + fallback)
         }
     }
 }

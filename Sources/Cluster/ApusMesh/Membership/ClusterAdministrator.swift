@@ -17,6 +17,20 @@ package final class ClusterAdministrator: ClusterAdministration {
         cluster, or restart it without --mesh
         """
 
+    /// Returns the error for requests to a node that is not a member. Its advice depends on the node's data,
+    /// because a single node's data and a whole backup cannot join a cluster.
+    package static func notMemberError(for directory: MemberDirectory) -> ActorError {
+        if directory.awaitsAdoption { return ActorError(.notMember, adoptionAdvice) }
+        // `cluster init` and `cluster show` report an unreadable restore.
+        guard let restored = try? directory.restoredOrigin(), restored.share == nil else { return .notMember }
+        return ActorError(
+            .notMember,
+            """
+            this node has a restored backup; run `apus cluster init` to make it the first member of a \
+            cluster, and then join the other nodes
+            """)
+    }
+
     package let directory: MemberDirectory
     let caller: any SeedCaller
     private let clock: @Sendable () -> Timestamp
@@ -123,7 +137,7 @@ package final class ClusterAdministrator: ClusterAdministration {
             return try Self.json(await describe())
         default: break
         }
-        guard let membership = directory.membership else { throw .notMember }
+        guard let membership = directory.membership else { throw Self.notMemberError(for: directory) }
         guard let control = state.withLock({ $0.control }) else { throw .noMap }
         return try await perform(operation, body, control, at: membership.record.node)
     }
@@ -166,12 +180,11 @@ package final class ClusterAdministrator: ClusterAdministration {
     }
 
     private func describeNonMember() -> ClusterDocument {
-        var document = ClusterDocument(member: false, message: ActorError.notMember.message)
+        var document = ClusterDocument(member: false, message: Self.notMemberError(for: directory).message)
         document.instance = instance
         if directory.awaitsAdoption {
             document.awaitsAdoption = true
             document.hasData = true
-            document.message = Self.adoptionAdvice
             return document
         }
         do throws(MembershipError) {

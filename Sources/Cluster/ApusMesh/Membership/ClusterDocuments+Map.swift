@@ -119,15 +119,7 @@ extension ClusterMap {
     /// Explains what the bootstrap is waiting for, or is nil after the bootstrap.
     package var bootstrapAdvice: String? {
         guard let bootstrap else { return nil }
-        if let missing = shareHolders?.missingShares(in: self) {
-            let numbers: String = missing.prefix(16).map { "\($0)" }.joined(separator: ", ")
-            return """
-                the cluster serves no requests until running nodes hold all shares of its restore plan; \
-                missing shares: \(numbers)\(missing.count > 16 ? " and more" : ""); start their nodes, or \
-                stage each on a new node with `apus backup restore --plan FILE --share NUMBER`, and add the \
-                nodes with `apus cluster join`
-                """
-        }
+        if let shareHolders { return advice(awaiting: shareHolders) }
         guard case .awaitingNodes(let count, _) = bootstrap, nodes.count(where: \.isUp) < count else {
             return "the cluster is new; each partition serves requests once it has all its replicas"
         }
@@ -149,6 +141,29 @@ extension ClusterMap {
             \(joined.joined(separator: ", ")); \(remedy)
             """
     }
+
+    private func advice(awaiting holders: ShareHolders) -> String {
+        let waiting: [Int] = holders.waitingShares(in: self)
+        let absent: Set<Int> = Set(holders.missingShares(in: self)).subtracting(waiting)
+        let groups: KeyValuePairs<String, [Int]> = [
+            "missing shares": absent.sorted(), "shares on members that are starting or down": waiting,
+        ]
+        let lists: [String] = groups.filter { !$0.value.isEmpty }.map { label, numbers in
+            let first: String = numbers.prefix(16).map { "\($0)" }.joined(separator: ", ")
+            return "\(label): \(first)\(numbers.count > 16 ? " and more" : "")"
+        }
+        let fallback: String = voters.voters.count == 1 ? "; \(Self.lostFirstNodeAdvice)" : ""
+        return """
+            the cluster serves no requests until running nodes hold all shares of the restore plan \
+            \(holders.planName); \(lists.joined(separator: "; ")); start their nodes, or restore each on a \
+            new node with `apus backup restore --plan FILE --share NUMBER`, and add the nodes with `apus \
+            cluster join`\(fallback)
+            """
+    }
+
+    /// The remedy if a cluster that waits for shares loses its only voter.
+    static let lostFirstNodeAdvice: String =
+        "if the only voter is lost, stop all nodes, erase their directories, and restore all shares again"
 
     /// A warning if the cluster has several nodes, but keeps only one replica of each partition.
     var singleReplicaWarning: String? {

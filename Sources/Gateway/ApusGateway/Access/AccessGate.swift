@@ -29,7 +29,7 @@ final class AccessGate: Sendable {
         guard let digest = credentials.digest else { throw .tokenNeeded }
         if policy.operatorDigests.contains(digest) { return Caller(operator: "operator") }
         let isStale: Bool = registry.isStale
-        guard let table = registry.table else { throw .tokensNotLoaded }
+        guard let table = registry.table else { throw .onlyOperatorTokenKnown }
         if let jwt = credentials.jwt {
             guard let jwtCallers else { throw .jwtDisabled }
             return try jwtCallers.caller(jwt, table, isAtMCP: credentials.isAtMCP, now: now)

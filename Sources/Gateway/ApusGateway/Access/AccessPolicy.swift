@@ -79,6 +79,13 @@ extension ActorError {
         .unauthenticated, "authentication is required: send the header Authorization: Bearer TOKEN")
     static let tokensNotLoaded = ActorError(
         .nodeUnavailable, "the node has not loaded its tokens yet; try again shortly")
+    /// A node that waits to join cannot tell a wrong token from a token of its future cluster.
+    static let onlyOperatorTokenKnown = ActorError(
+        .nodeUnavailable,
+        """
+        the token is not this node's operator token, and the node accepts no other token until it is a \
+        running cluster member; check the token, or try again after the node has joined
+        """)
     static let callerRateLimited = ActorError(
         .rateLimited, "rate limit exceeded for this client; try again in a second")
     static let actorRateLimited = ActorError(

@@ -43,6 +43,7 @@ struct AdminCall: Sendable {
         }
         var entry = AuditTrail.Entry(
             caller: knownCaller?.name ?? "", clientAddress: clientAddress, command: command)
+        if let audit = match.definition.audit { entry.outcome = audit.outcome }
         defer { gateway.configuration.audit?.add(entry) }
         do throws(ActorError) {
             try authorize()

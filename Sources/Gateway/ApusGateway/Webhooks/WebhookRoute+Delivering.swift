@@ -92,7 +92,7 @@ extension GatewayContext {
     /// (D310). A node that has not opened its data yet cannot tell, and could not queue the event either.
     func admitWebhook() throws(ActorError) {
         let problem: ActorError? = service.healthProblem
-        let isStarting: Bool = problem == .notMember || problem == .startingInCluster
+        let isStarting: Bool = problem?.is(.notMember) == true || problem == .startingInCluster
         guard isStarting || backups.isOnHold else { return }
         throw ActorError(
             .nodeUnavailable, "the deployment is starting or on hold; send the event again later")

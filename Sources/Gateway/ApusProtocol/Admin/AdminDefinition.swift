@@ -35,6 +35,8 @@ package struct AdminDefinition: Sendable {
     package struct Audit: Sendable, ExpressibleByStringLiteral {
         /// Returns the command's name in the log.
         package let command: @Sendable (AdminArguments) throws -> String
+        /// The result in the log if the request succeeds.
+        package var outcome: String = "done"
     }
 
     package let route: AdminRoute

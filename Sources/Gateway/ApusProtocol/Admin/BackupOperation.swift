@@ -27,7 +27,8 @@ package enum BackupAPI {
     private static let binary: String = "application/octet-stream"
 
     package static let pauseDelivery: Step = .init(
-        "POST /backup/hold", access: .scope(.cluster), audit: "backup"
+        "POST /backup/hold", access: .scope(.cluster),
+        audit: .init(command: { _ in "backup" }, outcome: "started")
     ) { _ in .backup(.hold) }
 
     package static let openSnapshots: Step = .init(
@@ -48,7 +49,7 @@ package enum BackupAPI {
     ) { _ in .backup(.end) }
 
     package static let complete: Step = .init(
-        "POST /backup/done", access: .scope(.cluster)
+        "POST /backup/done", access: .scope(.cluster), audit: "backup"
     ) { _ in .backup(.done) }
 
     package static let tokens: AdminOperation<Void, Payload> = .init(

@@ -131,24 +131,29 @@ struct Shipper {
         }
     }
 
-    /// Creates the timeline on first use, and recreates it if the backup folder was emptied or replaced. This
-    /// needs a periodic check, because uploads to an emptied folder still succeed.
+    /// Creates the folder on first use, and recreates the timeline if the folder was emptied or replaced.
+    /// This needs a periodic check, because uploads to an emptied folder still succeed.
     private mutating func prepareFolderIfDue() async throws {
         guard nextFolderCheck <= .now else { return }
         try await restartIfGenerationWasDeleted()
-        let isStarting = generation == nil
-        if isStarting {
+        var needsMarker: Bool = true
+        if generation == nil {
             try await timeline.store.create()
             try await timeline.store.requireMatchingKey()
+            // The first marker determines the folder's key. Beside other backups, a timeline begins only with
+            // its first partition, so that a restored cluster that never serves does not supersede them.
+            needsMarker = try await !timeline.store.hasBackups()
         }
-        let marker = try await timeline.marker()
-        if marker == nil {
-            // New base backups can replace the files of an emptied folder before any other check sees it.
-            if !isStarting { reportDeletion(of: timeline.markerFile) }
-            let first = try await timeline.generations().first?.time
-            try await timeline.write(Timeline.Marker(startedAt: first ?? backup.clock().now))
-        }
+        if needsMarker { try await writeMarkerIfMissing(now: backup.clock().now) }
         nextFolderCheck = .now + backup.settings.uploadInterval * Self.uploadIntervalsPerFolderCheck
+    }
+
+    private func writeMarkerIfMissing(now: UInt64) async throws {
+        guard try await timeline.marker() == nil else { return }
+        // New base backups can replace the files of an emptied folder before any other check sees it.
+        if generation != nil { reportDeletion(of: timeline.markerFile) }
+        let first: UInt64? = try await timeline.generations().first?.time
+        try await timeline.write(Timeline.Marker(startedAt: first ?? now))
     }
 
     /// Forgets all progress if the current generation's file is gone, so that shipping starts again.
@@ -180,6 +185,7 @@ struct Shipper {
         }
         let acquired = served.filter { entries[$0.key] == nil }
         guard !acquired.isEmpty else { return }
+        if generation == nil { try await writeMarkerIfMissing(now: now) }
         let progress = try await timeline.progress(of: Set(acquired.keys))
         lastFileTime = max(lastFileTime, progress.lastFileTime)
         needsGeneration = true

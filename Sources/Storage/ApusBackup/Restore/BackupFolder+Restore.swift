@@ -117,7 +117,7 @@ extension BackupFolder {
         let own: [Entry] = try await backups().filter { (try? $0.manifest.get())?.writer == writer }
         let continuous: [Catalog] = writer.contains(".") ? try await catalogs(of: writer) : []
         return own.compactMap { RestorePoint.parseTime($0.name) }
-            + continuous.flatMap { [$0.startedAt, $0.lastUpload] }
+            + continuous.flatMap { [$0.startedAt, $0.lastUploads.isEmpty ? $0.startedAt : $0.lastUpload] }
     }
 
     /// Throws if an older timeline still wrote backups after `chosen` began, and within a day of the backup

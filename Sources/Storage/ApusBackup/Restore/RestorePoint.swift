@@ -167,7 +167,8 @@ package struct RestorePoint: Sendable {
     }
 
     /// Marks a data directory as a restore target. Call it before choosing a restore point: if the restore
-    /// then fails, a node refuses to start there instead of starting with no data.
+    /// then fails, a node refuses to start there instead of starting with no data. An earlier,
+    /// finished restore stays usable instead.
     package static func reserve(_ data: String) throws(OperatorFailure) {
         do {
             _ = try StagedBackup(directory: data).makeDownloadDirectory()

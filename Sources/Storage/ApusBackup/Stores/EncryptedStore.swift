@@ -127,6 +127,9 @@ extension BackupStore {
         throw .ended("the backups in \(location) are \(problem)")
     }
 
+    /// Whether the store has a manifest or a timeline marker, which determines the key of all its backups.
+    func hasBackups() async throws(OperatorFailure) -> Bool { try await encryptionOfExistingBackups() != nil }
+
     /// Returns the encryption of the first recognizable manifest or timeline marker, or nil if there is none.
     private func encryptionOfExistingBackups() async throws(OperatorFailure) -> BackupEncryption? {
         let manifests = try await BackupFolder(store: rawFiles).backupNames().map(BackupFolder.manifestFile)

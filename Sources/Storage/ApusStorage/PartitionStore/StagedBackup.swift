@@ -52,20 +52,36 @@ package struct StagedBackup {
     }
 
     /// Begins a restore, and returns a temporary directory for downloads. Throws if the data directory is
-    /// locked or contains data. A node cannot start on the data directory until `stage` succeeds.
+    /// locked or contains data. A node cannot start on the data directory until `stage` succeeds, unless it
+    /// contains a finished restore, which stays usable until `stage` begins.
     package func makeDownloadDirectory() throws(StoreError) -> String {
         try StoreFile.createDirectory(dataDirectory)
         let lock = try DirectoryLock(directory: dataDirectory)
         defer { lock.release() }
-        try markIncomplete()
-        let path = downloadPath
-        // Remove any files that an interrupted restore left behind.
-        try? FileManager.default.removeItem(atPath: path)
-        try StoreFile.createDirectory(path, syncName: false)
-        return path
+        try requireNoData()
+        if !isFinished { try markIncomplete() }
+        removeDownloads()
+        try StoreFile.createDirectory(downloadPath, syncName: false)
+        return downloadPath
     }
 
-    private func markIncomplete() throws(StoreError) {
+    /// Removes any files that an interrupted restore left behind. A failure only wastes space.
+    func removeDownloads() { try? FileManager.default.removeItem(atPath: downloadPath) }
+
+    /// Whether the directory contains a finished restore that no node has started from.
+    package var isFinished: Bool { StoreFile.exists(ringPath) && !StoreFile.exists(markerPath) }
+
+    /// Whether a restore has begun but not finished.
+    var isUnfinished: Bool {
+        // Earlier releases do not write `restore.incomplete`, so detect their interrupted restores from the
+        // leftover files.
+        let hasLeftovers =
+            [stagingDirectory, downloadPath].contains(where: StoreFile.exists)
+            && ![ringPath, StoreOpener.identityPath(in: dataDirectory)].contains(where: StoreFile.exists)
+        return hasLeftovers || StoreFile.exists(markerPath)
+    }
+
+    private func requireNoData() throws(StoreError) {
         let identity = try PartitionStore.storedIdentity(in: dataDirectory)
         let isUsed = try PartitionStore.containsRecords(in: dataDirectory)
         // Accept a non-empty directory only if it contains an earlier restore that no node has started from.
@@ -75,6 +91,9 @@ package struct StagedBackup {
         guard isEmpty || isEarlierRestore else {
             throw .configuration("\(dataDirectory) is not empty: pass a new or empty directory as --data")
         }
+    }
+
+    private func markIncomplete() throws(StoreError) {
         StoreFile.close(try StoreFile.open(markerPath, O_WRONLY | O_CREAT | O_CLOEXEC, operation: "creating"))
         try StoreFile.syncDirectory(dataDirectory)
     }
@@ -94,6 +113,7 @@ package struct StagedBackup {
         try StoreFile.createDirectory(dataDirectory)
         let lock = try DirectoryLock(directory: dataDirectory)
         defer { lock.release() }
+        try requireNoData()
         try markIncomplete()
         try remove()
         try StoreFile.createDirectory(stagingDirectory)
@@ -162,12 +182,7 @@ package struct StagedBackup {
     /// Returns the staged backup's cluster and hash ring, or nil if no backup is staged.
     /// - Throws: `.configuration` if a restore has begun but not finished.
     package func origin() throws(StoreError) -> Origin? {
-        // Earlier releases do not write `restore.incomplete`, so detect their interrupted restores from the
-        // leftover files.
-        let hasLeftovers =
-            [stagingDirectory, downloadPath].contains(where: StoreFile.exists)
-            && ![ringPath, StoreOpener.identityPath(in: dataDirectory)].contains(where: StoreFile.exists)
-        guard !StoreFile.exists(markerPath), !hasLeftovers else {
+        guard !isUnfinished else {
             throw .configuration(
                 """
                 the restore or salvage into \(dataDirectory) has not finished: run that command again, with \

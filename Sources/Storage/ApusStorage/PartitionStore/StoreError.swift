@@ -16,7 +16,7 @@ package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
     case newerFormat(what: String, found: Int, newest: Int)
     /// The data has a valid checksum, but contains a record type or an operation from a newer release.
     case unknownFormat(what: String, detail: String)
-    /// The configuration is invalid or does not match the data directory.
+    /// The configuration is invalid or does not match the data directory. The text includes any remedy.
     case configuration(String)
     /// A system call failed.
     case io(operation: String, path: String, reason: String)
@@ -51,7 +51,7 @@ package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
         case .unknownFormat(let what, let detail):
             "\(what) was written by a newer release (\(detail)); start this node with that release"
         case .configuration(let reason):
-            "\(reason); correct the configuration"
+            reason
         case .io(let operation, let path, let reason):
             "\(operation) failed for \(path): \(reason); check the disk and the system log, then restart"
         case .closed:

@@ -17,6 +17,10 @@ package struct StoreExamination: Sendable {
     package private(set) var damagedPartitions: [PartitionID] = []
     /// Whether a restored backup is staged, waiting for a node to bootstrap from it.
     package private(set) var hasStagedRestore = false
+    /// The part of the backup that is staged, unless all partitions are.
+    package private(set) var stagedShare: RestoreShare?
+    /// Whether a restore, a salvage or a recovery into the directory has not finished.
+    package private(set) var hasUnfinishedRestore: Bool = false
     /// Whether a state store has the hold of `apus backup restore --hold`.
     package private(set) var isOnHold: Bool = false
     /// Whether a snapshot installation was interrupted. The next start resumes it.
@@ -60,7 +64,11 @@ package struct StoreExamination: Sendable {
         }
         defer { try? FileManager.default.removeItem(atPath: scratchDirectory) }
         try recordingFaults { (found) throws(StoreError) in
-            found.hasStagedRestore = try StagedBackup(directory: directory).origin() != nil
+            let staged = StagedBackup(directory: directory)
+            found.hasUnfinishedRestore = staged.isUnfinished
+            let origin: StagedBackup.Origin? = try staged.origin()
+            found.hasStagedRestore = origin != nil
+            found.stagedShare = origin?.share
             found.identity = try PartitionStore.storedIdentity(in: directory)
         }
         let incoming = try StoreFile.fileNames(in: directory + "/incoming")

@@ -47,7 +47,7 @@ extension StoreOpener {
             throw .configuration(
                 """
                 \(directory) was created with \(identity.ring.partitionCount) partitions, but \
-                \(configuration.partitionCount) are configured
+                \(configuration.partitionCount) are configured; correct the configuration
                 """)
         }
         guard identity.incarnation.rawValue < .max else {
@@ -138,7 +138,7 @@ extension StoreOpener {
                 throw .configuration(
                     """
                     the backup in \(directory)/restore has \(count) partitions, but \(own) are \
-                    configured
+                    configured; correct the configuration
                     """)
             }
             made.cluster = wanted.cluster

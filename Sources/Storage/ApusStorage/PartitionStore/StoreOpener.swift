@@ -32,7 +32,9 @@ struct StoreOpener {
         // The store can open without this space, and `reviewOldCopies` reports the error.
         try? incoming.oldCopies.removeExpiredCopies(spareBytes: spareBytes)
         Ballast(configuration: configuration).adjust()
-        try StagedBackup(directory: directory).remove()
+        let restored = StagedBackup(directory: directory)
+        restored.removeDownloads()
+        try restored.remove()
         let tables = StateStoreSet(
             partitionCount: configuration.partitionCount, parts: partitionsPath,
             openMax: configuration.openStateStoresMax)

@@ -54,9 +54,12 @@ extension BackupCommand.Restore {
             throw OperatorFailure.ended("\(file) has the shares 1 to \(plan.shareCount), but not \(number)")
         }
         try await plan.stage(share, from: folder, into: data)
-        Console.print(
-            "restored \(share) into \(data); start a node with --data \(data) and --mesh, and bootstrap a "
-                + "cluster with the nodes of all other shares")
+        Console.print("restored \(share) into \(data); \(Self.nextStep(withShareIn: data))")
+    }
+
+    /// Explains how to start a directory that contains a share.
+    static func nextStep(withShareIn directory: String) -> String {
+        "\(nextStep(in: directory)) and --mesh, and bootstrap a cluster with the nodes of all other shares"
     }
 
     private static func read(_ file: String) throws(OperatorFailure) -> [UInt8] {

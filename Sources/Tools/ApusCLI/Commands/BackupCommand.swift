@@ -339,6 +339,11 @@ struct BackupCommand: AsyncParsableCommand {
             try await Self.perform {
                 let folder = try s3.folder(at: folder)
                 try RestorePoint.reserve(data)
+                if division.shares == nil, StagedBackup(directory: data).isFinished {
+                    Console.printError(
+                        "warning: \(data) contains an earlier restore, which a node can start from until "
+                            + "this restore replaces it")
+                }
                 if let file = division.plan, let number = division.share {
                     try await stageShare(number, of: file, from: folder)
                     return

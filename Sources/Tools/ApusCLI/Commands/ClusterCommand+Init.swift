@@ -97,7 +97,11 @@ extension ClusterCommand {
             let isAdoption: Bool = own.awaitsAdoption == true
             if isAdoption { Console.printError("copying the single node's data into the new cluster") }
             let timeout: Duration = isAdoption ? Self.adoptionTimeout : NodeConnection.responseTimeout
-            _ = try await node.send(ClusterAPI.initialize.request(settings), within: timeout)
+            do throws(OperatorFailure) {
+                _ = try await node.send(ClusterAPI.initialize.request(settings), within: timeout)
+            } catch {
+                throw error.naming(node.location)
+            }
             try await showCluster(on: node)
         }
 
@@ -119,7 +123,7 @@ extension ClusterCommand {
                 do throws(OperatorFailure) {
                     return try await node.fetch(ClusterAPI.describe.request())
                 } catch {
-                    guard case .unreachable = error, left > 0 else { throw error }
+                    guard case .unreachable = error, left > 0 else { throw error.naming(node.location) }
                     left -= 1
                     try? await Task.sleep(for: .seconds(1))
                 }
@@ -152,8 +156,21 @@ extension ClusterCommand {
             guard let text else { throw ValidationError("cannot read \(tokenFile)") }
             let token = SecretText.trimmed(text)
             let request = ClusterRequest.Join(seed: seed.address.description, token: token)
-            let bytes = try await node.send(ClusterAPI.join.request(request))
+            let bytes: [UInt8]
+            do throws(OperatorFailure) {
+                bytes = try await node.send(ClusterAPI.join.request(request))
+            } catch {
+                throw error.naming(node.location)
+            }
             try common.printResponse(bytes, from: node) { ClusterText.summaryLines($0, .automatic) }
         }
+    }
+}
+
+extension OperatorFailure {
+    /// Adds the node to its error response, for a command that involves several nodes.
+    fileprivate func naming(_ node: NodeLocation) -> OperatorFailure {
+        guard case .refused = self else { return self }
+        return .ended("the node at \(node) returned an error: \(self)")
     }
 }

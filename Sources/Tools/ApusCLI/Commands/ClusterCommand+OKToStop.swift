@@ -9,6 +9,9 @@ extension ClusterCommand {
             discussion: """
                 Exits with 75 unless the other nodes have a majority of the voters, and enough in-sync \
                 replicas of this node's partitions. Nodes that are stopping do not count.
+
+                Exits with 0 if waiting cannot help: on a single node, on a node that has not joined, and \
+                if the settings allow no spare voter or replica.
                 """)
 
         @OptionGroup var common: CommonOptions

@@ -96,6 +96,9 @@ struct DirectoryDiagnosis {
     private var adviceWithoutIdentity: [String] {
         guard faults.isEmpty else { return advice }
         guard store.hasStagedRestore else { return ["no node has used this directory yet"] }
+        if let share = store.stagedShare {
+            return ["contains \(share); \(BackupCommand.Restore.nextStep(withShareIn: directory))"]
+        }
         let nextStep: String = BackupCommand.Restore.nextStep(in: directory)
         return ["contains a restored backup; \(nextStep)"]
     }
@@ -105,6 +108,7 @@ struct DirectoryDiagnosis {
     private var advice: [String] {
         if isKeptCopy { return [Self.keptCopyAdvice] }
         if faults.isEmpty { return ["No problems found. You can start the node."] }
+        if store.hasUnfinishedRestore { return [Self.unfinishedRestoreAdvice] }
         if startBlocker != nil { return ["The node will not start until you have corrected this error."] }
         let isMember: Bool = member != .notMember
         if faults.count == store.damagedPartitions.count {
@@ -114,6 +118,10 @@ struct DirectoryDiagnosis {
         return [isMember ? Self.nodeRebuildAdvice : Self.salvageAdvice]
     }
 
+    private static let unfinishedRestoreAdvice: String = """
+        The node will not start until a restore, salvage or recovery into this directory has finished. If \
+        you have only written a plan here, restore one of its shares with --plan and --share.
+        """
     private static let keptCopyAdvice: String = """
         Do not start a node on this copy. Read it with `apus salvage`, and add --hold, because its runs \
         would resume and call your services.

@@ -16,6 +16,7 @@ package struct OperatorCommand: AsyncParsableCommand {
               1   the work failed or is incomplete, or a watched or awaited run did not complete
               64  invalid arguments
               69  the node is unreachable
+              75  the cluster cannot spare the node yet (`cluster ok-to-stop`)
               141 the reader of the output has closed its pipe
             Output is colored only on a terminal, and never if NO_COLOR is set.
             """,

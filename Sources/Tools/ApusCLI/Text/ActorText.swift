@@ -176,20 +176,33 @@ package enum ActorText {
         if let version = status.formatVersion { lines.append(line("format", "version \(version)", style)) }
         if let hold = status.hold { lines.append(line("hold", style(.yellow, Phrases.oneLine(hold)), style)) }
         guard let outage = outage(status, in: cluster) else {
-            let state: String = status.hold == nil ? style(.green, "serving") : style(.yellow, "on hold")
-            return [title + state] + lines
+            guard let limit = limitation(status, in: cluster) else {
+                return [title + style(.green, "serving")] + lines
+            }
+            return [title + style(.yellow, limit)] + lines
         }
-        let state: String = "serving, but \(outage.count) of \(status.partitions) partitions are unavailable"
+        let prefix: String = outage.count < status.partitions ? "serving, but" : "not serving:"
+        let state: String = "\(prefix) \(outage.count) of \(status.partitions) partitions are unavailable"
         return [title + style(.red, state)] + lines + [outage.advice]
     }
 
-    /// Returns the number of lost partitions and the next step, or nil if none is known to be lost.
+    /// Returns the state of a node that may not serve requests, although no outage is known.
+    private static func limitation(_ status: StatusDocument, in cluster: ClusterDocument?) -> String? {
+        if status.hold != nil { return "on hold" }
+        if cluster?.bootstrapping == true { return "bootstrapping" }
+        // Without the `cluster` scope or a majority, it is unknown whether other nodes serve the partitions.
+        let isUnproven: Bool = status.partitionsServed == 0 && cluster?.partitionsWithoutOwner == nil
+        return isUnproven ? "running, but this node serves no partition" : nil
+    }
+
+    /// Returns the number of unavailable partitions and the next step, or nil if none is known.
     private static func outage(
         _ status: StatusDocument, in cluster: ClusterDocument?
     ) -> (count: Int, advice: String)? {
         guard let cluster else { return nil }
         if cluster.member {
-            guard let count = cluster.partitionsOffline, count > 0 else { return nil }
+            let count: Int = max(cluster.partitionsOffline ?? 0, cluster.partitionsWithoutOwner ?? 0)
+            guard count > 0 else { return nil }
             return (count, "Run `apus cluster show` for the cause and the next step.")
         }
         // A single node serves every partition that is not damaged.

@@ -209,20 +209,27 @@ package enum ClusterText {
 
     /// Returns the reason why the shares of these nodes cannot form a cluster with the first node, or nil.
     private static func shareConflict(among nodes: [(NodeLocation, ClusterDocument)]) -> String? {
-        let plan: String? = nodes.first?.1.share?.plan
+        guard let (first, own) = nodes.first else { return nil }
         var holders: [Int: NodeLocation] = [:]
         for (node, document) in nodes {
             guard let share = document.share else { continue }
+            guard let plan = own.share?.plan else {
+                return """
+                    the node at \(node) has a share of a restore, but the node at \(first) has none; run \
+                    this command with --node \(node) (for cluster-init, list that node first)
+                    """
+            }
             guard share.plan == plan else {
                 return """
-                    the node at \(node) has a share of the restore plan \(share.plan), but the first node \
-                    does not; stage all shares from one plan, and run this command on a node that has one
+                    the nodes have shares of different restore plans: \(plan) at \(first), and \
+                    \(share.plan) at \(node); stop one of them, and restore its share again with the plan \
+                    file of the other
                     """
             }
             if let other = holders.updateValue(node, forKey: share.number) {
                 return """
                     the nodes at \(other) and \(node) both have share \(share.number) of the restore plan; \
-                    stage another share on one of them
+                    restore another share on one of them
                     """
             }
         }

@@ -180,6 +180,14 @@ extension ControlPlane {
         #expect(map.shareHolders?.missingShares(in: map) == [2, 3, 4].filter { $0 != latest })
     }
 
+    @Test("A share whose holder has joined but not started is distinguished from an absent share")
+    func startingHolderIsWaiting() throws {
+        var leader = Leader(holding: try share(1))
+        leader.join(holding: try share(3), starts: false)
+        let map: ClusterMap = leader.plane.map
+        #expect(map.shareHolders?.waitingShares(in: map) == [3])
+    }
+
     @Test("The commands and the stage of a restore in shares have stable bytes, and need format version 10")
     func sharesNeedFormatVersion10() throws {
         let plan: [UInt8] = [7, 0, 0, 0, 0, 0, 0, 0]
