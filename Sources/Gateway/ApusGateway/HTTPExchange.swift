@@ -184,8 +184,9 @@ final class HTTPExchange {
 
     static func accessToken(_ head: HTTPRequestHead, _ headers: RequestHeaders) -> String? {
         if let header = headers.authorization {
-            let words = header.split(separator: " ")
-            return words.count == 2 && words[0].lowercased() == "bearer" ? String(words[1]) : ""
+            // Split at bytes, because finding the characters of a token costs more than hashing it.
+            let words: [String] = header.split(atByte: UInt8(ascii: " ")).filter { !$0.isEmpty }
+            return words.count == 2 && words[0].lowercased() == "bearer" ? words[1] : ""
         }
         guard let query = head.uri.utf8.firstIndex(of: UInt8(ascii: "?")) else { return nil }
         return head.uri[query...].dropFirst().split(separator: "&").first { $0.hasPrefix("access_token=") }
