@@ -49,13 +49,19 @@ struct LinkTable: Sendable {
     /// Returns a link's phase without copying the link, which is large.
     func phase(of id: LinkID) -> Link.Phase? { slot(id).flatMap { slots[$0].link?.phase } }
 
-    /// Accesses a link in place. Use `insert` and `remove` to add or delete links. The accessors are inlined
-    /// to avoid allocating a coroutine frame on each access.
+    /// Changes a link in place. Returns nil if the link does not exist.
+    mutating func withLink<Value>(_ id: LinkID, _ body: (inout Link) throws -> Value) rethrows -> Value? {
+        guard let slot = slot(id), slots[slot].link != nil else { return nil }
+        return try body(&slots[slot].link!)
+    }
+
+    /// Accesses a link in place. Use `insert` and `remove` to add or delete links. Code that runs for every
+    /// frame uses `withLink`, because optional chaining through this subscript allocates a coroutine frame.
     subscript(id: LinkID) -> Link? {
-        @inline(__always) _read {
+        _read {
             if let slot = slot(id) { yield slots[slot].link } else { yield nil }
         }
-        @inline(__always) _modify {
+        _modify {
             if let slot = slot(id) {
                 yield &slots[slot].link
             } else {

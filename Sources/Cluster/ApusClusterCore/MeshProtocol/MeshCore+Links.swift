@@ -8,15 +8,20 @@ extension MeshCore {
         _ bytes: UnsafeRawBufferPointer, on id: LinkID, now: Duration,
         random: inout some RandomNumberGenerator
     ) -> [MeshEffect] {
-        links[id]?.deadlines.recordRead(now: now)
+        links.withLink(id) { $0.deadlines.recordRead(now: now) }
         var input = bytes
         do {
             // A frame can close the link, in which case the remaining bytes are dropped.
-            while let frame = try links[id]?.decoder.next(&input) { handleFrame(frame, on: id, now) }
+            while let frame = try nextFrame(of: id, from: &input) { handleFrame(frame, on: id, now) }
         } catch {
             closeLink(id, .malformed("\(error)"), sending: .malformed("\(error)"), now)
         }
         return finishEvent(now, &random)
+    }
+
+    private mutating func nextFrame(of id: LinkID, from input: inout UnsafeRawBufferPointer) throws -> Frame?
+    {
+        try links.withLink(id) { try $0.decoder.next(&input) } ?? nil
     }
 
     private mutating func handleFrame(_ frame: Frame, on id: LinkID, _ now: Duration) {

@@ -24,9 +24,9 @@ extension MeshCore {
         }
         // Request a flush only if the queue is empty. Otherwise a flush is already in progress and will also
         // write this frame.
-        let flush = links[id]?.queue.hasQueuedBytes == false ? [MeshEffect.flush(id)] : []
-        switch links[id]?.queue.offer(frame) {
-        case .taken: return (.queued, flush)
+        let needsFlush: Bool = links.withLink(id) { !$0.queue.hasQueuedBytes } ?? false
+        switch links.withLink(id, { $0.queue.offer(frame) }) {
+        case .taken: return (.queued, needsFlush ? [.flush(id)] : [])
         case .full, nil: return (.full, [])
         }
     }
@@ -45,10 +45,11 @@ extension MeshCore {
     /// `MeshInput.wrote` once the socket has accepted them.
     package mutating func fill(_ buffer: UnsafeMutableRawBufferPointer, for id: LinkID, now: Duration) -> Int
     {
-        let count = links[id]?.queue.fill(buffer) ?? 0
+        let count: Int = links.withLink(id) { $0.queue.fill(buffer) } ?? 0
         if count > 0 {
-            links[id]?.deadlines.writingBegan(now: now)
-            scheduleTick(at: links[id]?.deadlines.nextDeadline)
+            links.withLink(id) { $0.deadlines.writingBegan(now: now) }
+            let deadline: Duration? = links.withLink(id) { $0.deadlines.nextDeadline }
+            scheduleTick(at: deadline)
         }
         return count
     }
@@ -59,9 +60,10 @@ extension MeshCore {
     }
 
     mutating func recordWrite(_ id: LinkID, _ bytes: Int, _ now: Duration) {
-        links[id]?.queue.recordWrite(bytes)
-        let isDone = links[id]?.queue.inFlightBytes == 0
-        links[id]?.deadlines.recordWrite(isDone: isDone, now: now)
+        links.withLink(id) { link in
+            link.queue.recordWrite(bytes)
+            link.deadlines.recordWrite(isDone: link.queue.inFlightBytes == 0, now: now)
+        }
         if case .closing = links.phase(of: id), links[id]?.queue.isEmpty == true {
             effects.append(.finish(id))
         }
