@@ -73,7 +73,10 @@ struct MoveSelection {
         let live = partition.inSync.filter(map.isLive)
         let ready = partition.targets.compactMap { map[$0] }.filter { live.contains($0.replica) }
         let isWhole = live.count + map.bypassedLearners(partition).count >= partition.targets.count
-        if isWhole, ready.first?.id == partition.targets.first { return ready.first }
+        // An owner that has not dropped a failed member may be waiting for its log (R20). A successor with an
+        // older log would return the partition, and that wait would begin again for ever.
+        let hasFailedMember: Bool = live.count < partition.inSync.count
+        if isWhole, !hasFailedMember, ready.first?.id == partition.targets.first { return ready.first }
         guard map.slowNodes.contains(owner) else { return nil }
         return ready.first { !map.slowNodes.contains($0.id) }
     }

@@ -59,6 +59,28 @@ struct PlannerTests {
     }
     #endif
 
+    @Test("R20: an owner keeps its partition while its log check may be waiting for a failed member")
+    func ownerStaysUntilFailedMemberLeaves() throws {
+        var fleet = Fleet(nodes: 3, partitions: 1, replicationFactor: 3)
+        let id = PartitionID(0)
+        let nodes: [NodeState] = fleet.map.partitions[0].targets.compactMap { fleet.map[$0] }
+        func nextMoves() -> [Move.Kind] {
+            var selection = MoveSelection(fleet.map, limits: fleet.planner.limits)
+            selection.select(excluding: [])
+            return selection.moves.map(\.kind)
+        }
+        fleet.declareDown(nodes[2].id)
+        // The intended owner has found a newer log on the second node.
+        fleet.run([.promote(id, fleet.map.partitions[0].revision, to: nodes[1].instance)])
+        let targets = TargetAssignment(partition: id, nodes: [nodes[0].id, nodes[1].id])
+        fleet.run([.setTargets([targets], fleet.map.version)])
+        #expect(nextMoves().isEmpty)
+
+        let partition: PartitionState = fleet.map.partitions[0]
+        fleet.run([.changeInSync(id, partition.epoch, partition.revision, .drop(nodes[2].replica))])
+        #expect(nextMoves() == [.promote(nodes[0].instance)])
+    }
+
     @Test("Learners on failed nodes are removed to make room for a new replica")
     func failedLearnersAreRemoved() throws {
         var fleet = Fleet(nodes: 12, partitions: 1)
