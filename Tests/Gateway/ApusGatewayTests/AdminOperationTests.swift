@@ -73,10 +73,11 @@ import Testing
             let json = try await http.request("GET", "/audit", nil, headers: headers).body
             let entries = try JSONDecoder().decode(AuditDocument.Page.self, from: Data(json.utf8)).entries
             let expected: [String] = [
-                "backup", "backup release", "cluster create join token", "cluster down", "cluster drain",
-                "cluster init", "cluster join", "cluster leave", "cluster move", "cluster promote",
-                "cluster revoke join token", "cluster settings", "cluster upgrade", "limits reset stripe",
-                "limits set stripe", "tokens create", "tokens revoke nobody",
+                // A backup has an entry for its start, and another for its completion.
+                "backup", "backup", "backup release", "cluster create join token", "cluster down",
+                "cluster drain", "cluster init", "cluster join", "cluster leave", "cluster move",
+                "cluster promote", "cluster revoke join token", "cluster settings", "cluster upgrade",
+                "limits reset stripe", "limits set stripe", "tokens create", "tokens revoke nobody",
             ]
             #expect(entries.map(\.command).sorted() == expected)
             #expect(Set(entries.map(\.by)) == ["operator"])

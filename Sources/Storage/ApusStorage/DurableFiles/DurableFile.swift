@@ -31,7 +31,8 @@ package enum DurableFile<Failure: FileFailure> {
         }
         if errno == ENOENT || errno == ENOTDIR {
             let parent: String = URL(filePath: path).deletingLastPathComponent().path
-            throw .configuration("cannot create \(path): the directory \(parent) does not exist")
+            throw .configuration(
+                "cannot create \(path): the directory \(parent) does not exist; correct the configuration")
         }
         guard errno == EEXIST else { throw errnoError("creating the directory", path) }
         var status = stat()
