@@ -192,6 +192,8 @@ final class CommandFaultTests {
         }
         beforeSignal(run)
         run.process.send(signal)
+        // Closing the listener can close a new connection, which would fail the command before its signal.
+        try await run.process.waitForExit(within: Self.timeout)
         return run
     }
 
