@@ -4,6 +4,7 @@ import Synchronization
 package enum OldRule: Sendable {
     case unusedBranch
     case blockingRollback
+    case finishedSlice
     case middlewareError
     case wakeError
     case toolErrorBody
@@ -13,6 +14,7 @@ package enum OldRule: Sendable {
         switch self {
         case .unusedBranch: "the completed work of a branch whose result is not used was not rolled back"
         case .blockingRollback: "a failing rollback prevents the run from continuing"
+        case .finishedSlice: "the rollbacks of a paged `forEach` were dropped, and cannot become owed"
         case .middlewareError: "an error that step middleware threw after `next` was ignored"
         case .wakeError: "the actor serves requests although `onWake` threw an error"
         case .toolErrorBody: "the model did not receive the body of a tool's 400 or 422 response"

@@ -79,7 +79,8 @@ extension Workflow {
 
     /// Runs the body for any number of items, one page at a time, and returns the number of items.
     ///
-    /// Finished pages are removed from the history, so a compensation lists their rollbacks as owed.
+    /// Finished pages are removed from the history, so their steps are not compensated. With an ``Edition``,
+    /// a compensation lists their rollbacks as owed.
     /// `pages` loads the page at a cursor, beginning with `first`, by a step, a turn or a call. `limit` and
     /// `failFast` work as in `join`, but at most 1,000 branches run at once.
     /// - Throws: ``BranchesFailed`` if a page cannot be loaded or an item fails. No later page starts.

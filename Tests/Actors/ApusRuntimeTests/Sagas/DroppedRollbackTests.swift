@@ -100,7 +100,7 @@ struct DroppedRollbackTests {
 
     @Test("W282: a recovery keeps the finished slices, which are owed only while the run is failed")
     func recoveryWithdrawsOwedSlices() throws {
-        let shop = try SagaShop(["stock": .rejecting], Self.pagedCharges)
+        let shop = try SagaShop(["stock": .rejecting], edition: .v1, Self.pagedCharges)
         try shop.node.run(for: .minutes(3))
         #expect(try shop.status() == "failed" && owedKeys(shop).count == 4)
         try shop.send(.recover)
@@ -110,6 +110,16 @@ struct DroppedRollbackTests {
         shop.node.restart()
         #expect(try shop.status() == "completed" && shop.problems().isEmpty && shop.owed().isEmpty)
         #expect(shop.provider.balance == 600)
+    }
+
+    @Test("Without an edition, finished slices are final, and the node names the edition")
+    func finishedSlicesAreFinalWithoutEdition() throws {
+        let shop = try SagaShop(["stock": .rejecting], Self.pagedCharges)
+        try shop.node.run(for: .minutes(3))
+        #expect(try shop.status() == "failed" && shop.provider.open.count == 4)
+        #expect(try shop.owed().isEmpty)
+        let warnings: [String] = shop.node.logLines(with: "let edition = Edition.v1")
+        #expect(warnings.count { $0.contains("paged `forEach`") } == 1)
     }
 
     @Test(

@@ -167,7 +167,13 @@ struct ScopeRunner {
         guard current > retained else { return }
         if let first = shared.core.history.firstIterationToCompensate(of: loop), first < current - retained {
             warnOfPrunedCompensations(in: loop, retained: retained)
-            recordPrunedCompensations(of: loop, before: current - retained)
+            let isPagedForEach: Bool = !keepsIterations
+            if isPagedForEach, shared.core.record.edition == nil {
+                host.kind.oldRules.report(
+                    .finishedSlice, detail: "\"\(recorder.path(of: loop))\" of \(host.address)")
+            } else {
+                recordPrunedCompensations(of: loop, before: current - retained)
+            }
         }
         let deletions = shared.core.prune(loop, before: current - retained).map(
             TurnOperation.deleteEntry)
