@@ -90,7 +90,7 @@ lint: ## Check the Swift, Python and shell sources without changing files
 	for script in $(POSIX_SCRIPTS); do dash -n $$script || exit 1; done
 	shellcheck Scripts/arm64-toolchain Scripts/check-arm64-demo Scripts/test-containers Scripts/test-deploy \
 		Scripts/check-arm64 Scripts/simulate Scripts/test-newer-libraries Scripts/test-quietly Tests/Deploy/local-cluster
-	shellcheck Scripts/build-packages Scripts/test-packages
+	shellcheck Scripts/build-packages Scripts/tag-releases Scripts/test-packages
 	shellcheck --external-sources Examples/Library/run deploy/chaos/remote-steps deploy/chaos/scale
 	swift format lint --strict --parallel --recursive $(SWIFT_SOURCES)
 	./Scripts/check-tuples $(SWIFT_SOURCES)
