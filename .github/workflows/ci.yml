@@ -225,7 +225,7 @@ jobs:
   publish-images:
     name: Publish the images (has not run yet)
     if: github.ref_type == 'tag'
-    needs: [linux, newest-swift, containers, site, packages]
+    needs: [linux, sqlite, newest-swift, containers, site, packages]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:
