@@ -41,14 +41,9 @@ extension FailureRecord {
     package static let timedOut = "TimedOut"
     /// The step's body succeeded, but its result cannot be stored.
     package static let unstorableResult = "UnstorableResult"
-    /// The step's body succeeded, and the run is stalled until the step's commit turn can be stored.
-    package static let commitPending = "commit pending"
 
     /// The lease of a remote step's attempt expired.
     package static let workerLost: String = "WorkerLost"
-
-    /// Whether the step's commit turn has yet to run.
-    package var isCommitPending: Bool { type == Self.commitPending }
 
     /// An operator has ended the step with `fail`.
     package static let failedByOperator: String = "FailedByOperator"
@@ -125,6 +120,9 @@ package struct AttemptRecord: Hashable, Sendable {
 }
 
 extension FailureRecord {
+    /// Whether this is no error, but the stored form of a state that has the reserved type `marker`.
+    func isMarker(_ marker: String) -> Bool { type == marker && value == nil && errorDescription == nil }
+
     /// Precedes a description. It is not UTF-8, so it differs from every type name.
     private static let descriptionMarker: [UInt8] = [0xFF]
 

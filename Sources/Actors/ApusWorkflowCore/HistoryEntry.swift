@@ -51,14 +51,13 @@ package struct HistoryEntry: Hashable, Sendable {
     }
 
     var isSkipMark: Bool {
-        guard case .attempt(let failure?) = operation else { return false }
-        return failure.type == SkippedIterations.markType
-            && path.components.last == SkippedIterations.markComponent
+        guard case .mark(.skipped) = operation else { return false }
+        return true
     }
 
     var isNoResultMark: Bool {
-        guard case .attempt(let failure?) = operation else { return false }
-        return failure.type == WorkflowCore.noResultType
+        guard case .mark(.noResult) = operation else { return false }
+        return true
     }
 
     var isAttachment: Bool { operation.kind.isAttachment || isRollbackCall || isNoResultMark }

@@ -25,11 +25,13 @@ package enum HistoryOperation: Hashable, Sendable {
     /// A finished race, in which at most one branch completed.
     case race([BranchRecord])
     /// A step's compensation. It is recorded like a step, and is pending until it has run.
-    case rollback(StepState, attempts: UInt64, log: AttemptLog, startedAt: UInt64)
+    case rollback(RollbackStatus, attempts: UInt64, log: AttemptLog, startedAt: UInt64)
     /// A checkpoint, which discards the compensations of earlier steps.
     case checkpoint
     /// A finished `attempt` scope, with its failure or nil if it succeeded.
     indirect case attempt(FailureRecord?)
+    /// A mark on the enclosing operation, branch or iteration.
+    indirect case mark(ScopeMark)
     /// The start time and initial state of an iteration, kept while it has pending compensations.
     case iteration(startedAt: UInt64, state: [UInt8])
     /// The code version that the run follows from this point.
@@ -57,7 +59,7 @@ package enum HistoryOperation: Hashable, Sendable {
         case .race: .race
         case .rollback: .rollback
         case .checkpoint: .checkpoint
-        case .attempt: .attempt
+        case .attempt, .mark: .attempt
         case .iteration: .iteration
         case .version: .version
         case .items: .items
@@ -71,18 +73,20 @@ package enum HistoryOperation: Hashable, Sendable {
     package var isOpen: Bool {
         switch self {
         case .step(.started, _, _, _), .step(.retrying, _, _, _), .step(.leased, _, _, _),
-            .rollback(.started, _, _, _),
-            .rollback(.retrying, _, _, _), .sleep(_, done: false), .next(_, taken: nil),
+            .step(.commitPending, _, _, _), .sleep(_, done: false), .next(_, taken: nil),
             .loop(_, _, result: nil), .call(_, _, .waiting), .wait(_, .waiting):
             true
-        case .step(.uncommitted(_, let failure), _, _, _): failure.isCommitPending
+        case .rollback(let status, _, _, _): status.isPending
         default: false
         }
     }
 
     private var hasErrorDescription: Bool {
         switch self {
-        case .step(let state, _, let log, _), .rollback(let state, _, let log, _):
+        case .rollback(let status, let attempts, let log, let startedAt):
+            return Self.step(status.stored, attempts: attempts, log: log, startedAt: startedAt)
+                .hasErrorDescription
+        case .step(let state, _, let log, _):
             switch state {
             case .failed(let failure, _), .uncommitted(_, let failure):
                 if failure.errorDescription != nil { return true }
@@ -123,7 +127,7 @@ package enum HistoryOperation: Hashable, Sendable {
         case .step(_, _, let log, _) where log.hasJobData: log.origin == nil ? 13 : 14
         case .step(.leased, _, _, _): 4
         case .step(.retrying(_, let interruptions), _, _, _): interruptions > 0 ? 4 : 1
-        case .step(.uncommitted, _, _, _), .rollback(.uncommitted, _, _, _): 6
+        case .step(.uncommitted, _, _, _), .step(.commitPending, _, _, _), .rollback(.uncommitted, _, _, _): 6
         case .step(.failed(let failure, _), _, _, _), .rollback(.failed(let failure, _), _, _, _),
             .turn(.failed(let failure)):
             failure.value == nil ? kind.firstVersion : 8
@@ -134,8 +138,10 @@ package enum HistoryOperation: Hashable, Sendable {
 
     func write(to writer: inout ByteWriter, _ version: UInt8) {
         switch self {
-        case .step(let state, let attempts, let log, let startedAt),
-            .rollback(let state, let attempts, let log, let startedAt):
+        case .rollback(let status, let attempts, let log, let startedAt):
+            Self.step(status.stored, attempts: attempts, log: log, startedAt: startedAt).write(
+                to: &writer, version)
+        case .step(let state, let attempts, let log, let startedAt):
             writer.varint(attempts)
             writer.varint(startedAt)
             Self.write(log, of: state, to: &writer, version)
@@ -179,6 +185,7 @@ package enum HistoryOperation: Hashable, Sendable {
             for branch in branches { branch.write(to: &writer) }
         case .checkpoint, .processed: break
         case .attempt(let failure): writer.optional(failure) { $1.write(to: &$0) }
+        case .mark(let mark): Self.attempt(mark.stored).write(to: &writer, version)
         case .iteration(let startedAt, let state):
             writer.varint(startedAt)
             writer.blob(state)
@@ -238,8 +245,8 @@ package enum HistoryOperation: Hashable, Sendable {
         case .items: return .items(try FanOutItems(from: &reader, version))
         case .pruned: return .pruned(try PrunedRollbacks(from: &reader))
         case .attempt:
-            return .attempt(
-                try reader.optional { reader throws(WireError) in try FailureRecord.read(&reader) })
+            let failure = try reader.optional { reader throws(WireError) in try FailureRecord.read(&reader) }
+            return failure.flatMap(ScopeMark.init(stored:)).map(Self.mark) ?? .attempt(failure)
         case .iteration:
             let startedAt = try reader.varint()
             return .iteration(startedAt: startedAt, state: try reader.blob())
@@ -320,7 +327,8 @@ package enum HistoryOperation: Hashable, Sendable {
         let failures = records.filter { $0.failure.type != leaseMarker }
         guard kind == .step else {
             return .rollback(
-                state, attempts: attempts, log: AttemptLog(failures: failures, tail: tail),
+                RollbackStatus(stored: state), attempts: attempts,
+                log: AttemptLog(failures: failures, tail: tail),
                 startedAt: startedAt)
         }
         if case .retrying(let time, let interruptions) = state, let last = records.last,
@@ -353,7 +361,7 @@ package enum HistoryOperation: Hashable, Sendable {
             return .failed(failure, timedOut: try reader.bool())
         case 4 where version > 5:
             let value = try reader.blob()
-            return .uncommitted(value: value, try FailureRecord.read(&reader))
+            return StepState(storedResult: value, try FailureRecord.read(&reader))
         case 6 where version > 14 && kind == .step:
             let value = try reader.blob()
             return .uncommitted(value: value, try FailureRecord.readWithValue(&reader))

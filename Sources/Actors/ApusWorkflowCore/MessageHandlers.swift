@@ -13,10 +13,7 @@ package struct MessageHandlers {
     package init(in history: WorkflowCore) { self.history = history }
 
     package func hasFailedRollback(under scope: Node) -> Bool {
-        contains(under: scope.index) { entry in
-            guard case .rollback(.failed, _, _, _) = entry.operation else { return false }
-            return true
-        }
+        contains(under: scope.index) { $0.operation.rollbackStatus?.isOwed == true }
     }
 
     /// Returns the handler of the messages that `next` has taken, or nil if `consume` did not take them.

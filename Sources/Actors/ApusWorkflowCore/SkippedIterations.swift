@@ -1,14 +1,11 @@
 /// Answers questions about the loop iterations that an operator has abandoned to skip a message (W157).
 ///
-/// Such an iteration has a mark, which is a failed scope with a reserved type. Its code may trap, so a replay
-/// follows it only up to the last operation with a pending rollback. The code before that operation has
-/// already succeeded once.
+/// Such an iteration has a `ScopeMark`. Its code may trap, so a replay follows it only up to the last
+/// operation with a pending rollback. The code before that operation has already succeeded once.
 package struct SkippedIterations {
     package typealias Node = WorkflowCore.Node
 
     package static let markComponent: PathComponent = .name("(skipped)")
-    /// Distinguishes a mark from a user's scope of the same name. It is not the name of a Swift type.
-    package static let markType: String = "(skipped)"
 
     private let history: WorkflowCore
 

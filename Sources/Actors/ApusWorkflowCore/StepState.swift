@@ -15,10 +15,20 @@ package enum StepState: Hashable, Sendable {
     indirect case leased(AttemptLease, interruptions: UInt64)
     /// The step failed permanently. `timedOut` is true if its last attempt timed out.
     indirect case failed(FailureRecord, timedOut: Bool)
-    /// The step's body succeeded, but the turn that commits its result threw. If the failure's
-    /// `isCommitPending` is true, a replay retries the turn. Otherwise, the step has failed, and its result
-    /// is kept for a compensation or a recovery.
+    /// The step has failed, because the turn that commits its result threw. Its body succeeded, and its
+    /// result is kept for a compensation or a recovery.
     indirect case uncommitted(value: [UInt8], FailureRecord)
+    /// The step's body succeeded, and its commit turn has yet to take effect. A replay retries the turn.
+    indirect case commitPending(value: [UInt8], reason: String)
+
+    /// Converts the stored form of `uncommitted` and `commitPending`.
+    init(storedResult value: [UInt8], _ failure: FailureRecord) {
+        if failure.isMarker(FailureRecord.commitPendingType) {
+            self = .commitPending(value: value, reason: failure.message)
+        } else {
+            self = .uncommitted(value: value, failure)
+        }
+    }
 
     func write(to writer: inout ByteWriter, _ version: UInt8) {
         switch self {
@@ -42,7 +52,18 @@ package enum StepState: Hashable, Sendable {
             writer.byte(failure.value == nil ? 4 : 6)
             writer.blob(value)
             failure.writeWithValue(to: &writer)
+        case .commitPending(let value, let reason):
+            StepState.uncommitted(value: value, .pendingCommit(because: reason)).write(to: &writer, version)
         }
+    }
+}
+
+extension FailureRecord {
+    fileprivate static let commitPendingType: String = "commit pending"
+
+    /// The failure as which the history stores and shows `StepState.commitPending`.
+    package static func pendingCommit(because reason: String) -> FailureRecord {
+        FailureRecord(type: commitPendingType, message: reason)
     }
 }
 

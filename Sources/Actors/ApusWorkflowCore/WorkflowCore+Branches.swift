@@ -159,10 +159,8 @@ extension WorkflowCore {
         items.contains { item in
             guard let entry = item.entry, entry.recordedAt > time else { return false }
             return switch entry.operation {
-            case .step(.started, _, _, _), .step(.retrying, _, _, _), .step(.leased, _, _, _),
-                .rollback(.started, _, _, _),
-                .rollback(.retrying, _, _, _):
-                false
+            case .step(.started, _, _, _), .step(.retrying, _, _, _), .step(.leased, _, _, _): false
+            case .rollback(let status, _, _, _): !status.needsCode
             default: true
             }
         }

@@ -57,9 +57,15 @@ extension HistoryOperation {
     /// stored.
     package var isOutcomeUnknown: Bool {
         switch self {
-        case .step(let state, _, let log, _), .rollback(let state, _, let log, _):
-            switch state {
+        case .rollback(let status, _, let log, _):
+            switch status {
             case .completed, .uncommitted: false
+            case .failed(let failure, _): failure.leavesOutcomeUnknown
+            case .started, .retrying, .deferred: log.lastFailure?.leavesOutcomeUnknown ?? false
+            }
+        case .step(let state, _, let log, _):
+            switch state {
+            case .completed, .uncommitted, .commitPending: false
             case .failed(let failure, _): failure.leavesOutcomeUnknown
             case .leased: true
             case .started, .retrying: log.lastFailure?.leavesOutcomeUnknown ?? false

@@ -105,7 +105,9 @@ extension WorkflowCore {
     package func lastFailedOperation(isFailure: ([UInt8]) -> Bool) -> HistoryPath? {
         let failed = entries.last { entry in
             switch entry.operation {
-            case .step(.failed, _, _, _), .step(.uncommitted, _, _, _), .turn(.failed): true
+            case .step(.failed, _, _, _), .step(.uncommitted, _, _, _), .step(.commitPending, _, _, _),
+                .turn(.failed):
+                true
             case .call(_, _, .answered(let reply)): isFailure(reply)
             default: false
             }
@@ -157,14 +159,10 @@ extension WorkflowCore {
             search.recovery.retry(entry, at: search.time, log)
             search.recovery.reopenedPaths.append(entry.path)
             deleteAll(under: last, &search)
-        case .step(.uncommitted(let value, let failure), let attempts, let log, let startedAt):
-            let pending = FailureRecord(type: FailureRecord.commitPending, message: failure.message)
-            var reopened = entry
-            reopened.operation = .step(
-                .uncommitted(value: value, pending), attempts: attempts, log: log, startedAt: startedAt)
-            search.recovery.changedEntries.append(reopened)
-            search.recovery.reopenedPaths.append(entry.path)
-            search.recovery.reopenedCommits.insert(entry.path)
+        case .step(.uncommitted(let value, let failure), _, _, _):
+            search.recovery.repeatCommit(of: entry, with: value, after: failure.message)
+        case .step(.commitPending(let value, let reason), _, _, _):
+            search.recovery.repeatCommit(of: entry, with: value, after: reason)
         case .turn(.failed): search.recovery.reopen(entry)
         case .call(_, _, .answered(let reply)):
             guard isFailure(reply) else { return false }
@@ -315,6 +313,17 @@ extension RunRecovery {
             HistoryEntry(
                 sequence: entry.sequence, path: entry.path, recordedAt: time, operation: operation,
                 inputDigest: entry.inputDigest, generatedValues: entry.generatedValues))
+    }
+
+    /// Makes the replay repeat only the commit turn of a step whose body has returned `value`.
+    fileprivate mutating func repeatCommit(of entry: HistoryEntry, with value: [UInt8], after cause: String) {
+        guard case .step(_, let attempts, let log, let startedAt) = entry.operation else { return }
+        var reopened: HistoryEntry = entry
+        reopened.operation = .step(
+            .commitPending(value: value, reason: cause), attempts: attempts, log: log, startedAt: startedAt)
+        changedEntries.append(reopened)
+        reopenedPaths.append(entry.path)
+        reopenedCommits.insert(entry.path)
     }
 
     /// Deletes an operation's entry, so that the replay executes it again.

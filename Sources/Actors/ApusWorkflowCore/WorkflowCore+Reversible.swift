@@ -2,13 +2,11 @@ import ApusBase
 
 /// The mark of a reversible step, a child run or a branch whose workflow gets no result (W164, W280).
 ///
-/// The mark is a failed scope below the operation or branch. It shows that the rollbacks there belong to that
+/// The mark is an entry below the operation or branch. It shows that the rollbacks there belong to that
 /// part alone, and not to a rollback of the whole run. A step that failed under older code has no mark, and
 /// replays as it was recorded.
 extension WorkflowCore {
     static let noResultComponent: PathComponent = .name("(no result)")
-    /// Distinguishes a mark from a user's scope of the same name. It is not the name of a Swift type.
-    static let noResultType: String = "(no result)"
 
     package func noResultMark(of node: Node) -> HistoryEntry? {
         guard let child = items[Int(node.index)].children[Self.noResultComponent],
@@ -51,8 +49,7 @@ extension RunCore {
 
     private mutating func mark(_ node: Node, _ message: String, at time: Timestamp) -> HistoryEntry {
         let mark: Node = history.enter(WorkflowCore.noResultComponent, of: node)
-        let cause = FailureRecord(type: WorkflowCore.noResultType, message: message)
-        return history.record(.attempt(cause), at: mark, time: time.rawValue)
+        return history.record(.mark(.noResult(reason: message)), at: mark, time: time.rawValue)
     }
 
     /// Sets the edition of a run that is about to start.

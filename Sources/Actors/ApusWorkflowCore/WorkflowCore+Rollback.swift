@@ -12,7 +12,8 @@ extension WorkflowCore {
 
     static let rollbackComponent = PathComponent.iteration(0)
 
-    /// The compensations that are due if a scope fails, in the order in which their steps have completed.
+    /// The pending compensations of a scope, in the order in which their steps have completed. They exclude
+    /// the deferred ones, for which a failed scope does not wait.
     package func rollbacks(under scope: Node) -> [Node] {
         rollbacksByAncestor[scope.index]?.compactMap { dueRollbacks[$0].map(node) } ?? []
     }
@@ -26,7 +27,7 @@ extension WorkflowCore {
     /// Changes the state of a compensation without affecting the replay, and returns the entry to store.
     /// - Parameter note: An error or an operator's decision to add to the compensation's attempts.
     mutating func setRollback(
-        _ node: Node, to state: StepState, noting note: FailureRecord?, at time: UInt64
+        _ node: Node, to state: RollbackStatus, noting note: FailureRecord?, at time: UInt64
     ) -> HistoryEntry? {
         guard var entry = entry(at: node),
             case .rollback(_, let attempts, var log, let startedAt) = entry.operation
@@ -89,7 +90,7 @@ extension WorkflowCore {
     }
 
     /// Whether a scope contains a compensation that is pending or deferred.
-    private func needsRollbackCode(_ scope: Int32) -> Bool {
+    func needsRollbackCode(_ scope: Int32) -> Bool {
         rollbacksByAncestor[scope] != nil || deferredRollbacks.exist(under: scope)
     }
 
@@ -181,14 +182,14 @@ extension WorkflowCore {
     mutating func indexRollback(_ entry: HistoryEntry, _ index: Int32) {
         guard case .rollback(let state, _, _, _) = entry.operation else { return }
         unindexFailure(index)
-        if case .failed = state { failedRollbacks.insert(index) }
+        if state.isOwed { failedRollbacks.insert(index) }
         if entry.operation.isDeferredRollback {
             let scopes: [Int32] = scopeIndexes(around: index)
             deferredRollbacks.insert(index, under: scopes)
         }
         switch state {
-        case .completed, .failed, .uncommitted: unindexRollback(entry.sequence)
-        case .started, .retrying, .leased:
+        case .deferred, .failed, .completed, .uncommitted: unindexRollback(entry.sequence)
+        case .started, .retrying:
             dueRollbacks[entry.sequence] = index
             var ancestor = index
             while ancestor > 0 {

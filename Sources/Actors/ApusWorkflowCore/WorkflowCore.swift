@@ -60,7 +60,7 @@ package struct WorkflowCore: Sendable {
     var dueRollbacks: [UInt64: Int32] = [:]
     /// The keys of `dueRollbacks` below each node that has any, by node index.
     var rollbacksByAncestor: [Int32: SortedSet<UInt64>] = [:]
-    /// The node indexes of the compensations that have failed.
+    /// The node indexes of the compensations that have failed or are deferred.
     var failedRollbacks: Set<Int32> = []
     var deferredRollbacks: DeferredRollbacks = DeferredRollbacks()
     /// The node indexes of calls that await a response, by outgoing message.

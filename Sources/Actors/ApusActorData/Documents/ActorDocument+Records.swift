@@ -122,24 +122,15 @@ extension EntryDocument {
         (sequence, path, segments) = (entry.sequence, entry.path.description, entry.path.segments)
         (kind, at, status) = ("\(entry.operation.kind)", entry.recordedAt.instant, "completed")
         switch entry.operation {
-        case .step(let state, let count, let log, let start),
-            .rollback(let state, let count, let log, let start):
-            // Include the idempotency key, so that operators can find the step's request in an external
-            // service.
-            idempotencyKey = entry.idempotencyKey(run: run)
-            outcome = entry.operation.isOutcomeUnknown ? "unknown" : nil
-            (startedAt, attempts) = (start.instant, Int(clamping: count))
-            failures = log.failures.nonEmpty?.map { $0.failure.document(of: $0) }
-            input = log.input.map(JSONValue.encoded)
-            if let origin = log.origin, origin.worker != nil {
-                input = origin.input.map(JSONValue.encoded)
-                task = origin.task
-                worker = origin.worker
-            }
+        case .step(let state, let count, let log, let start):
+            addStep(entry, of: run, attempts: count, log, since: start)
             add(state, runStatus: runStatus)
-            if let tail = log.tail { add(tail) }
+        case .rollback(let status, let count, let log, let start):
+            addStep(entry, of: run, attempts: count, log, since: start)
+            add(status.stored, runStatus: runStatus)
         case .turn(.completed(let result)): value = .encoded(result)
         case .turn(.failed(let error)), .attempt(let error?): setFailure(error)
+        case .mark(let mark): setFailure(mark.stored)
         case .sleep(let end, let done): (status, until) = (done ? status : "sleeping", end.instant)
         case .next(let end, let taken):
             (status, deadline) = (
@@ -180,6 +171,26 @@ extension EntryDocument {
         markIfCancelled(entry, cancelled: cancelled, runStatus: runStatus)
     }
 
+    /// Adds the members that a step and a rollback have in every state.
+    private mutating func addStep(
+        _ entry: HistoryEntry, of run: [UInt8], attempts count: UInt64, _ log: AttemptLog, since start: UInt64
+    ) {
+        // Include the idempotency key, so that operators can find the step's request in an external
+        // service.
+        idempotencyKey = entry.idempotencyKey(run: run)
+        outcome = entry.operation.isOutcomeUnknown ? "unknown" : nil
+        startedAt = start.instant
+        attempts = Int(clamping: count)
+        failures = log.failures.nonEmpty?.map { $0.failure.document(of: $0) }
+        input = log.input.map(JSONValue.encoded)
+        if let origin = log.origin, origin.worker != nil {
+            input = origin.input.map(JSONValue.encoded)
+            task = origin.task
+            worker = origin.worker
+        }
+        if let tail = log.tail { add(tail) }
+    }
+
     private mutating func markIfCancelled(
         _ entry: HistoryEntry, cancelled: Set<[PathComponent]>, runStatus: StoredRunStatus
     ) {
@@ -209,7 +220,10 @@ extension EntryDocument {
         case .failed(let error, let timedOut): setFailure(error, as: timedOut ? "timedOut" : "failed")
         case .uncommitted(let result, let error):
             value = .encoded(result)
-            setFailure(error, as: error.isCommitPending ? "running" : "failed")
+            setFailure(error)
+        case .commitPending(let result, let reason):
+            value = .encoded(result)
+            setFailure(.pendingCommit(because: reason), as: "running")
         }
     }
 

@@ -14,7 +14,7 @@ struct OwedRollbackBuilder {
         let nodes: [WorkflowCore.Node] = try rollbacks.failed(except: isStored)
         return zip(nodes, rollbacks.work(of: nodes)).compactMap { node, work in
             guard let entry = history.entry(at: node),
-                case .rollback(.failed(let failure, _), _, _, _) = entry.operation
+                case .failed(let failure, _)? = entry.operation.rollbackStatus?.stored
             else { return nil }
             return build(node, as: work, failure: failure, at: entry.recordedAt)
         }

@@ -60,11 +60,11 @@ struct RollbackStates {
         case .completed:
             return unstarted.responseOfChild(to: entry).map(ChildRollbackReport.state) ?? .rolledBack
         case .uncommitted: return .unknown
-        case .failed:
+        case .failed, .deferred:
             // `resolve` does not change the history of the previous run.
             guard isPreviousRun else { return .owed }
             return (try? owed.contains(entry.sequence)) == true ? .owed : .unknown
-        case .started, .retrying, .leased:
+        case .started, .retrying:
             guard let isOwed = try? owed.contains(entry.sequence) else { return .unknown }
             // After `complete`, only the rollback's commit remains.
             if isOwed { return log.lastError?.type == FailureRecord.reversedByHand ? .rollingBack : .owed }

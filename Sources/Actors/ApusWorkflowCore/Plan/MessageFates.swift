@@ -201,7 +201,7 @@ struct MessageFates {
                 fate = .returnedAfterRollback
             } else if decisions.abandoned.contains(entry.sequence) {
                 return .deadLetter
-            } else if case .rollback(.failed, _, _, _) = entry.operation {
+            } else if entry.operation.rollbackStatus?.isOwed == true {
                 return .deadLetter
             }
         }

@@ -14,12 +14,8 @@ package struct Rollbacks {
     /// All rollbacks, oldest first.
     var all: [Node] { nodes { _ in true } }
 
-    package var failed: [Node] {
-        nodes { state in
-            guard case .failed = state else { return false }
-            return true
-        }
-    }
+    /// The rollbacks that have failed or are deferred.
+    package var failed: [Node] { nodes(where: \.isOwed) }
 
     /// Returns the failed rollbacks that only the history has, because they failed before format version 8.
     package func failed(except isStored: (_ id: UInt64) throws -> Bool) rethrows -> [Node] {
@@ -47,7 +43,7 @@ package struct Rollbacks {
         }
     }
 
-    private func nodes(where matches: (StepState) -> Bool) -> [Node] {
+    private func nodes(where matches: (RollbackStatus) -> Bool) -> [Node] {
         var found: [(sequence: UInt64, node: Node)] = []
         for index in history.items.indices {
             guard case .rollback(let state, _, _, _)? = history.items[index].entry?.operation, matches(state)

@@ -38,7 +38,7 @@ extension HistoryOperation {
             let state = StepState.retrying(at: time, interruptions: interruptions)
             return kind == .step
                 ? .step(state, attempts: attempts, log: log, startedAt: startedAt)
-                : .rollback(state, attempts: attempts, log: log, startedAt: startedAt)
+                : .rollback(RollbackStatus(state), attempts: attempts, log: log, startedAt: startedAt)
         default: return nil
         }
     }

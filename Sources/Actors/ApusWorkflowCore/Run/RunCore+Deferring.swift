@@ -15,12 +15,22 @@ extension RunCore {
         return (ticket, step.node)
     }
 
-    /// Records the failed attempt of a rollback that is deferred instead of retried. Call `end` next.
+    /// Records the failed attempt of a rollback that is deferred instead of retried. Call `endDeferred` next.
     package mutating func failBeforeDeferral(
         _ ticket: Ticket, with failure: FailureRecord, at time: Timestamp
     ) {
         endAttempt(ticket)
         steps[ticket]?.recordFailure(failure, at: time)
+    }
+
+    /// Ends the step of a rollback as deferred, and returns the entry to store.
+    package mutating func endDeferred(
+        _ ticket: Ticket, after failure: FailureRecord, at time: Timestamp
+    ) -> HistoryEntry? {
+        guard let step = remove(step: ticket) else { return nil }
+        let operation = HistoryOperation.rollback(
+            .deferred(after: failure), attempts: step.attempts, log: step.log, startedAt: step.startedAt)
+        return recordOperation(operation, at: step.node, time: time)
     }
 
     package mutating func setRollbackRetryTime(_ time: Timestamp?) {

@@ -26,12 +26,12 @@ extension RunCore {
 
     /// Marks an iteration as skipped, and returns the entry to store. The execution must end next.
     package mutating func markSkipped(
-        _ iteration: HistoryPath, because cause: FailureRecord, at time: Timestamp
+        _ iteration: HistoryPath, because reason: String, at time: Timestamp
     ) -> HistoryEntry {
         let mark = HistoryEntry(
             sequence: history.nextSequence,
             path: HistoryPath(iteration.components + [SkippedIterations.markComponent]),
-            recordedAt: time.rawValue, operation: .attempt(cause))
+            recordedAt: time.rawValue, operation: .mark(.skipped(reason: reason)))
         history.restore(mark)
         return mark
     }
@@ -89,7 +89,7 @@ extension RunCore {
     package mutating func removeRollback(_ node: Node) -> [UInt64] { history.removeRollback(node) }
 
     package mutating func setRollback(
-        _ node: Node, to state: StepState, noting note: FailureRecord? = nil, at time: Timestamp
+        _ node: Node, to state: RollbackStatus, noting note: FailureRecord? = nil, at time: Timestamp
     ) -> HistoryEntry? { history.setRollback(node, to: state, noting: note, at: time.rawValue) }
 
     /// Returns the node of a call that the turn of a compensation makes.

@@ -54,8 +54,12 @@ package struct StepProgress: Hashable, Sendable {
         self.isRemote = isRemote
         isDeferred = isRollback && recorded?.isDeferredRollback == true
         switch recorded {
-        case .step(let state, let attempts, let log, let startedAt),
-            .rollback(let state, let attempts, let log, let startedAt):
+        case .rollback(let status, let attempts, let log, let startedAt):
+            self.attempts = attempts
+            self.log = log
+            self.startedAt = startedAt
+            if status.isPending { restore(status.stored) }
+        case .step(let state, let attempts, let log, let startedAt):
             self.attempts = attempts
             self.log = log
             if isRemote { self.log.input = nil }
@@ -88,7 +92,7 @@ package struct StepProgress: Hashable, Sendable {
             let failure = FailureRecord(type: FailureRecord.interrupted, message: message)
             recordFailure(failure, at: Timestamp(rawValue: lease.updatedAt))
             log.origin?.worker = nil
-        case .completed, .failed, .uncommitted: break
+        case .completed, .failed, .uncommitted, .commitPending: break
         }
     }
 
@@ -111,9 +115,9 @@ package struct StepProgress: Hashable, Sendable {
     func operation(_ state: StepState, attempts: UInt64? = nil) -> HistoryOperation {
         let attempts = attempts ?? self.attempts
         guard isRollback else { return .step(state, attempts: attempts, log: log, startedAt: startedAt) }
-        let operation = HistoryOperation.rollback(state, attempts: attempts, log: log, startedAt: startedAt)
-        guard isDeferred, operation.isOpen else { return operation }
-        return .rollback(.deferred(after: lastError), attempts: attempts, log: log, startedAt: startedAt)
+        var status = RollbackStatus(state)
+        if isDeferred, status.isPending { status = .deferred(after: lastError) }
+        return .rollback(status, attempts: attempts, log: log, startedAt: startedAt)
     }
 
     /// Starts the next attempt and returns its number.

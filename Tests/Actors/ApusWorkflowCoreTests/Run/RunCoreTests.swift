@@ -213,7 +213,7 @@ struct RunCoreTests {
             return "retrying after \(attempts)" + (cutOff > 0 ? ", \(cutOff) cut off" : "")
         case .leased: return "leased \(attempts)"
         case .completed: return "completed after \(attempts)"
-        case .failed, .uncommitted: return "failed after \(attempts)"
+        case .failed, .uncommitted, .commitPending: return "failed after \(attempts)"
         }
     }
 

@@ -249,7 +249,7 @@ struct CommittedState {
         let key = ActorHost.idempotencyKey(of: entry, actor: address, id: turn.subject, in: identity)
         var fact = CommittedStep(partition: turn.partition, epoch: turn.epoch, isDone: false)
         switch state {
-        case .completed, .failed, .uncommitted: fact.isDone = true
+        case .completed, .failed, .uncommitted, .commitPending: fact.isDone = true
         case .retrying(let at, _): fact.retryAt = at
         case .started, .leased: break
         }

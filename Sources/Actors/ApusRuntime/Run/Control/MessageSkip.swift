@@ -184,8 +184,8 @@ struct MessageSkip {
         run.ledger.abandon(plan.awaited + plan.abandoned, because: "the message was \(decision)")
         // The remaining rollbacks belong to operations that have had no effect.
         change.operations += run.compensations.removeAll(under: iteration)
-        let failure = FailureRecord(type: SkippedIterations.markType, message: "the message was \(decision)")
-        change.operations.append(TurnOperation(shared.core.markSkipped(path, because: failure, at: host.now)))
+        let mark = shared.core.markSkipped(path, because: "the message was \(decision)", at: host.now)
+        change.operations.append(TurnOperation(mark))
         if record.status != .paused {
             shared.core.resume(at: host.now)
             host.report(.unstalled)

@@ -113,6 +113,8 @@ struct StepSettlement {
             switch state {
             case .failed(let failure, _), .uncommitted(_, let failure):
                 "\(subject) received the result, but its commit failed: \(failure.summary)" + effects
+            case .commitPending(_, let reason):
+                "\(subject) received the result, but its commit is pending: \(reason)" + effects
             case nil: "\(subject) received the result, but its commit failed, and is retried" + effects
             case .completed, .started, .retrying, .leased: "\(subject) was completed" + effects
             }

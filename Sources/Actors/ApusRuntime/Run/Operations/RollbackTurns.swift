@@ -26,7 +26,7 @@ struct RollbackTurns {
     private var ledger: RollbackLedger { RollbackLedger(host, shared) }
     private var calls: RollbackCalls { RollbackCalls(host, shared) }
 
-    private var progress: (state: StepState, attempts: UInt64, log: AttemptLog, startedAt: UInt64) {
+    private var progress: (state: RollbackStatus, attempts: UInt64, log: AttemptLog, startedAt: UInt64) {
         guard
             case .rollback(let state, let attempts, let log, let startedAt)? =
                 shared.core.history.recordedOperation(at: node)
@@ -134,7 +134,8 @@ struct RollbackTurns {
             let (_, turn) = try host.turns.perform(
                 .turn("\(name) (rollback)"), in: recorder.traces.trace(at: node), mayExceedOutboxLimit: true
             ) { ((), try body(now)) }
-            calls.record(turn, with: addAttempt(calls.state(after: turn, at: node)), at: node, then: proceed)
+            let status = RollbackStatus(calls.state(after: turn, at: node))
+            calls.record(turn, with: addAttempt(status), at: node, then: proceed)
         } catch is RunClosed {
             // The recorded result is undecodable, which stalls the run.
             call.failAtEpochEnd()
@@ -168,14 +169,14 @@ struct RollbackTurns {
         host.record(hook, also: entry) { call.resume(.failure(thrown)) }
     }
 
-    private func addAttempt(_ state: StepState) -> TurnOperation {
+    private func addAttempt(_ state: RollbackStatus) -> TurnOperation {
         let (_, attempts, log, startedAt) = progress
         let start: UInt64 = attempts == 0 ? host.now.rawValue : startedAt
         return recorder.addEntry(
             .rollback(state, attempts: attempts + 1, log: log, startedAt: start), at: node)
     }
 
-    private func set(_ state: StepState, noting failure: FailureRecord? = nil) -> [TurnOperation] {
+    private func set(_ state: RollbackStatus, noting failure: FailureRecord? = nil) -> [TurnOperation] {
         let entry = shared.core.setRollback(node, to: state, noting: failure, at: host.now)
         return entry.map { [TurnOperation($0)] } ?? []
     }

@@ -86,7 +86,7 @@ struct ReplayReview {
         case .retrying(_, let interruptions): uncounted = interruptions
         // A leased attempt counts only once it has an outcome.
         case .leased(_, let interruptions): uncounted = interruptions + 1
-        case .started, .completed, .failed, .uncommitted: return
+        case .started, .completed, .failed, .uncommitted, .commitPending: return
         }
         let terms = ActiveOperation.Terms(retries: request.retry.retries)
         if request.retry.isExhausted(after: attempts - min(attempts, uncounted)) {

@@ -112,11 +112,12 @@ struct RollbackLedger {
         }
     }
 
-    /// Makes the failed rollbacks among `references` pending again. They stay owed until they succeed.
+    /// Makes the failed and deferred rollbacks among `references` pending. They stay owed until they succeed.
     func reopen(_ references: [RollbackReference]) {
         for node in references.compactMap(rollbacks.node) {
             guard
-                case .rollback(.failed, let attempts, _, _)? = shared.core.history.recordedOperation(at: node)
+                case .rollback(let status, let attempts, _, _)? =
+                    shared.core.history.recordedOperation(at: node), status.isOwed
             else { continue }
             set(node, to: .retrying(at: host.now.rawValue, interruptions: attempts))
         }
@@ -215,7 +216,7 @@ struct RollbackLedger {
         }
     }
 
-    private func set(_ node: Node, to state: StepState, noting note: FailureRecord? = nil) {
+    private func set(_ node: Node, to state: RollbackStatus, noting note: FailureRecord? = nil) {
         let entry = shared.core.setRollback(node, to: state, noting: note, at: host.now)
         if let entry { host.addToCommit([TurnOperation(entry)]) }
     }
@@ -253,7 +254,7 @@ extension HistoryOperation {
     var recordedResult: [UInt8]? {
         switch self {
         case .step(.completed(let value), _, _, _), .step(.uncommitted(let value, _), _, _, _),
-            .turn(.completed(let value)):
+            .step(.commitPending(let value, _), _, _, _), .turn(.completed(let value)):
             return value
         case .call(_, _, .answered(let reply)):
             guard case .success(.output(let output))? = try? ReplyRecord.decode(reply) else { return nil }

@@ -89,9 +89,8 @@ extension StepState {
     /// Whether the step has ended with a result that the run will use.
     var keepsResult: Bool {
         switch self {
-        case .completed: true
-        case .uncommitted(_, let failure): failure.isCommitPending
-        case .started, .retrying, .leased, .failed: false
+        case .completed, .commitPending: true
+        case .started, .retrying, .leased, .failed, .uncommitted: false
         }
     }
 }

@@ -175,6 +175,7 @@ final class StepExecution: @unchecked Sendable {
         case .completed: host.logger.debug("\(subject) completed")
         case .failed(let failure, _), .uncommitted(_, let failure):
             host.logger.debug("\(subject) failed: \(failure.summary)")
+        case .commitPending(_, let reason): host.logger.debug("\(subject) awaits its commit: \(reason)")
         case .started, .retrying, .leased: break
         }
     }

@@ -70,7 +70,9 @@ struct StepFailures {
     /// Lists a rollback as owed, and lets the code that waits for it continue (W281).
     private func deferRollback(_ step: StepExecution, after failure: FailureRecord, advisedDelay: Duration?) {
         shared.core.failBeforeDeferral(step.ticket, with: failure, at: host.now)
-        guard let entry = steps.end(step, as: .deferred(after: failure)) else { return }
+        steps.release(step, as: .failed(failure, timedOut: false))
+        guard let entry = shared.core.endDeferred(step.ticket, after: failure, at: host.now) else { return }
+        recorder.publishPosition(at: step.node)
         RollbackLedger(host, shared).owe([step.node], because: failure)
         deferrals.scheduleRetry(advisedDelay: advisedDelay)
         let subject: String = "the rollback \"\(entry.path)\" of \(host.address)"
@@ -187,8 +189,7 @@ struct StepFailures {
             return
         }
         // Store the result, so that the replay after the stall repeats only the commit turn.
-        let pending = FailureRecord(type: FailureRecord.commitPending, message: reason)
-        let entry = steps.end(step, as: .uncommitted(value: bytes, pending))
+        let entry = steps.end(step, as: .commitPending(value: bytes, reason: reason))
         guard let entry else { return }
         let operations = [TurnOperation(entry)] + compensations.add(step, result: result)
         host.addToCommit(operations)

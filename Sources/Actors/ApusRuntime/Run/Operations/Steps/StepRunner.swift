@@ -118,7 +118,7 @@ struct StepRunner {
                 return
             }
         }
-        if case .step(.uncommitted(let value, _), _, _, _) = recorded {
+        if case .step(.commitPending(let value, _), _, _, _) = recorded {
             // The step's body already succeeded before the run stalled, so repeat only its commit turn.
             let ticket = shared.core.reopenForCommit(node, in: request.scope, retry: request.retry)
             let step = register(request, at: node, ticket: ticket, resuming: continuation)
@@ -167,13 +167,12 @@ struct StepRunner {
     }
 
     /// Returns the recorded outcome of a step and registers its compensation, or returns nil if the step has
-    /// not ended.
+    /// not ended. A rollback is opened only while it is pending or deferred.
     private func replay(
         _ request: StepRequest, at node: WorkflowCore.Node, recorded: HistoryOperation
     ) -> Result<OperationResult, any Error>? {
         switch recorded {
-        case .step(let state, let attempts, let log, _),
-            .rollback(let state, let attempts, let log, _):
+        case .step(let state, let attempts, let log, _):
             switch state {
             // Only tests switch this rule off, which makes a completed step run again.
             case .completed(let value) where host.settings.rules.contains(.recordedSteps):
@@ -185,13 +184,13 @@ struct StepRunner {
                     recorder.error(
                         at: node, failure: failure, timedOut: timedOut, attempts: attempts,
                         failures: log.failures))
-            case .uncommitted(let value, let failure) where !failure.isCommitPending:
+            case .uncommitted(let value, let failure):
                 compensations.register(request, at: node, result: .recorded(value))
                 return .failure(
                     recorder.error(
                         at: node, failure: failure, timedOut: false, attempts: attempts,
                         failures: log.failures))
-            case .started, .retrying, .leased, .completed, .uncommitted: return nil
+            case .started, .retrying, .leased, .completed, .commitPending: return nil
             }
         default: return nil
         }
@@ -480,13 +479,18 @@ struct StepRunner {
 
     /// Ends a step and returns its final history entry, or nil if the step was already closed.
     func end(_ step: StepExecution, as state: StepState) -> HistoryEntry? {
+        release(step, as: state)
+        let entry = shared.core.end(step.ticket, as: state, at: host.now)
+        recorder.publishPosition(at: step.node)
+        return entry
+    }
+
+    /// Releases the resources of a step that is about to end.
+    func release(_ step: StepExecution, as state: StepState) {
         if host.logsSteps { step.logEnd(as: state) }
         step.willEnd.take()?(state)
         context.state.steps.activeSteps[step.ticket] = nil
         // The attempt's stream values and blobs are kept only together with its result.
         if step.hasOutput { emitter.end(step, state.keepsResult ? nil : .failed) }
-        let entry = shared.core.end(step.ticket, as: state, at: host.now)
-        recorder.publishPosition(at: step.node)
-        return entry
     }
 }

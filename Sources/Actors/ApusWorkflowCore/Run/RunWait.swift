@@ -1,0 +1,33 @@
+/// A suspended operation that waits for a time, a message, a response or a resource.
+package struct RunWait: Hashable, Sendable {
+    package enum Goal: Hashable, Sendable {
+        case sleep
+        /// The retry delay of a step. The wait and the step share a ticket.
+        case retry
+        case message(queues: [String], limit: Int)
+        /// A response from the actor `target`. `needsRun` is true if it comes from that actor's run
+        /// rather than from an action.
+        case answer(target: String, needsRun: Bool = false)
+        /// Outbox capacity for a message to another actor.
+        case room(target: String)
+        /// Permission to run `step`: a slot in each of `limits`, or free node capacity if `limits` is
+        /// empty.
+        case permit(step: String, limits: [String])
+        /// A worker of `task` with a free slot for a remote step.
+        case worker(step: String, task: String)
+        /// The outcome of a remote step's attempt.
+        case job
+        /// Any other event. `description` completes the phrase "waiting for".
+        case event(description: String)
+    }
+
+    package var goal: Goal
+    /// The operation that waits.
+    package var node: WorkflowCore.Node
+    /// When the wait began, in microseconds since 1970.
+    package var startedAt: UInt64
+    /// When the wait times out, in microseconds since 1970, or nil if it has no timeout.
+    package var deadline: UInt64?
+    /// Whether the wait shares its ticket with a step.
+    let belongsToStep: Bool
+}
