@@ -65,6 +65,19 @@ export function controlOf(remedy) {
   return { command: isRollback ? "completeRollback" : command, values }
 }
 
+/**
+ * Whether a remedy recovers a child run. The node lists such remedies before the recovery of the parent.
+ * @param {import("./problems.js").Remedy} remedy
+ * @param {import("./problems.js").Remedy[]} all
+ * @returns {boolean}
+ */
+export function isForChild(remedy, all) {
+  const [group, verb] = remedy.arguments
+  if (group !== "runs" || verb !== "recover") return false
+  const recoveries = all.filter(other => other.arguments[0] === group && other.arguments[1] === verb)
+  return remedy !== recoveries.at(-1)
+}
+
 /** @param {string} digits @returns {number | bigint} */
 const exactNumber = digits => Number.isSafeInteger(Number(digits)) ? Number(digits) : BigInt(digits)
 

@@ -9,7 +9,7 @@ import { menu } from "./menu.js"
 import { ask, client } from "./node.js"
 import { announce } from "./notices.js"
 import { commandFor, remedyViews } from "./problems.js"
-import { controlOf } from "./remedies.js"
+import { controlOf, isForChild } from "./remedies.js"
 import { requestPath, toActor } from "./route.js"
 import { may } from "./session.js"
 import { settlements } from "./settlements.js"
@@ -74,7 +74,7 @@ export function remedyButtons(remedies, subject, { recommends = true } = {}) {
  */
 function offerOf(remedy, all, { reason, actor, group }) {
   const control = controlOf(remedy)
-  if (!control || !actor) return undefined
+  if (!control || !actor || isForChild(remedy, all)) return undefined
   const { command, values } = control
   if (!command) {
     const view = viewOf(remedy, reason) ?? ""

@@ -17,7 +17,7 @@ enum RunExplanation {
         switch run.closer {
         case nil: ""
         case .operator: " Its problem is closed."
-        case .parent: " Only its parent, \(run.links.parent ?? "which is unknown"), can repeat its work."
+        case .parent: " Its parent, \(run.links.parent ?? "which is unknown"), has closed it."
         case .notifiedParent: " Its parent has received the failure, and may have replaced its work."
         }
     }

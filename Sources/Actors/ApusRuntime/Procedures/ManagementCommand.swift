@@ -100,7 +100,7 @@ struct ManagementCommand {
                 steering: steering, parent: request.parent, isFromRun: request.isStoredCall,
                 childEnding: request.childEnding, hasCode: !actor.lifecycle.isCommandOnly,
                 claimActor: claimActor, recordCommand: recordCommand,
-                checkRepetition: { try repetition.perform() }))
+                checkRepetition: { try repetition.perform($0) }))
     }
 
     /// Executes the command. After `.recorded`, its handler is responsible for the reply.

@@ -108,6 +108,9 @@ extension ReadAdvice: ActorReader {
         if actor.store.formatVersion.supports(.closedProblems) {
             advice.canClose = record.status == .failed && record.closer == nil
         }
+        if run.permitsChildRecovery, child.map(run.hasStarted) ?? (advice.awaitedChildren != nil) {
+            advice.permitsChildRecovery = true
+        }
         if let parking = record.parking {
             advice.isPartlyRestored = parking.isOfUnfinishedRestore.nilIfFalse
         } else if actor.partition.actors.unreadableActors[actor.id]?.cause == .unreadableState {
@@ -196,8 +199,12 @@ extension ReadAdvice: ActorReader {
         var advice = Output()
         let recovery: RunPlan = run.plan(.recover(by: ""))
         advice.canRetryRollback = !recovery.awaited.isEmpty
-        // Only its parent repeats the work of a closed child.
-        if run.record.closer != .parent { addRepetitions(of: run, given: recovery, to: &advice) }
+        if run.record.closer != .parent {
+            addRepetitions(of: run, given: recovery, to: &advice)
+        } else if run.isContinuableChild, recovery.recovery != nil {
+            // Only the advice for its parent continues a closed child.
+            advice.canContinueIfPermitted = true
+        }
         advice.retryingRollback = Rollbacks(in: run.history).retrying.map { "\(run.history.path(of: $0))" }
         advice.heldMessages = run.skippableMessages.prefix(heldMessagesMax).map { message in
             HeldMessage {

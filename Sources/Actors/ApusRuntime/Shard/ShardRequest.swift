@@ -28,8 +28,8 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     var parent: ParentLink?
     /// How that parent ends the run, if it does.
     var childEnding: ChildEnding?
-    /// Whether the parent of a closed child exists, once an operator's command has asked it.
-    var parentExists: Result<Bool, ActorError>?
+    /// The response of a closed child's parent, once an operator's command has asked it.
+    var parentVerdict: Result<RepetitionCheck.ParentVerdict, ActorError>?
     /// The calling actor, if this request is a stored call.
     var sender: ActorAddress?
     /// A unique ID for a stored call or schedule firing, from which the action's idempotency key is derived.

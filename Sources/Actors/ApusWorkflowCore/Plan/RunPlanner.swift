@@ -15,7 +15,7 @@ struct RunPlanner {
 
     func plan(_ command: RunPlan.Command) -> RunPlan {
         switch command {
-        case .cancel(let rollback): return cancel(rollback: rollback || isReversingAllWork)
+        case .cancel(let rollback): return cancel(rollback: rollback || run.record.isReversingAllWork)
         case .delete:
             var plan = end(rollback: false)
             plan.messages = fates.atDeletion()
@@ -59,15 +59,6 @@ struct RunPlanner {
     }
 
     // MARK: Ending
-
-    /// Whether all of the run's work is being reversed. A cancellation then withdraws a waiting restart, but
-    /// does not abandon the rollback.
-    private var isReversingAllWork: Bool {
-        guard run.record.status == .rollingBack else { return false }
-        if run.record.isRollingBackWholeRun { return true }
-        guard let command = run.record.pendingCommand, case .restart = command.action else { return false }
-        return command.options.rollsBack
-    }
 
     private func cancel(rollback: Bool) -> RunPlan {
         var plan = end(rollback: rollback)
@@ -341,4 +332,15 @@ struct RunPlanner {
 extension HistoryPath {
     /// The paths of the enclosing scopes, followed by this path.
     var prefixes: [HistoryPath] { components.indices.map { HistoryPath(Array(components[...$0])) } }
+}
+
+extension RunRecord {
+    /// Whether all of the run's work is being reversed. A cancellation then withdraws a waiting restart, but
+    /// does not abandon the rollback.
+    package var isReversingAllWork: Bool {
+        guard status == .rollingBack else { return false }
+        if isRollingBackWholeRun { return true }
+        guard let command = pendingCommand, case .restart = command.action else { return false }
+        return command.options.rollsBack
+    }
 }

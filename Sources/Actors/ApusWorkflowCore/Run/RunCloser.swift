@@ -5,7 +5,8 @@
 package enum RunCloser: UInt8, Sendable {
     /// An operator has cancelled the run after its failure.
     case `operator` = 1
-    /// The parent has compensated or ended this child run. Only the parent may repeat the child's work.
+    /// The parent has compensated or ended this child run. Only the parent may repeat the child's work, but
+    /// it can permit `recover` for a child that has failed.
     case parent
     /// The parent has received this child's failure, and may have continued with a fallback. An operator can
     /// still repeat the work by naming the child.

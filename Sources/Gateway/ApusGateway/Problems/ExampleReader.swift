@@ -44,14 +44,14 @@ struct ExampleReader {
         if example.advice == nil { example.advice = await read(ReadAdvice(), of: example.address) }
         if example.status == .quarantined { example.subject = await dueSchedule(of: example.address) }
         for child in example.advice?.awaitedChildren ?? [] {
-            guard await isClosedByParent(child.address) else { continue }
-            example.advice?.excludeRecovery(awaiting: child)
-            return
+            guard let address = ActorAddress(path: child.address), await isClosedByParent(address) else {
+                continue
+            }
+            example.addClosedChild(child, childAdvice: await read(ReadAdvice(), of: address))
         }
     }
 
-    private func isClosedByParent(_ path: String) async -> Bool {
-        guard let address = ActorAddress(path: path) else { return false }
+    private func isClosedByParent(_ address: ActorAddress) async -> Bool {
         let child: ActorDocument? = await reply(to: .describe, of: address)
         return child?.run?.closedBy == "parent"
     }

@@ -22,6 +22,8 @@ package struct ProblemExample: Sendable {
     package var message: String?
     /// Nil if the advice was not read. A failed or parked run then has no remedy that changes it.
     package var advice: ReadAdvice.Output?
+    /// The closed children that must continue before the run can.
+    private var childrenToRecover: [ActorAddress] = []
 
     package init(_ address: ActorAddress, status: RunStatus, subject: Subject? = nil) {
         self.address = address
@@ -30,6 +32,18 @@ package struct ProblemExample: Sendable {
     }
 
     package var isParked: Bool { status == .parked || status == .quarantined }
+
+    /// Adapts the remedies to a child that the run has closed, and whose failure `recover` would receive again.
+    /// - Parameter childAdvice: Nil if the child could not be read.
+    package mutating func addClosedChild(_ child: ReadAdvice.AwaitedChild, childAdvice: ReadAdvice.Output?) {
+        let canContinue: Bool =
+            advice?.permitsChildRecovery == true && childAdvice?.canContinueIfPermitted == true
+        if canContinue, let address = ActorAddress(path: child.address) {
+            childrenToRecover.append(address)
+        } else {
+            advice?.excludeRecovery(awaiting: child)
+        }
+    }
 
     package func remedies(for reason: ProblemReason) -> [Remedy] {
         // A parked or quarantined actor rejects the commands that run its code.
@@ -80,6 +94,13 @@ package struct ProblemExample: Sendable {
         let restarts: [Remedy] = advice.canRestart ? [restart] : []
         let closing: [Remedy] =
             advice.canClose == true ? [remedy("Or close the problem, and keep the actor", "runs cancel")] : []
+        if advice.canContinue, !childrenToRecover.isEmpty {
+            let children: [Remedy] = childrenToRecover.map { child in
+                Self.remedy(
+                    "Fix the cause, then continue the failed child run", "runs recover", [:], at: child)
+            }
+            return children + [remedy("Then continue its parent", "runs recover")] + restarts + closing
+        }
         if advice.canContinue {
             return [remedy("Fix the cause, then continue the run", "runs recover")] + restarts + closing
         }

@@ -4,7 +4,7 @@ import ApusBase
 package struct ReadAdvice: ReadOperation {
     package static let definition: OperationDefinition = .init(
         "advice", nil, "Report which commands can help the run", since: .advice
-    ) { _ in .read(Self()) }
+    ) { .read(Self(child: try $0.string("child"))) }
 
     package struct Output: WireDocument {
         /// Whether `recover` continues the workflow.
@@ -23,6 +23,10 @@ package struct ReadAdvice: ReadOperation {
         package var isPartlyRestored: Bool?
         /// The child runs whose results `recover` would await again.
         package var awaitedChildren: [AwaitedChild]?
+        /// Whether `recover` may continue the run's closed children, or the one that the request names.
+        package var permitsChildRecovery: Bool?
+        /// Whether `recover` continues this closed child if its parent permits that.
+        package var canContinueIfPermitted: Bool?
         /// The hash by which the actor's children recognize it, as a decimal number.
         package var identity: String?
         /// Whether a deletion would lose messages, rollbacks or other unfinished work.
@@ -53,5 +57,8 @@ package struct ReadAdvice: ReadOperation {
         package init() {}
     }
 
-    package init() {}
+    /// The address of a closed child that asks whether it may continue.
+    package let child: String?
+
+    package init(child: String? = nil) { self.child = child }
 }

@@ -72,10 +72,11 @@ struct ClosedRunTests {
         #expect(try shop.problems(of: Self.child).isEmpty)
         for command in Self.repetitions {
             #expect(try shop.sendInBulk(command, to: Self.child).hasPrefix("skipped: its parent"))
-            if family == .fallback { continue }
+            if family == .fallback || (family == .endsWithParent && command == .recover) { continue }
             let error = #expect(throws: ActorError.self) { try shop.send(command, to: Self.child) }
             #expect(error?.is(.notRecoverable) == true && error?.message.contains(SagaShop.sale) == true)
         }
+        if family == .endsWithParent { try shop.follow(try #require(try shop.remedies().first)) }
         if family != .fallback { try shop.follow(try #require(try shop.remedies().first)) }
         #expect(try shop.status() == "completed" && shop.provider.balance == 100)
         #expect(try shop.closer(of: Self.child) == (family == .fallback ? "parent" : nil))
@@ -97,6 +98,80 @@ struct ClosedRunTests {
             try shop.send(.cancel(rollback: true))
         }
         #expect(shop.provider.balance == 0)
+    }
+
+    /// A transfer that nothing can reverse, followed by a payment that an outage prevents.
+    private static let transferAndPayment: Sale.Script = { workflow, provider in
+        try await workflow.step("transfer") { attempt in
+            _ = try await provider.perform("transfer", .init(order: "lamp"), key: attempt.idempotencyKey)
+        }
+        try await screenedPayment(&workflow, provider)
+    }
+
+    @Test("W167: the advice continues a failed child that ends with its parent", arguments: [false, true])
+    func adviceContinuesFailedChild(restartsNode: Bool) throws {
+        let shop = try SagaShop(
+            ["screen": .rejecting], child: Self.transferAndPayment, Family.endsWithParent.parent)
+        shop.provider.set([:])
+        if restartsNode { shop.node.restart() }
+        let remedies: [[String]] = Array(try shop.remedies().prefix(2))
+        #expect(remedies == [["runs", "recover", Self.child], ["runs", "recover", SagaShop.sale]])
+        for remedy in remedies { try shop.follow(remedy) }
+        #expect(try shop.status() == "completed")
+        #expect(shop.provider.state.effects.map(\.service) == ["transfer", "card"])
+    }
+
+    /// What ends the order of a failed child, so that the child must not continue.
+    enum OrderEnd: CaseIterable { case refund, owedRefund, closure, restart, childRefund }
+
+    @Test("W167: a failed child does not continue after its order has ended", arguments: OrderEnd.allCases)
+    func childOfEndedOrderStaysClosed(end: OrderEnd) throws {
+        let child: Sale.Script = { workflow, provider in
+            if end == .childRefund {
+                _ = try await workflow.attempt("deposit") { scope in
+                    try await scope.use("deposit", of: provider)
+                    try await scope.step("check") { () -> Void in throw Unretryable("rejected") }
+                }
+            }
+            try await Self.screenedPayment(&workflow, provider)
+        }
+        var health: [String: SagaProvider.Health] = ["screen": .rejecting]
+        if end == .owedRefund { health["refund"] = .rejecting }
+        let shop = try SagaShop(health, child: child) { workflow, provider in
+            if provider.state.isDeployed { try await workflow.idle() }
+            if [.refund, .owedRefund, .restart].contains(end) {
+                try await workflow.use("card", of: provider)
+            }
+            try await Self.payInCancelledChild("child", &workflow)
+        }
+        shop.provider.set([:])
+        if end == .closure { try shop.send(.cancel(rollback: false)) }
+        if end == .restart {
+            shop.deploy()
+            try shop.send(.restart(input: nil), .rollback)
+        }
+        let error = #expect(throws: ActorError.self) { try shop.send(.recover, to: Self.child) }
+        #expect(error?.is(.notRecoverable) == true)
+        #expect(try shop.status(Self.child) == "failed")
+        #expect(try !shop.remedies().contains(["runs", "recover", Self.child]))
+    }
+
+    @Test("W167: the refund of an order cancels a child that an operator has recovered")
+    func refundCancelsRecoveredChild() throws {
+        let child: Sale.Script = { workflow, provider in
+            try await Self.screenedPayment(&workflow, provider)
+            try await workflow.idle()
+        }
+        let shop = try SagaShop(["screen": .rejecting], child: child) { workflow, provider in
+            if try workflow.input != nil { try await workflow.idle() }
+            try await workflow.use("deposit", of: provider)
+            do { try await Self.payInCancelledChild("child", &workflow) } catch is ActorError {}
+        }
+        shop.provider.set([:])
+        try shop.send(.recover, to: Self.child)
+        #expect(shop.provider.balance == 200)
+        try shop.send(.restart(input: Payload(#""later""#)), .rollback)
+        #expect(try shop.status(Self.child) == "cancelled" && shop.provider.balance == 0)
     }
 
     @Test("A child that its parent never awaited is closed when it is compensated")

@@ -16,13 +16,20 @@ extension SagaShop {
     func remedies(forFailed actor: String = sale) throws -> [[String]] {
         guard try problems(of: actor).contains(ProblemReason.failed.rawValue) else { return [] }
         var example = ProblemExample(try #require(ActorAddress(path: actor)), status: .failed)
-        guard case .document(let json) = try node.perform(.read(ReadAdvice()), on: actor) else { return [] }
-        var advice = try PayloadCoding.decode(ReadAdvice.Output.self, from: json.bytes)
-        if let child = try advice.awaitedChildren?.first(where: { try closer(of: $0.address) == "parent" }) {
-            advice.excludeRecovery(awaiting: child)
-        }
-        example.advice = advice
+        try addAdvice(to: &example)
         return example.remedies(for: .failed).map(\.arguments).filter { $0[1] != "show" }
+    }
+
+    /// Reads the advice for a run and for its closed children, as the gateway does.
+    func addAdvice(to example: inout ProblemExample) throws {
+        example.advice = try advice(of: example.address.description)
+        for child in example.advice?.awaitedChildren ?? [] where try closer(of: child.address) == "parent" {
+            example.addClosedChild(child, childAdvice: try advice(of: child.address))
+        }
+    }
+
+    private func advice(of actor: String) throws -> ReadAdvice.Output {
+        try PayloadCoding.decode(ReadAdvice.Output.self, from: document(.read(ReadAdvice()), of: actor).bytes)
     }
 
     /// Gives an advised command, and returns its detail.
@@ -30,7 +37,7 @@ extension SagaShop {
     func follow(_ arguments: [String], for actor: String = sale) throws -> String {
         let options: Steering.Options = arguments.contains("--rollback") ? .rollback : []
         switch arguments[1] {
-        case "recover": return try send(.recover, to: actor)
+        case "recover": return try send(.recover, to: arguments[2])
         case "restart": return try send(.restart(input: nil), options, to: actor)
         case "rewind":
             return try send(.rewind(step: arguments.last ?? "", isPreview: false), options, to: actor)

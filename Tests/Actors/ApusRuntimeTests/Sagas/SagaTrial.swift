@@ -129,12 +129,7 @@ struct SagaTrial {
             let run: Payload = try #require(description["run"]?["status"])
             var example = ProblemExample(
                 address, status: try PayloadCoding.decode(RunStatus.self, from: run.bytes))
-            let output: Payload = try shop.document(.read(ReadAdvice()), of: actor)
-            example.advice = try PayloadCoding.decode(ReadAdvice.Output.self, from: output.bytes)
-            for child in example.advice?.awaitedChildren ?? []
-            where try shop.node.json("run", "closedBy", of: child.address) == #""parent""# {
-                example.advice?.excludeRecovery(awaiting: child)
-            }
+            try shop.addAdvice(to: &example)
             var remedies: [Remedy] = reasons.contains("failed") ? example.remedies(for: .failed) : []
             if example.status == .rollingBack { remedies += example.remedies(for: .rollingBack) }
             for owed in try shop.owed(actor) {

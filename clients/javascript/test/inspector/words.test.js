@@ -9,7 +9,7 @@ const { clock, duration, instant, timeZone } = await import(`${pages}/words.js`)
 const route = await import(`${pages}/route.js`)
 const { changes } = await import(`${pages}/cluster-changes.js`)
 const { filterOf, queryOfFilter, typedCondition } = await import(`${pages}/filter.js`)
-const { controlOf } = await import(`${pages}/remedies.js`)
+const { controlOf, isForChild } = await import(`${pages}/remedies.js`)
 const { appendSample, parseMetrics, quantiles, rates } = await import(`${pages}/metrics.js`)
 
 const now = Date.parse("2026-03-01T12:00:00Z")
@@ -202,4 +202,10 @@ test("a remedy opens the dialog of its command, unless the dialog would ignore a
   assert.equal(control("queues", "redeliver", "a/b", "--body", "@corrected.json"), undefined)
   assert.equal(control("runs", "complete", "a/b", "--step", "charge/#0").command, "completeRollback")
   assert.equal(control("tasks"), undefined)
+})
+
+test("the recovery of a child does not open the dialog of its parent", () => {
+  const all = ["recover part/a", "recover order/a", "restart order/a"]
+    .map(line => ({ arguments: ["runs", ...line.split(" ")] }))
+  assert.deepEqual(all.map(remedy => isForChild(remedy, all)), [true, false, false])
 })

@@ -27,7 +27,8 @@ struct RecoveryCommands {
     /// - Parameter resume: Records a change, ends any quarantine, and replays the run.
     func recover(resume: (RunChange) -> Void) throws -> RunCommandResult {
         if status.hasEnded { try RunExecution(run: run).loadHistory() }
-        var plan: RunPlan = try run.plans.storedRun().plan(.recover(by: request.steering.by))
+        let stored: StoredRun = try run.plans.storedRun()
+        var plan: RunPlan = stored.plan(.recover(by: request.steering.by))
         // A changed input ends a retry of owed rollbacks without a stall, so the option also applies to them.
         if acceptsInputs, plan.awaited.isEmpty || !host.formatVersion.supports(.owedRollbacks) {
             return endStallByInput(resume: resume)
@@ -36,8 +37,10 @@ struct RecoveryCommands {
             if !plan.awaited.isEmpty || isQuarantined {
                 // Only retry the rollbacks, and end the quarantine.
                 plan = RunPlan(retryingRollbacksOf: plan)
-            } else if let result = try request.checkRepetition() {
-                return result
+            } else {
+                let repetition: RunCommands.Request.Repetition =
+                    stored.isContinuableChild ? .continuesAtFailure : .repeatsWork
+                if let result = try request.checkRepetition(repetition) { return result }
             }
         }
         if let refusal = PlanText(plan).refusal(given: rollbacks) { throw refusal }

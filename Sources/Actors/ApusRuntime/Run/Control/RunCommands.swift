@@ -21,6 +21,13 @@ enum RunCommandResult {
 struct RunCommands {
     /// The command, its origin, and the callbacks that complete it.
     struct Request {
+        /// The effect of a command on a closed run.
+        enum Repetition {
+            case repeatsWork
+            /// The command only retries the failed operation of a run that has reversed nothing.
+            case continuesAtFailure
+        }
+
         var steering: Steering
         /// The parent run, if it sent the command.
         var parent: ParentLink?
@@ -36,7 +43,7 @@ struct RunCommands {
         /// Adds the command to the run record, and prepares a response that contains `detail`.
         var recordCommand: (_ detail: String) -> RunChange
         /// Checks that the command may repeat the work of a closed run, and returns nil if it may.
-        var checkRepetition: () throws -> RunCommandResult? = { nil }
+        var checkRepetition: (Repetition) throws -> RunCommandResult? = { _ in nil }
     }
 
     let run: RunComponents
@@ -249,7 +256,7 @@ struct RunCommands {
 
     /// Discards the history from `step` onward, and replays the run.
     func rewind(to step: String) throws -> RunCommandResult {
-        if let result = try request.checkRepetition() { return result }
+        if let result = try request.checkRepetition(.repeatsWork) { return result }
         if let reason = try reasonToSkip(.rewind) { return .unchanged(detail: reason) }
         try execution.loadHistory()
         let plan: RunPlan = try reset.plan(.rewind(to: step, repeatOptions))
@@ -266,7 +273,7 @@ struct RunCommands {
 
     /// Starts the run again with an empty history, and with `input` if it is not nil.
     func restart(input: [UInt8]?) throws -> RunCommandResult {
-        if let result = try request.checkRepetition() { return result }
+        if let result = try request.checkRepetition(.repeatsWork) { return result }
         if let reason = try reasonToSkip(.restart) { return .unchanged(detail: reason) }
         if let input { try host.turns.validate { try host.kind.validate(input: input) } }
         try execution.loadHistory()

@@ -173,8 +173,9 @@ struct RunExecution: ExecutionControl {
 
     // MARK: Ending
 
-    /// Passes the result of a deploy check's only execution to its review, even if that execution is closed.
+    /// Passes the result of a deploy check's last execution to its review, even if that execution is closed.
     private func finishReview(with result: Result<[UInt8], any Error>) {
+        if isReplayPending { return }
         run.recorder.review?.finish(with: result, unregistered: run.compensations.unregistered(under: .root))
     }
 
@@ -253,7 +254,12 @@ struct RunExecution: ExecutionControl {
         shared.core.beginRollback(because: failure)
         let selection = shared.core.record.pendingCommand?.rollbacks
         let execution: ExecutionID = shared.core.execution
+        let failedChildren: [String] = run.cancellations.failedChildrenOfEndingRun
         run.state.execution.task = Task(executorPreference: host) {
+            if !failedChildren.isEmpty {
+                // A refund can take long, and these children must not be recovered in the meantime.
+                run.scheduler.report(from: execution) { host.record(run.cancellations.end(failedChildren)) }
+            }
             do {
                 try await run.rollbacks.compensate(.root, among: selection, initiator: .runtime)
             } catch {

@@ -55,6 +55,25 @@ struct ChildCancellations {
         return (unlinked + linked).map(\.operation)
     }
 
+    /// The children that end with the run, and whose failures it has received. It is empty unless the run is
+    /// reversing all its work.
+    var failedChildrenOfEndingRun: [String] {
+        let record: RunRecord = shared.core.record
+        let linked: Set<String> = shared.cancellations.releasedChildren.union(
+            record.children.suffix(record.linkedChildCount))
+        guard closesChildren, !linked.isEmpty, record.isReversingAllWork else { return [] }
+        let failed: [String] = shared.core.history.entries.compactMap { entry in
+            guard case .call(let sent, _, .answered(let reply)) = entry.operation else { return nil }
+            return ReplyRecord.isRunFailure(reply) ? sent.target : nil
+        }
+        return linked.intersection(failed).sorted()
+    }
+
+    /// Closes failed children before the end of the run, which cancels them again and awaits the responses.
+    func end(_ children: [String]) -> [TurnOperation] {
+        post(content(of: .cancel), to: children).map(\.operation)
+    }
+
     /// Closes those of `children` that have failed or were cancelled against advice and bulk commands.
     func close(_ children: [String]) -> [TurnOperation] {
         guard closesChildren, !children.isEmpty else { return [] }
