@@ -4,7 +4,9 @@ import Synchronization
 package enum OldRule: Sendable {
     case unusedBranch
     case blockingRollback
-    case finishedSlice
+    case prunedRollback
+    case movedValue
+    case repeatedWait
     case middlewareError
     case wakeError
     case toolErrorBody
@@ -14,10 +16,25 @@ package enum OldRule: Sendable {
         switch self {
         case .unusedBranch: "the completed work of a branch whose result is not used was not rolled back"
         case .blockingRollback: "a failing rollback prevents the run from continuing"
-        case .finishedSlice: "the rollbacks of a paged `forEach` were dropped, and cannot become owed"
+        case .prunedRollback:
+            "the rollbacks of pruned iterations or slices were dropped, and cannot become owed"
+        case .movedValue: "a run continues although its calls of `uuid()` or `random` have changed"
+        case .repeatedWait:
+            "a retry evaluated a wait again, because its recorded outcome may be another wait's"
         case .middlewareError: "an error that step middleware threw after `next` was ignored"
         case .wakeError: "the actor serves requests although `onWake` threw an error"
         case .toolErrorBody: "the model did not receive the body of a tool's 400 or 422 response"
+        }
+    }
+
+    fileprivate var remedy: String {
+        let declaration: String = "`\(Edition.declaration)`"
+        return switch self {
+        case .movedValue:
+            "guard such a change with `version`; a run that starts with \(declaration) stalls instead"
+        case .repeatedWait: "to keep the outcomes of the action's waits, name them"
+        case .unusedBranch, .blockingRollback, .prunedRollback, .middlewareError, .wakeError, .toolErrorBody:
+            "to change this behavior, add \(declaration) to the registry"
         }
     }
 }
@@ -43,18 +60,18 @@ package final class OldRuleWarnings: Sendable {
         state.withLock { $0.handler = handler }
     }
 
-    /// Reports that a rule took effect, and names the line that replaces it.
+    /// Reports that a rule took effect, and names the remedy.
     ///
     /// Does nothing if the program has an edition: a run that started earlier may still follow the old rule,
-    /// but the user has nothing left to change.
+    /// but the user has nothing left to change. A moved value is the exception, because a deploy causes it.
     /// - Parameters:
     ///   - rule: The rule that took effect.
     ///   - detail: The affected actor, step or error.
     package func report(_ rule: OldRule, detail: @autoclosure () -> String) {
-        guard edition == nil, let handler = state.withLock({ $0.handler }) else { return }
+        guard edition == nil || rule == .movedValue else { return }
+        guard let handler = state.withLock({ $0.handler }) else { return }
         let isFirstReport: Bool = state.withLock { $0.reportedRules.insert(rule).inserted }
         guard isFirstReport else { return }
-        let remedy: String = "to change this behavior, add `\(Edition.declaration)` to the registry"
-        handler("\(kind): \(rule.effect) (\(detail())); \(remedy)")
+        handler("\(kind): \(rule.effect) (\(detail())); \(rule.remedy)")
     }
 }

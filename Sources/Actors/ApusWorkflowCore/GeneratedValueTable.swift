@@ -69,3 +69,13 @@ package struct GeneratedValueTable: Sendable {
         sequence(first: index) { items[Int($0)].parent > 0 ? items[Int($0)].parent : nil }
     }
 }
+
+extension WorkflowCore {
+    /// Returns the values that precede the operations of a scope and its end, in any order.
+    package func generatedValues(in scope: Node) -> [GeneratedValues] {
+        let starts: [GeneratedValues] = items[Int(scope.index)].children.values.compactMap { child in
+            generatedValues.values(at: .start, of: node(child))
+        }
+        return starts + [generatedValues.values(at: .end, of: scope)].compactMap { $0 }
+    }
+}

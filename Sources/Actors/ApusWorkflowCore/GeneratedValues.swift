@@ -31,6 +31,12 @@ package struct GeneratedValues: Hashable, Sendable {
 
     /// The number of values since the scope's previous operation.
     var newCount: UInt64 { count - earlierCount }
+
+    /// Counts a call. The hash is stored, so it must not change.
+    fileprivate mutating func add(call: [UInt8]) {
+        signature = XXH64.hash(call, seed: signature)
+        count += 1
+    }
 }
 
 /// Numbers the generated values of one scope in one execution.
@@ -43,6 +49,12 @@ package struct ValueCounter: Sendable {
     }
 
     package private(set) var values: GeneratedValues = GeneratedValues()
+    /// The code's own calls, without the positions that the counter has skipped or repeated.
+    package private(set) var calls: GeneratedValues = GeneratedValues()
+    /// The count that precedes each later group of recorded values, in order. Nil until it is needed.
+    private var recordedStarts: ArraySlice<UInt64>?
+    /// Whether the code has generated the values of a removed operation since its last other operation.
+    private var hasKeptRemovedValues: Bool = false
     /// The position of the last value that the code has received.
     private var lastPosition: UInt64 = 0
     /// Whether the code has omitted values that the history has.
@@ -52,7 +64,7 @@ package struct ValueCounter: Sendable {
 
     package init() {}
 
-    /// Returns the position of the next value, counting from 1. The hash is stored, so it must not change.
+    /// Returns the position of the next value, counting from 1.
     package mutating func next(_ form: Form, after digest: InputDigest) -> UInt64 {
         var writer = ByteWriter(capacity: 32)
         writer.fixed(digest.rawValue)
@@ -61,8 +73,8 @@ package struct ValueCounter: Sendable {
         case .fraction: writer.byte(1)
         case .integer: writer.byte(2)
         }
-        values.signature = XXH64.hash(writer.bytes, seed: values.signature)
-        values.count += 1
+        values.add(call: writer.bytes)
+        calls.add(call: writer.bytes)
         lastPosition = values.count
         return lastPosition
     }
@@ -80,6 +92,7 @@ package struct ValueCounter: Sendable {
     /// - Returns: `false` if a value may have taken the position of another one.
     package mutating func reachOperation(recordedWith recorded: GeneratedValues?) -> Bool {
         defer { values.earlierCount = values.count }
+        let followsKeptValues: Bool = exchange(&hasKeptRemovedValues, with: false)
         guard let recorded else {
             if values.newCount > 0 { hasAddedValues = true }
             return true
@@ -91,6 +104,8 @@ package struct ValueCounter: Sendable {
             return true
         }
         if values != recorded {
+            // The call above a `removed` may belong to this operation, and have the removed one's value.
+            if followsKeptValues { return false }
             guard values.newCount == 0, values.count < recorded.count, skip(to: recorded) else {
                 return false
             }
@@ -105,8 +120,30 @@ package struct ValueCounter: Sendable {
     /// - Returns: `false` if the code has kept only some of them, which cannot be identified.
     package mutating func skip(to recorded: GeneratedValues) -> Bool {
         guard values == recorded || lastPosition <= recorded.earlierCount else { return false }
+        if recorded.newCount > 0, lastPosition > recorded.earlierCount { hasKeptRemovedValues = true }
         if recorded.count >= values.count { values = recorded }
         return true
+    }
+
+    // MARK: Runs without an edition
+
+    /// Whether the code has made the recorded calls, but they have received other positions because they
+    /// moved between operations.
+    package func hasMovedCalls(before recorded: GeneratedValues) -> Bool {
+        calls.count == recorded.count && calls.signature == recorded.signature && lastPosition != calls.count
+    }
+
+    /// Continues after an operation whose values differ from the recorded ones. The next recorded value
+    /// keeps its position. If none follows, a new value repeats neither a recorded nor an added one.
+    /// - Parameter scopeValues: All recorded values of the scope.
+    package mutating func resume(after recorded: GeneratedValues, scopeValues: () -> [GeneratedValues]) {
+        let starts: ArraySlice<UInt64> =
+            recordedStarts ?? scopeValues().filter { $0.newCount > 0 }.map(\.earlierCount).sorted()[...]
+        recordedStarts = starts.drop { $0 < recorded.count }
+        let count: UInt64 = recordedStarts?.first ?? max(values.count, recorded.count)
+        if count > values.count { hasOmittedValues = true }
+        values = GeneratedValues(count: count, earlierCount: count, signature: recorded.signature)
+        hasAddedValues = false
     }
 }
 

@@ -161,6 +161,7 @@ private struct Parent: DurableActor {
 }
 
 private struct Family: Registry {
+    let edition = Edition.v1
     var parent = Parent()
     let child = Child()
 }

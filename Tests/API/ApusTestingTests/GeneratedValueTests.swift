@@ -14,7 +14,10 @@ private struct Lottery: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws { try await body(&workflow) }
 }
 
-private struct Lotteries: Registry { var lottery = Lottery() }
+private struct Lotteries: Registry {
+    var edition: Edition? = .v1
+    var lottery = Lottery()
+}
 
 extension Workflow where Definition == Lottery {
     fileprivate mutating func issue(_ name: String, _ ticket: String) async throws {
@@ -24,6 +27,13 @@ extension Workflow where Definition == Lottery {
     fileprivate mutating func pause() async throws { _ = try await next("go", from: \.go) }
 
     fileprivate mutating func draw(_ count: Int) -> String { (0..<count).map { _ in uuid() }.last ?? "" }
+}
+
+extension DeployFinding {
+    fileprivate var isUndecided: Bool {
+        guard case .undecided = severity else { return false }
+        return true
+    }
 }
 
 @Suite("Generated values after a deploy", .timeLimit(.minutes(2)))
@@ -78,8 +88,8 @@ struct GeneratedValueTests {
         }
     }
 
-    private func start(_ body: @escaping Body) async throws -> TestNode<Lotteries> {
-        let node = try await TestNode(Lotteries(lottery: Lottery(body: body)))
+    private func start(_ body: @escaping Body, edition: Edition? = .v1) async throws -> TestNode<Lotteries> {
+        let node = try await TestNode(Lotteries(edition: edition, lottery: Lottery(body: body)))
         try await node.client.lottery("a").create()
         try await node.settle()
         return node
@@ -105,8 +115,96 @@ struct GeneratedValueTests {
         #expect(try await node.client.lottery("a").snapshot().run?.status == "completed")
     }
 
-    @Test("W8: the values after a removed operation stay the same", arguments: [false, true])
-    func removedOperationKeepsLaterValues(keepsCall: Bool) async throws {
+    @Test(
+        "W8: without an edition, a run continues, and a deploy check is undecided",
+        arguments: Change.allCases, [false, true])
+    func movedValueIsUndecidedWithoutEdition(change: Change, isPaused: Bool) async throws {
+        let node = try await start(Self.workflow(change, isChanged: false), edition: nil)
+        let changed: Body = Self.workflow(change, isChanged: true)
+        if isPaused { try await node.client.lottery("a").steer(.pause(reason: "deploy")) }
+        let findings = try await node.check("lottery/a", with: Lotteries(lottery: Lottery(body: changed)))
+        #expect(!findings.contains { $0.severity == .problem })
+        #expect(findings.contains { $0.isUndecided && $0.reason.contains("generate") })
+        if isPaused { try await node.client.lottery("a").steer(.resume) }
+        #expect(try await deploy(changed, on: node).run?.status == "completed")
+    }
+
+    /// Draws `counts[n]` values before step `n`, and ends by storing all of them.
+    private static func drawing(_ counts: [Int], waitingBefore waitingStep: Int) -> Body {
+        { workflow in
+            var drawn: [String] = []
+            for (step, count) in counts.enumerated() {
+                if step == waitingStep { try await workflow.sleep("wait", for: .hours(1)) }
+                for _ in 0..<count { drawn.append(workflow.uuid()) }
+                try await workflow.turn("step \(step)") { [drawn] in $0.state.tickets = drawn }
+            }
+            try await workflow.pause()
+            try await workflow.turn("end") { [drawn] in $0.state.tickets = drawn }
+        }
+    }
+
+    /// Returns the values of a run without an edition before a deploy, and at its end.
+    private func values(
+        _ old: [Int], then new: [Int], waitingBefore step: Int = .max
+    ) async throws -> (before: [String], after: [String]) {
+        let node = try await start(Self.drawing(old, waitingBefore: step), edition: nil)
+        let before: [String] = try await node.client.lottery("a").snapshot().state.tickets
+        try node.deploy(
+            Lotteries(edition: nil, lottery: Lottery(body: Self.drawing(new, waitingBefore: step))))
+        try await node.advance(by: .hours(2))
+        let continued: [String] = try await node.client.lottery("a").snapshot().state.tickets
+        let snapshot = try await deploy(Self.drawing(new, waitingBefore: step), on: node)
+        #expect(snapshot.run?.status == "completed")
+        if step < new.count { #expect(snapshot.state.tickets == continued, "a replay has changed a value") }
+        return (before, snapshot.state.tickets)
+    }
+
+    @Test("W8: without an edition, calls that only move between operations keep their values")
+    func movedCallsKeepTheirValues() async throws {
+        let placements: [[Int]] = [[2, 0, 0], [1, 1, 0], [1, 0, 1], [0, 2, 0], [0, 1, 1], [0, 0, 2]]
+        for old in placements {
+            for new in placements {
+                let (before, after) = try await values(old, then: new)
+                #expect(before == after, "\(old), then \(new)")
+            }
+        }
+    }
+
+    @Test("W8: without an edition, later values continue from their recorded positions", arguments: [1, 3])
+    func laterValuesKeepTheirPositions(count: Int) async throws {
+        let (before, after) = try await values([2, 0, 1], then: [count, 0, 1])
+        #expect(after.first == before.first && after.last == before.last)
+    }
+
+    @Test("W8: without an edition, a new value repeats no added or deleted one", arguments: [1, 3])
+    func newValuesAreUnique(count: Int) async throws {
+        let (before, after) = try await values([2, 0, 1], then: [count, 0, 1], waitingBefore: 2)
+        let newValue: String = try #require(after.last)
+        #expect(Set(after).count == count + 1 && !before.contains(newValue))
+    }
+
+    @Test("W8: a run stalls if `removed` is below the call of the next operation", arguments: 1...2)
+    func misplacedRemovalStalls(removedCount: Int) async throws {
+        let names: [String] = (0..<removedCount).map { "old \($0)" }
+        let node = try await start { workflow in
+            for name in names { try await workflow.issue(name, workflow.draw(1)) }
+            try await workflow.issue("kept", workflow.draw(1))
+            try await workflow.pause()
+        }
+        let changed: Body = { workflow in
+            let ticket: String = workflow.draw(1)
+            for name in names { try await workflow.removed(name, was: .turn) }
+            try await workflow.issue("kept", ticket)
+            try await workflow.pause()
+        }
+        let findings = try await node.check("lottery/a", with: Lotteries(lottery: Lottery(body: changed)))
+        #expect(findings.contains { $0.severity == .problem })
+        #expect(try await deploy(changed, on: node).run?.status == "stalled")
+    }
+
+    @Test("W8: the values after a removed operation stay the same", arguments: [false, true], [false, true])
+    func removedOperationKeepsLaterValues(keepsCall: Bool, hasEdition: Bool) async throws {
+        let edition: Edition? = hasEdition ? .v1 : nil
         let finish: Body = { workflow in
             try await workflow.pause()
             try await workflow.issue("second", workflow.draw(1))
@@ -120,18 +218,19 @@ struct GeneratedValueTests {
             try await workflow.removed("first", was: .turn)
             try await finish(&workflow)
         }
-        let expected: [String] = try await deploy(original, on: start(original)).state.tickets
+        let expected: [String] = try await deploy(original, on: start(original, edition: edition)).state
+            .tickets
         #expect(Set(expected).count == 2)
-        #expect(try await deploy(changed, on: start(original)).state.tickets == expected)
+        #expect(try await deploy(changed, on: start(original, edition: edition)).state.tickets == expected)
     }
 
     /// A use of generated values that depends on the latest state, and therefore differs in a replay.
     enum StateUse: CaseIterable { case omittedCall, addedCall, range }
 
     @Test(
-        "W8: calls that depend on the state neither stall a run nor move values", arguments: StateUse.allCases
-    )
-    func stateDependentCallsReplay(use: StateUse) async throws {
+        "W8: calls that depend on the state neither stall a run nor move values",
+        arguments: StateUse.allCases, [false, true])
+    func stateDependentCallsReplay(use: StateUse, hasEdition: Bool) async throws {
         let body: Body = { workflow in
             try await workflow.issue("first", workflow.draw(1))
             let tickets: [String] = workflow.latestState.tickets
@@ -147,7 +246,7 @@ struct GeneratedValueTests {
         }
         var outcomes: [[String]] = []
         for replays in [false, true] {
-            let node = try await start(body)
+            let node = try await start(body, edition: hasEdition ? .v1 : nil)
             if replays { node.crash() }
             try await node.client.lottery("a").send(true, to: \.go)
             try await node.settle()

@@ -7,9 +7,10 @@ import Testing
 @Suite("Rollbacks that pruning or a destruction removes")
 struct DroppedRollbackTests {
     private func subscription(
-        months: Int = 5, hasCheckpoints: Bool = false, ship: SagaProvider.Health
+        months: Int = 5, hasCheckpoints: Bool = false, ship: SagaProvider.Health, edition: Edition? = .v1
     ) throws -> SagaShop {
-        try SagaShop(["ship": ship], options: ActorOptions(retainedIterations: 2)) { workflow, provider in
+        let options = ActorOptions(retainedIterations: 2)
+        return try SagaShop(["ship": ship], options: options, edition: edition) { workflow, provider in
             try await workflow.loop("months", state: 0) { (month, count) -> LoopStep<NoOutput> in
                 if hasCheckpoints { try await month.rollbackCheckpoint("paid") }
                 try await month.use("card", of: provider)
@@ -45,6 +46,20 @@ struct DroppedRollbackTests {
         #expect(preview.contains(#"until you resolve them: "months/(pruned)""#))
         try shop.send(.restart(input: nil), .rollback)
         #expect(try shop.status() == "stalled" && shop.owed().count == 1)
+    }
+
+    @Test(
+        "Without an edition, pruned iterations owe nothing, and a plan names them", arguments: [false, true])
+    func prunedIterationsAreFinalWithoutEdition(fails: Bool) throws {
+        let shop: SagaShop = try subscription(ship: fails ? .rejecting : .up, edition: nil)
+        try shop.node.run(for: .minutes(2))
+        #expect(try shop.status() == (fails ? "failed" : "completed") && shop.owed().isEmpty)
+        #expect(shop.node.logLines(with: "let edition = Edition.v1").count { $0.contains("months") } == 1)
+        shop.provider.set([:])
+        let plan: String = try shop.send(.restart(input: nil), .rollback)
+        #expect(plan.contains("repeat their pruned iterations") && !plan.contains("become owed"))
+        try shop.node.run(for: .minutes(2))
+        #expect(try shop.status() == "completed" && shop.owed().isEmpty)
     }
 
     @Test("Work before a checkpoint is not owed, and a plan names the loop that would repeat it")
@@ -119,7 +134,7 @@ struct DroppedRollbackTests {
         #expect(try shop.status() == "failed" && shop.provider.open.count == 4)
         #expect(try shop.owed().isEmpty)
         let warnings: [String] = shop.node.logLines(with: "let edition = Edition.v1")
-        #expect(warnings.count { $0.contains("paged `forEach`") } == 1)
+        #expect(warnings.count { $0.contains("slices were dropped") } == 1)
     }
 
     @Test(

@@ -102,6 +102,7 @@ struct RunReset {
         }
         digestInput()
         adoptEdition()
+        shared.generatedValues = GeneratedValueCheck.State()
         host.streams.runReplaced(host)
         host.report(.restarted)
         return operations

@@ -167,10 +167,9 @@ struct ScopeRunner {
         guard current > retained else { return }
         if let first = shared.core.history.firstIterationToCompensate(of: loop), first < current - retained {
             warnOfPrunedCompensations(in: loop, retained: retained)
-            let isPagedForEach: Bool = !keepsIterations
-            if isPagedForEach, shared.core.record.edition == nil {
+            if shared.core.record.edition == nil {
                 host.kind.oldRules.report(
-                    .finishedSlice, detail: "\"\(recorder.path(of: loop))\" of \(host.address)")
+                    .prunedRollback, detail: "\"\(recorder.path(of: loop))\" of \(host.address)")
             } else {
                 recordPrunedCompensations(of: loop, before: current - retained)
             }
@@ -249,11 +248,7 @@ struct ScopeRunner {
         try recorder.leave(scope)
         if failure == nil {
             try recorder.requireUnreversed(scope)
-            do {
-                try recorder.generatedValues.end(scope)
-            } catch {
-                throw recorder.stall(error)
-            }
+            try recorder.generatedValues.end(scope)
         }
         guard shared.core.history.recordedOperation(at: scope) == nil else {
             recorder.leaveRecordedScope(scope)
@@ -312,11 +307,7 @@ struct ScopeRunner {
         try recorder.requireOpen(scope)
         let abandonsImplicitly = kind != .sleep && !abandonsAttempts
         recorder.review?.declaration(of: name, in: scope, abandons: abandonsImplicitly)
-        do {
-            try recorder.generatedValues.skipValues(ofRemoved: name, in: scope)
-        } catch {
-            throw recorder.stall(error)
-        }
+        try recorder.generatedValues.skipValues(ofRemoved: name, in: scope)
         // A sleep that has begun keeps its deadline, so that its end does not depend on the next wake (W107).
         if kind == .sleep, shared.core.isInProgress(name, in: scope) {
             // The recorded deadline replaces this duration.

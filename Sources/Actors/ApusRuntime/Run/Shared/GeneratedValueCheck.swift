@@ -1,3 +1,4 @@
+import Apus
 import ApusBase
 import ApusWorkflowCore
 
@@ -5,31 +6,40 @@ import ApusWorkflowCore
 ///
 /// A replay may omit all values between two operations, as `workflow.state.id ?? workflow.uuid()` does, or
 /// add values where the history has none, as in all entries of earlier releases. If an added value moves a
-/// later one, the operation after that value detects it.
+/// later one, the operation after that value detects it. A run with an edition then stalls. Any other run
+/// warns, and continues.
 struct GeneratedValueCheck {
     typealias Node = WorkflowCore.Node
 
-    let host: any RunHost
+    struct State {
+        /// For each scope, the number of its first calls that a deploy has only moved between operations.
+        /// Counting them in order, without regard to the operations, gives them their recorded values.
+        fileprivate var movedCallCounts: [HistoryPath: UInt64] = [:]
+    }
+
+    let recorder: RunRecorder
     let shared: SharedRunState
 
+    private var host: any RunHost { recorder.host }
     private var history: WorkflowCore { shared.core.history }
 
     /// Compares or notes the values before an operation that the code has just visited.
-    func reach(_ name: String, in scope: Node) throws(Divergence) {
+    func reach(_ name: String, in scope: Node) throws(RunClosed) {
         guard let node = history.node(named: name, in: scope) else { return }
         try compare(at: .start, of: node, in: scope)
     }
 
     /// Compares or notes the values at the end of an `attempt`.
-    func end(_ scope: Node) throws(Divergence) {
+    func end(_ scope: Node) throws(RunClosed) {
         guard shared.hasGeneratedValues else { return }
         try compare(at: .end, of: scope, in: scope)
     }
 
     /// Continues after the values of a removed operation, whether the code has kept or deleted their calls.
-    func skipValues(ofRemoved name: String, in scope: Node) throws(Divergence) {
+    func skipValues(ofRemoved name: String, in scope: Node) throws(RunClosed) {
         guard let node = history.node(named: name, in: scope),
-            let recorded = history.generatedValues.values(at: .start, of: node)
+            let recorded = history.generatedValues.values(at: .start, of: node),
+            !isAmongMovedCalls(recorded, in: scope)
         else { return }
         let isSkipped: Bool = shared.valueCounters.skip(to: recorded, in: scope)
         // The values differ, so the comparison reports them.
@@ -42,24 +52,54 @@ struct GeneratedValueCheck {
         _ = shared.valueCounters.reachOperation(in: scope, of: history)
     }
 
-    private func compare(
-        at point: GeneratedValueTable.Point, of node: Node, in scope: Node
-    ) throws(Divergence) {
-        let values: GeneratedValues = shared.valueCounters.values(in: scope)
+    private func compare(at point: GeneratedValueTable.Point, of node: Node, in scope: Node) throws(RunClosed)
+    {
+        let counter: ValueCounter = shared.valueCounters.counter(of: scope)
         let recorded: GeneratedValues? = history.generatedValues.values(at: point, of: node)
         let hasRecordedWork: Bool = point == .start && history.hasChildren(node)
-        if recorded != nil || hasRecordedWork || history.recordedOperation(at: node) != nil {
-            guard shared.valueCounters.reachOperation(recordedWith: recorded, in: scope, of: history) else {
-                throw Divergence(
-                    path: history.path(of: node),
-                    reason: .generatedValues(recorded: recorded ?? GeneratedValues(), asked: values))
-            }
-        } else {
+        let isRecorded: Bool =
+            recorded != nil || hasRecordedWork || history.recordedOperation(at: node) != nil
+        if !isRecorded || isAmongMovedCalls(recorded ?? GeneratedValues(), in: scope) {
             _ = shared.valueCounters.reachOperation(in: scope, of: history)
+        } else if !shared.valueCounters.reachOperation(recordedWith: recorded, in: scope, of: history) {
+            try handleMismatch(of: counter, with: recorded ?? GeneratedValues(), at: node, in: scope)
         }
-        guard recorded == nil, values.count > 0, host.formatVersion.supports(.generatedValueCounts) else {
-            return
+        guard recorded == nil, counter.values.count > 0, host.formatVersion.supports(.generatedValueCounts)
+        else { return }
+        shared.core.add(counter.values, at: point, of: node)
+    }
+
+    private func handleMismatch(
+        of counter: ValueCounter, with recorded: GeneratedValues, at node: Node, in scope: Node
+    ) throws(RunClosed) {
+        let path: HistoryPath = history.path(of: node)
+        let divergence = Divergence(
+            path: path, reason: .generatedValues(recorded: recorded, asked: counter.values))
+        guard shared.core.record.edition == nil else { throw recorder.stall(divergence) }
+        if counter.hasMovedCalls(before: recorded), recorded.count > movedCallCount(in: scope) {
+            // The code has already received wrong values, so only another execution can correct them.
+            shared.generatedValues.movedCallCounts[history.path(of: scope)] = recorded.count
+            host.execution.replay()
+            throw RunClosed()
         }
-        shared.core.add(values, at: point, of: node)
+        shared.valueCounters.resume(after: recorded, in: scope, of: history)
+        if let check = host.replayCheck {
+            let reason: String = "\(divergence.mismatch), so the run may continue with other values"
+            check.report(DeployFinding(reason, .undecided(path.name), advice: divergence.advice))
+        } else {
+            host.kind.oldRules.report(.movedValue, detail: "\(host.address): \(divergence.mismatch)")
+        }
+    }
+
+    private func movedCallCount(in scope: Node) -> UInt64 {
+        let counts: [HistoryPath: UInt64] = shared.generatedValues.movedCallCounts
+        return counts.isEmpty ? 0 : counts[history.path(of: scope)] ?? 0
+    }
+
+    /// Whether the code or the history has yet to reach the last of the scope's moved calls.
+    private func isAmongMovedCalls(_ recorded: GeneratedValues, in scope: Node) -> Bool {
+        let movedCount: UInt64 = movedCallCount(in: scope)
+        if recorded.count < movedCount { return true }
+        return movedCount > 0 && shared.valueCounters.counter(of: scope).calls.count < movedCount
     }
 }

@@ -21,7 +21,7 @@ struct RunRecorder {
 
     private var scheduler: RunScheduler { RunScheduler(host, shared) }
     var traces: RunTraces { RunTraces(host, shared) }
-    var generatedValues: GeneratedValueCheck { GeneratedValueCheck(host: host, shared: shared) }
+    var generatedValues: GeneratedValueCheck { GeneratedValueCheck(recorder: self, shared: shared) }
     var rejections: RejectedOperations { RejectedOperations(host, shared) }
     /// The review of this replay by a deploy check. It is nil in normal execution.
     var review: ReplayReview? { host.replayCheck.map { ReplayReview(host: host, shared: shared, check: $0) } }
@@ -126,10 +126,10 @@ struct RunRecorder {
         let place: (node: Node, recorded: HistoryOperation?)?
         do {
             place = try shared.core.visit(name, kind: kind, in: scope)
-            if shared.hasGeneratedValues { try generatedValues.reach(name, in: scope) }
         } catch {
             throw stop(after: error, in: scope)
         }
+        if shared.hasGeneratedValues { try generatedValues.reach(name, in: scope) }
         // The caller still registers the rollback of the operation at which skipped code stops.
         if mayBeSkipped, stopsSkippedCode(in: scope) { throw RunClosed() }
         guard let place else {

@@ -35,10 +35,7 @@ struct ValueCounters: ~Copyable, Sendable {
         }
     }
 
-    /// Returns the values that a scope has generated so far.
-    func values(in scope: Node) -> GeneratedValues {
-        table.withLock { $0.counters[scope]?.values ?? GeneratedValues() }
-    }
+    func counter(of scope: Node) -> ValueCounter { table.withLock { $0.counters[scope] ?? ValueCounter() } }
 
     /// Reaches a recorded operation, and returns whether every value has kept its position.
     func reachOperation(
@@ -65,6 +62,13 @@ struct ValueCounters: ~Copyable, Sendable {
     func skip(to recorded: GeneratedValues, in scope: Node) -> Bool {
         hasCounters.store(true, ordering: .relaxed)
         return table.withLock { $0.counters[scope, default: ValueCounter()].skip(to: recorded) }
+    }
+
+    /// See `ValueCounter.resume(after:scopeValues:)`.
+    func resume(after recorded: GeneratedValues, in scope: Node, of history: WorkflowCore) {
+        table.withLock { table in
+            table.counters[scope]?.resume(after: recorded) { history.generatedValues(in: scope) }
+        }
     }
 
     func removeAll() {
