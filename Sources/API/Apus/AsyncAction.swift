@@ -169,24 +169,47 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     ///
     /// The wait reserves nothing. To take a shared resource, use ``wait(_:within:until:commit:)``.
     /// - Parameters:
+    ///   - name: Identifies the wait in a retry. Name every wait whose order can vary.
     ///   - timeout: The time limit. Choose less than `ActorOptions.actionTimeout`, which still applies.
     ///   - isMet: The condition. It must be fast.
+    ///   - fileID: The file of the call. Without an edition, a retry also compares the source location of an
+    ///     unnamed wait.
+    ///   - line: The line of the call.
+    ///   - column: The column of the call.
     /// - Throws: `CancellationError` if the task is cancelled or the action ends, as it does if its node
     ///   stops.
     public func wait(
-        within timeout: Duration, until isMet: @escaping @Sendable (Definition.State) -> Bool
+        _ name: String? = nil, within timeout: Duration,
+        until isMet: @escaping @Sendable (Definition.State) -> Bool, fileID: String = #fileID,
+        line: Int = #line, column: Int = #column
     ) async throws -> Bool {
-        try await wait(nil, within: timeout, until: isMet)
+        var request: ActionWaitRequest = waitRequest(name, within: timeout, until: isMet)
+        request.location = XXH64.hash(Array("\(fileID):\(line):\(column)".utf8))
+        return try await driver.wait(request)
     }
 
-    /// Waits like ``wait(within:until:)``, with a name for a wait whose order can vary.
+    /// Waits for a condition, for code that passes the method as a function value.
+    ///
+    /// Such a wait has no source location, so without an edition, a retry evaluates it again.
+    @_disfavoredOverload
+    public func wait(
+        within timeout: Duration, until isMet: @escaping @Sendable (Definition.State) -> Bool
+    ) async throws -> Bool {
+        try await driver.wait(waitRequest(nil, within: timeout, until: isMet))
+    }
+
+    /// Waits like ``wait(within:until:)``, with a name.
     @_disfavoredOverload
     public func wait(
         _ name: String?, within timeout: Duration,
         until isMet: @escaping @Sendable (Definition.State) -> Bool
     ) async throws -> Bool {
-        let request = ActionWaitRequest(name: name, timeout: timeout) { [instance] in isMet(instance.state) }
-        return try await driver.wait(request)
+        try await driver.wait(waitRequest(name, within: timeout, until: isMet))
+    }
+
+    /// The method ``wait(within:until:)``, for code that refers to it without its argument labels.
+    public var wait: (Duration, @escaping @Sendable (Definition.State) -> Bool) async throws -> Bool {
+        wait(within:until:)
     }
 
     /// Waits until a condition on the actor's state is true, and changes the actor while it is still true.
@@ -207,12 +230,19 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
         until isMet: @escaping @Sendable (Definition.State) -> Bool,
         commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void
     ) async throws -> Bool {
-        var request = ActionWaitRequest(name: name, timeout: timeout) { [instance] in isMet(instance.state) }
+        var request: ActionWaitRequest = waitRequest(name, within: timeout, until: isMet)
         request.commit = erased { turn in
             try commit(&turn)
             return NoOutput()
         }
         return try await driver.wait(request)
+    }
+
+    private func waitRequest(
+        _ name: String?, within timeout: Duration,
+        until isMet: @escaping @Sendable (Definition.State) -> Bool
+    ) -> ActionWaitRequest {
+        ActionWaitRequest(name: name, timeout: timeout, isMet: { [instance] in isMet(instance.state) })
     }
 
     private func erased<Value: Codable & Sendable>(
@@ -270,6 +300,8 @@ package struct ActionWaitRequest: Sendable {
     package var isMet: @Sendable () -> Bool
     /// The turn to run while the condition is true.
     package var commit: ActionTurnBody?
+    /// A hash of the source location of the call, if it is known.
+    package var location: UInt64?
 }
 
 /// The host operations behind `ActionContext`, for one running asynchronous action.

@@ -269,8 +269,6 @@ package final class MemberNode: Sendable {
         gateway.beginDraining()
         if case .member(let member) = phase.withLock({ $0 }) {
             let left = await member.handOff(within: settings.configuration.stopTimeout)
-            // The handover has forwarded the waiting actions of all other partitions.
-            host?.interruptWaits()
             if left > 0 {
                 settings.printLine(
                     """

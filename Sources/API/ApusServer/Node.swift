@@ -285,7 +285,6 @@ package final class Node: Sendable {
     /// Stops gracefully: drains pending requests, stops all actors and closes the store.
     /// - Throws: `OperatorFailure` if the continuous backup lacks the last changes.
     package func stop() async throws {
-        host.interruptWaits()
         await gateway.stop(within: configuration.stopTimeout)
         await backup?.flush(within: configuration.backupTimeout)
         try await host.stop()

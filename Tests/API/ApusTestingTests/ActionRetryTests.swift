@@ -4,6 +4,7 @@ import ApusClient
 import ApusExecutor
 import ApusProtocol
 import ApusRuntime
+import Synchronization
 import Testing
 
 @testable import ApusTesting
@@ -159,33 +160,39 @@ struct ActionRetryTests {
         #expect(try await garage.snapshot().state.free == 0)
     }
 
-    @Test("A214: a stop fails the waiting requests of clients, and keeps the calls of runs")
-    func stopInterruptsWaits() async throws {
-        let early = try enter()
-        for key in ["a", "b"] { try await node.client.driver(key).create() }
-        while try await garage.snapshot().state.log.count < 3 { try await Task.sleep(for: .milliseconds(5)) }
-        host.interruptWaits()
-        for call in [early, try enter()] {
-            await #expect(throws: ActorError.stopping) { try await call.value }
-        }
-        node.crash()
-        try await garage.open()
-        for key in ["a", "b"] { try await node.client.driver(key).awaitRun() }
-    }
-
-    @Test("A214: a handover forwards a waiting request with its turns and its idempotency key")
-    func handoverForwardsWaits() async throws {
+    @Test("A214: a handover gives a waiting action its grace period")
+    func handoverAwaitsWaitingAction() async throws {
         let call = try enter()
         let before: [String] = try await log(reaching: 1)
         let partition: PartitionID = host.ring.partition(of: try #require(ActorAddress(path: "garage/a")))
+        let hasEnded = Mutex(false)
+        host.handOver(partition, Epoch(rawValue: 1), .begin { hasEnded.withLock { $0 = true } })
+        try await garage.open()
+        #expect(try await call.value == .output(Payload("\"\(before[0])\"")))
+        while !hasEnded.withLock({ $0 }) { try await Task.sleep(for: .milliseconds(5)) }
+    }
+
+    @Test("A214: a handover invents no idempotency key for a waiting request")
+    func handoverInventsNoKey() async throws {
+        let call = try enter()
+        _ = try await log(reaching: 1)
+        let partition: PartitionID = host.ring.partition(of: try #require(ActorAddress(path: "garage/a")))
         host.handOver(partition, Epoch(rawValue: 1), .begin {})
+        host.handOver(partition, Epoch(rawValue: 1), .insist)
         let error = try await #require(throws: ActorError.self) { try await call.value }
-        #expect(error.is(.actorMoved))
-        let key: String = try #require(error.metadata["identity"])
+        #expect(error.is(.actorMoved) && error.metadata["identity"] == nil)
+    }
+
+    @Test("A214: a stop fails no stored call, even if it interrupts a nested call")
+    func stopKeepsStoredCalls() async throws {
+        let keys: [String] = ["a", "b", "c", "d"]
+        for key in keys { try await node.client.driver(key).create() }
+        while try await garage.snapshot().state.log.count < keys.count {
+            try await Task.sleep(for: .milliseconds(5))
+        }
+        await host.drain()
         node.crash()
         try await garage.open()
-        let reply: ActorReply = try await enter(key: key).value
-        #expect(reply == .output(Payload("\"\(before[0])\"")))
-        #expect(try await log(reaching: 1) == before)
+        for key in keys { try await node.client.driver(key).awaitRun() }
     }
 }

@@ -26,11 +26,20 @@ package struct ActionTurn: Hashable, Sendable {
             }
             return writer.bytes
         }
+
+        init(encoded bytes: [UInt8]) throws(WireError) {
+            var reader = ByteReader(bytes)
+            switch try reader.byte() {
+            case 0: self = .ordinal(try reader.varint())
+            case 1: self = .given(String(decoding: bytes.dropFirst(), as: UTF8.self))
+            default: throw .invalid("the name of a turn has an unknown form")
+            }
+        }
     }
 
     /// The outcome of a wait for a condition.
     package struct Wait: Hashable, Sendable {
-        /// The encoded name of the wait. Waits and turns are named and counted separately.
+        /// The encoded `ActionWaitID`.
         package let name: [UInt8]
         /// False if the wait timed out.
         package let wasMet: Bool
@@ -67,6 +76,13 @@ package struct ActionTurn: Hashable, Sendable {
     package static func request(inID id: [UInt8]) throws(WireError) -> [UInt8] {
         var reader = ByteReader(id)
         return try reader.blob()
+    }
+
+    /// Extracts the name of a turn from its storage ID.
+    package static func name(inID id: [UInt8]) throws(WireError) -> Name {
+        var reader = ByteReader(id)
+        _ = try reader.blob()
+        return try Name(encoded: Array(id[reader.offset...]))
     }
 
     /// Returns the range of storage IDs that covers all turns of one request.

@@ -141,7 +141,8 @@ final class LiveActor: @unchecked Sendable {
     /// Whether a change of owner would interrupt running code.
     var isRunningUserCode: Bool {
         lifecycle.isActive
-            && (turnSite != nil || run.runningAttemptCount > 0 || WaitInterruption(actor: self).hasBusyAction)
+            && (turnSite != nil || run.runningAttemptCount > 0 || !parts.actions.runningActions.isEmpty
+                || parts.streaming.hasUnstartedReply)
     }
 
     /// Returns a globally unique run ID, built from the cluster, the actor and the restart count.

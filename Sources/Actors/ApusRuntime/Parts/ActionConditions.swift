@@ -13,8 +13,6 @@ final class ActionConditions {
     final class Wait: @unchecked Sendable {
         let action: RunningAction
         let request: ActionWaitRequest
-        /// Called whenever the wait finds its condition false, and must wait for another turn.
-        fileprivate let didSuspend: @Sendable () -> Void
         fileprivate var deadline: Timestamp?
         fileprivate var commit: Commit?
         /// Nil before the wait begins and after it ends.
@@ -24,12 +22,9 @@ final class ActionConditions {
         fileprivate var isCommitting: Bool = false
         fileprivate var isCancelled: Bool = false
 
-        init(
-            _ request: ActionWaitRequest, of action: RunningAction, didSuspend: @escaping @Sendable () -> Void
-        ) {
+        init(_ request: ActionWaitRequest, of action: RunningAction) {
             self.request = request
             self.action = action
-            self.didSuspend = didSuspend
         }
 
         fileprivate var isSuspended: Bool { resume != nil && !isCommitting }
@@ -64,7 +59,6 @@ final class ActionConditions {
         if wait.isCancelled { cancel(wait) }
         if let deadline = wait.deadline, deadline <= host.now { timerFired(at: host.now, host) }
         host.deadlinesChanged()
-        if wait.isSuspended { wait.didSuspend() }
     }
 
     /// Schedules a check of the state that a turn has just recorded.

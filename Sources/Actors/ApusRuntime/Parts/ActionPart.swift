@@ -263,12 +263,8 @@ final class ActionPart: ActorPart, ActionOwner {
         let time = action.keyBoundAt ?? host.now.rawValue
         var result = ActionTurn(time: time, value: value.bytes, waits: action.progress.takeEndedWaits())
         if !host.admission.version.supports(.recordedActionWaits) { result.waits = [] }
-        var extra: [TurnOperation] = []
-        if let identity = action.identity {
-            extra = [recordedTurns.add(result, named: id, to: identity)]
-        } else {
-            action.progress.keep(result, named: id)
-        }
+        let extra: [TurnOperation] =
+            action.identity.map { [recordedTurns.add(result, named: id, to: $0)] } ?? []
         host.touch()
         host.record(turn, also: extra) { committed(value.value) }
     }
@@ -280,15 +276,17 @@ final class ActionPart: ActorPart, ActionOwner {
     ) throws {
         let action: RunningAction = wait.action
         guard !action.hasEnded else { throw CancellationError() }
-        let id: ActionTurn.Name = try action.progress.waits.next(wait.request.name, of: "wait")
         if action.progress.recordedWaits == nil {
-            action.progress.recordedWaits = action.identity.map(recordedTurns.waits) ?? [:]
+            action.progress.recordedWaits = try recordedTurns.waits(of: action.identity)
         }
-        var outcome: Bool? = action.progress.recordedWaits?[id.encoded]
+        let reached: ActionProgress.ReachedWait = try action.progress.reach(
+            wait.request, hasEdition: host.kind.edition != nil)
+        if reached.ignoresRecordedOutcome {
+            host.kind.oldRules.report(.repeatedWait, detail: "\(action.subject) of \(host.address)")
+        }
+        var outcome: Bool? = reached.outcome
         var commit: ActionConditions.Commit?
-        if let body = wait.request.commit {
-            // Take the turn's position even if the wait times out, so that later turns never shift.
-            let turn: ActionTurn.Name = try action.progress.turns.next(wait.request.name, of: "turn")
+        if let body = wait.request.commit, let turn = reached.turn {
             commit = { committed in try self.performTurn(turn, of: action, body, host) { _ in committed() } }
             // Only the turn shows success, because a deploy can add `commit` to a recorded wait.
             if outcome == true { outcome = nil }
@@ -298,10 +296,10 @@ final class ActionPart: ActorPart, ActionOwner {
             host.whenCommitted { resume(.success(outcome)) }
             return
         }
-        action.waitCount += 1
         makeConditions().begin(wait, commit: commit, host) { result in
-            action.waitCount -= 1
-            if case .success(let wasMet) = result { action.progress.waitEnded(id, wasMet: wasMet) }
+            if let id = reached.id, case .success(let wasMet) = result {
+                action.progress.waitEnded(id, wasMet: wasMet)
+            }
             resume(result)
         }
     }

@@ -1,3 +1,4 @@
+import Apus
 import ApusActorCore
 import DequeModule
 
@@ -9,6 +10,13 @@ struct ActionProgress {
         private var given: Set<[UInt8]> = []
 
         var isEmpty: Bool { unnamedCount == 0 && given.isEmpty }
+
+        func contains(_ name: ActionTurn.Name) -> Bool {
+            switch name {
+            case .ordinal(let number): number <= unnamedCount
+            case .given(let name): given.contains(Array(name.utf8))
+            }
+        }
 
         /// Assigns an identifier to the next operation. Throws if the action has already used `name`.
         mutating func next(_ name: String?, of noun: String) throws -> ActionTurn.Name {
@@ -22,30 +30,54 @@ struct ActionProgress {
         }
     }
 
-    private static let unstoredBytesMax: Int = 256 << 10
+    /// A wait that the execution has reached.
+    struct ReachedWait {
+        /// Nil if a retry cannot recognize the wait.
+        var id: ActionWaitID?
+        /// The turn of a wait with `commit:`.
+        var turn: ActionTurn.Name?
+        /// The outcome that an earlier execution has recorded for this wait.
+        var outcome: Bool?
+        /// Whether an outcome at the wait's position may belong to another wait.
+        var ignoresRecordedOutcome: Bool = false
+    }
 
     var turns: Names = Names()
-    var waits: Names = Names()
+    private var waits: Names = Names()
     /// The outcomes that earlier executions have recorded. Nil until the first wait.
-    var recordedWaits: [[UInt8]: Bool]?
+    var recordedWaits: RecordedWaits?
     /// The waits that the next turn records.
     private var endedWaits: Deque<ActionTurn.Wait> = []
-    /// The turns of a request without an identity, which a handover stores. Nil if they are too large.
-    private(set) var unstoredTurns: [(name: ActionTurn.Name, turn: ActionTurn)]? = []
-    private var unstoredByteCount: Int = 0
 
-    mutating func waitEnded(_ name: ActionTurn.Name, wasMet: Bool) {
+    /// Identifies the next wait, and finds its recorded outcome (A11).
+    mutating func reach(_ request: ActionWaitRequest, hasEdition: Bool) throws -> ReachedWait {
+        let name: ActionTurn.Name = try waits.next(request.name, of: "wait")
+        var wait = ReachedWait()
+        // Take the turn's position even if the wait times out, so that later turns never shift.
+        if request.commit != nil { wait.turn = try turns.next(request.name, of: "turn") }
+        switch (name, wait.turn) {
+        case (.given(let name), _): wait.id = .named(name)
+        case (.ordinal, .ordinal(let turn)?): wait.id = .committing(turn: turn)
+        case (.ordinal(let position), _) where hasEdition: wait.id = .ordinal(position)
+        case (.ordinal(let position), _): wait.id = request.location.map { .located(position, location: $0) }
+        }
+        guard let recordedWaits else { return wait }
+        wait.outcome = wait.id.flatMap { recordedWaits.outcome(of: $0, isPassed: turns.contains) }
+        guard wait.outcome == nil, case .ordinal(let position) = name else { return wait }
+        if wait.turn == nil {
+            wait.ignoresRecordedOutcome = recordedWaits.hasOutcome(at: position)
+        } else if recordedWaits.hasTimeout(at: position, isPassed: turns.contains) {
+            wait.outcome = false
+        }
+        return wait
+    }
+
+    mutating func waitEnded(_ id: ActionWaitID, wasMet: Bool) {
         if endedWaits.count == ActionTurn.waitsMax { endedWaits.removeFirst() }
-        endedWaits.append(ActionTurn.Wait(name: name.encoded, wasMet: wasMet))
+        endedWaits.append(ActionTurn.Wait(name: id.encoded, wasMet: wasMet))
     }
 
     mutating func takeEndedWaits() -> [ActionTurn.Wait] { Array(exchange(&endedWaits, with: [])) }
-
-    mutating func keep(_ turn: ActionTurn, named name: ActionTurn.Name) {
-        unstoredByteCount += 64 + turn.value.count + turn.waits.reduce(0) { $0 + $1.name.count }
-        if unstoredByteCount > Self.unstoredBytesMax { unstoredTurns = nil }
-        unstoredTurns?.append((name, turn))
-    }
 }
 
 /// The error thrown when an action uses the same name for two turns, or for two waits.

@@ -29,13 +29,14 @@ final class RecordedTurns {
         turns?[request.encoded]?[ActionTurn.id(request, name)]
     }
 
-    /// Returns whether each recorded wait of a request was met, by the wait's encoded name.
-    func waits(of request: RequestIdentityID) -> [[UInt8]: Bool] {
-        var outcomes: [[UInt8]: Bool] = [:]
-        for turn in turns?[request.encoded]?.values.map({ $0 }) ?? [] {
-            for wait in turn.waits { outcomes[wait.name] = wait.wasMet }
+    /// Returns the outcomes of the waits that a request has recorded.
+    func waits(of request: RequestIdentityID?) throws -> RecordedWaits {
+        var waits = RecordedWaits()
+        guard let request, let stored = turns?[request.encoded] else { return waits }
+        for (id, turn) in stored where !turn.waits.isEmpty {
+            waits.add(turn.waits, of: try ActionTurn.name(inID: id))
         }
-        return outcomes
+        return waits
     }
 
     /// Adds a turn, and returns the operation that stores it.

@@ -53,10 +53,6 @@ final class RunningAction: @unchecked Sendable {
     /// Whether the action has ended. If its code is still running, it can no longer change the actor.
     private(set) var hasEnded = false
     var progress: ActionProgress = ActionProgress()
-    /// The number of `ActionContext.wait` calls that have not returned.
-    var waitCount: Int = 0
-    /// The idempotency key that a request without an identity receives if a handover interrupts its wait.
-    var forwardingKey: String?
 
     init(
         _ name: String, for request: ShardRequest, number: UInt64, stream: StreamStart? = nil,
@@ -87,8 +83,6 @@ final class RunningAction: @unchecked Sendable {
     /// The parent trace context for the action's turns and calls.
     var trace: TraceContext? { span?.trace }
     var hasTurns: Bool { !progress.turns.isEmpty }
-    /// Whether the action waits for a condition. A stop or a handover then interrupts it without delay.
-    var isWaiting: Bool { waitCount > 0 }
 
     /// Returns whether the action has timed out, after extending its deadline by pauses and waits for reads.
     func isOverdue(at time: Timestamp, _ host: any PartHost) -> Bool {

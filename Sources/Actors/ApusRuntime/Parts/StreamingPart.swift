@@ -43,10 +43,8 @@ final class StreamingPart: ActorPart, ActionOwner {
 
     init(_ actions: ActionPart) { self.actions = actions }
 
-    /// The handlers that have not started their reply. A handover waits only for these handlers.
-    var unstartedActions: [RunningAction] {
-        unstartedStreams.filter { !$0.hasStarted && !$0.action.hasEnded }.map(\.action)
-    }
+    /// Whether any handler has not started its reply. A handover waits only for these handlers.
+    var hasUnstartedReply: Bool { unstartedStreams.contains { !$0.hasStarted && !$0.action.hasEnded } }
 
     // MARK: Starting
 

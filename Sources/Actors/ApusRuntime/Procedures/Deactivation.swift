@@ -91,7 +91,6 @@ struct Deactivation: ActorProcedure {
     /// takes effect if it is committed before the epoch ends.
     func unloadForHandover() {
         guard actor.lifecycle.isActive, actor.turnSite == nil else { return }
-        WaitInterruption(actor: actor).forwardRequests()
         parts.stop(with: .moved, actor)
         if actor.slot.queue.senderCount > 0 { redirectSenders() }
         hibernate(mustLeave: true)

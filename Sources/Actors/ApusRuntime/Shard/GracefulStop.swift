@@ -6,16 +6,8 @@ final class GracefulStop {
     private(set) var defersSteps = false
     /// Whether the shard rejects new work.
     var isStopping = false
-    /// Whether a client's action fails as soon as it waits for a condition.
-    var interruptsWaits: Bool = false
     private var workingActors = WorkingActors()
     private var onStepsEnded: (@Sendable () -> Void)?
-
-    func interruptWaits(of shard: Shard) {
-        for actor in shard.liveActors.values {
-            actor.whenOutsideTurn { WaitInterruption(actor: actor).failRequestsIfStopping() }
-        }
-    }
 
     /// Blocks new steps. `done` is called once, when running steps finish or `stopWaitingForSteps` is called.
     func endSteps(_ done: @escaping @Sendable () -> Void) {

@@ -29,14 +29,8 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         self.action = action
         self.actor = actor
         let work = action.requests[0].workID
-        if action.requests[0].request.identity == nil, action.stream?.position == nil {
-            action.forwardingKey =
-                "moved \(actor.logPosition.rawValue) \(action.number) \(action.deadline.rawValue)"
-        }
-        // A forwarded request keeps its idempotency key.
-        let identity: RequestIdentityID? = action.identity ?? action.forwardingKey.map { .key($0) }
         let own =
-            work ?? identity?.encoded
+            work ?? action.identity?.encoded
             ?? TurnOperation.itemID(action.number) + TurnOperation.itemID(action.deadline.rawValue)
         // Omit the actor ID for stored calls and schedule firings, so that their keys stay the same after a
         // restore changes the ID.
@@ -117,9 +111,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         var ownedRequest: ActionWaitRequest = request
         ownedRequest.isMet = { self.owningTraps(request.isMet) }
         ownedRequest.commit = request.commit.map(turnOwningTraps)
-        let wait = ActionConditions.Wait(ownedRequest, of: action) { [actor] in
-            WaitInterruption(actor: actor).failRequestsIfStopping()
-        }
+        let wait = ActionConditions.Wait(ownedRequest, of: action)
         return try await withTaskCancellationHandler {
             try await onShard { [self] (call: OpenOperation<Bool>) in
                 actor.whenOutsideTurn { self.begin(wait, resuming: call) }
@@ -222,16 +214,11 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
 
     private func callEnded(_ call: OpenOperation<ActorReply>, with result: Result<ActorReply, ActorError>) {
         actor.parts.actions.callTimeouts.removeAll { $0.call === call }
-        let isInterruptedByStop: Bool =
-            actor.shard.gracefulStop.interruptsWaits && result == .failure(.stopping)
-        guard isInterruptedByStop, actor.isActive, !action.hasEnded else {
-            call.resume(result.mapError { $0 })
-            return
-        }
-        // This node's stop has interrupted the callee's wait, so this action waits too. The error would
-        // otherwise become the final response to a stored call.
-        action.waitCount += 1
-        actor.whenOutsideTurn { WaitInterruption(actor: self.actor).failRequestsIfStopping() }
+        // This node's stop has interrupted the callee, and is about to interrupt this action too. The error
+        // would otherwise become the final response to a stored call (A214).
+        let isInterruptedByStop: Bool = actor.shard.gracefulStop.defersSteps && result == .failure(.stopping)
+        if isInterruptedByStop, actor.isActive, !action.hasEnded { return }
+        call.resume(result.mapError { $0 })
     }
 
     @concurrent func search(_ search: ActorSearch) async throws -> SearchResult {

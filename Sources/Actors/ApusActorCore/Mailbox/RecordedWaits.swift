@@ -1,0 +1,98 @@
+import ApusBase
+
+/// Identifies a wait within an asynchronous action.
+package enum ActionWaitID: Hashable, Sendable {
+    case named(String)
+    /// An unnamed wait, by its position among the unnamed waits, counting from 1.
+    case ordinal(UInt64)
+    /// An unnamed wait in a program without an edition, with a hash of its source location.
+    case located(UInt64, location: UInt64)
+    /// An unnamed wait with `commit:`, by the position of its turn.
+    case committing(turn: UInt64)
+
+    /// Releases only compare these bytes with those of their own waits, so 0.10 finds no outcome for the
+    /// last two forms, and evaluates those waits again.
+    package var encoded: [UInt8] {
+        var writer = ByteWriter(capacity: 16)
+        switch self {
+        case .named(let name): return ActionTurn.Name.given(name).encoded
+        case .ordinal(let position): return ActionTurn.Name.ordinal(position).encoded
+        case .located(let position, let location):
+            writer.byte(2)
+            writer.varint(position)
+            writer.fixed(location)
+        case .committing(let turn):
+            writer.byte(3)
+            writer.varint(turn)
+        }
+        return writer.bytes
+    }
+
+    /// Returns nil for bytes that identify no wait of this release.
+    package init?(encoded bytes: [UInt8]) {
+        var reader = ByteReader(bytes)
+        do {
+            switch try reader.byte() {
+            case 0: self = .ordinal(try reader.varint())
+            case 1: self = .named(String(decoding: bytes.dropFirst(), as: UTF8.self))
+            case 2: self = .located(try reader.varint(), location: try reader.fixed())
+            case 3: self = .committing(turn: try reader.varint())
+            default: return nil
+            }
+        } catch {
+            return nil
+        }
+    }
+
+    /// This identifier without its source location.
+    fileprivate var withoutLocation: ActionWaitID {
+        guard case .located(let position, _) = self else { return self }
+        return .ordinal(position)
+    }
+}
+
+/// The outcomes of waits that the earlier attempts of a request have recorded with their turns (A11).
+package struct RecordedWaits: Sendable {
+    private struct Record: Sendable {
+        let id: ActionWaitID
+        let turn: ActionTurn.Name
+        let wasMet: Bool
+    }
+
+    /// The records by their identifiers without a source location. Several attempts can record one position.
+    private var records: [ActionWaitID: [Record]] = [:]
+
+    package init() {}
+
+    package mutating func add(_ waits: [ActionTurn.Wait], of turn: ActionTurn.Name) {
+        for wait in waits {
+            guard let id = ActionWaitID(encoded: wait.name) else { continue }
+            records[id.withoutLocation, default: []].append(Record(id: id, turn: turn, wasMet: wait.wasMet))
+        }
+    }
+
+    /// Whether an unnamed wait has recorded an outcome at a position.
+    package func hasOutcome(at position: UInt64) -> Bool { records[.ordinal(position)] != nil }
+
+    /// Returns whether a wait was met, or nil if the action must evaluate it.
+    /// - Parameter isPassed: Whether the current attempt has reached a turn. An outcome that was recorded
+    ///   with such a turn belongs to an earlier wait, which this attempt may have skipped.
+    package func outcome(of id: ActionWaitID, isPassed: (ActionTurn.Name) -> Bool) -> Bool? {
+        let matches: [Record] = records[id.withoutLocation, default: []].filter { record in
+            switch id {
+            case .named, .committing: true
+            case .ordinal: !isPassed(record.turn)
+            case .located: !isPassed(record.turn) && record.id == id
+            }
+        }
+        let outcomes = Set(matches.map(\.wasMet))
+        return outcomes.count == 1 ? outcomes.first : nil
+    }
+
+    /// Whether release 0.10, which identified every unnamed wait by its position, has recorded a timeout for
+    /// a wait with `commit:`.
+    package func hasTimeout(at position: UInt64, isPassed: (ActionTurn.Name) -> Bool) -> Bool {
+        let id: ActionWaitID = .ordinal(position)
+        return records[id, default: []].contains { $0.id == id && !$0.wasMet && !isPassed($0.turn) }
+    }
+}
