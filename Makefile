@@ -125,8 +125,7 @@ test-product: build ## Test random combinations of all features for MINUTES=10, 
 
 test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEASES: prebuilt programs)
 	@./Scripts/install-missing git python3
-	@$(call build_products,example-node mock-services apus ThirdReleasedProgram FourthReleasedProgram \
-		FifthReleasedProgram SixthReleasedProgram SeventhReleasedProgram EighthReleasedProgram NinthReleasedProgram)
+	@$(call build_products,example-node mock-services apus $$(./Scripts/test-upgrade --fixtures))
 	./Scripts/test-upgrade $(TEST_FOLDER)/debug
 
 test-sanitized: deps ## Run a node and a cluster under Thread Sanitizer

@@ -1,4 +1,5 @@
 // swift-tools-version: 6.2
+import Foundation
 import PackageDescription
 
 /// Adds the tests of `make test-system`, their fixtures and the benchmarks.
@@ -81,15 +82,30 @@ func tool(_ name: String, _ dependencies: [Target.Dependency], _ flags: [SwiftSe
         swiftSettings: flags ?? settings)
 }
 
-/// A program that was written for the release `commit`. It sees only the public API, and keeps using
-/// deprecated names because it cannot be edited.
-func released(
-    _ name: String, _ commit: String, _ dependencies: [Target.Dependency], otherFiles: [String] = []
-) -> Target {
-    .executableTarget(
-        name: name, dependencies: ["Apus", "ApusClient", "ApusNode"] + dependencies,
-        path: "Tests/Released/\(commit)", exclude: ["data.tar.gz"] + otherFiles, packageAccess: false,
-        swiftSettings: [.unsafeFlags(["-suppress-warnings"])])
+/// The columns of `Tests/Released/releases.json` that define a target.
+struct Release: Decodable {
+    let version: String
+    let isPortable: Bool?
+}
+
+/// The programs that were written for the releases. They see only the public API, and keep using deprecated
+/// names because they cannot be edited.
+func releasedPrograms() throws -> [Target] {
+    let folder = URL(fileURLWithPath: Context.packageDirectory + "/Tests/Released")
+    let table = try Data(contentsOf: folder.appendingPathComponent("releases.json"))
+    var releases = try JSONDecoder().decode([Release].self, from: table)
+    #if !os(Linux)
+    releases.removeAll { $0.isPortable != true }
+    #endif
+    return try releases.map { release in
+        let files = try FileManager.default.contentsOfDirectory(atPath: "\(folder.path)/\(release.version)")
+        return .executableTarget(
+            name: "Released_" + release.version.replacingOccurrences(of: ".", with: "_"),
+            dependencies: ["Apus", "ApusAgents", "ApusClient", "ApusHTTP", "ApusNode"],
+            path: "Tests/Released/\(release.version)",
+            exclude: ["client.py", "data.tar.gz"].filter(files.contains), packageAccess: false,
+            swiftSettings: [.unsafeFlags(["-suppress-warnings"])])
+    }
 }
 
 /// The tests of a module in `Sources/SUBJECT`, or of the whole system.
@@ -413,8 +429,6 @@ if includesSystemTier {
         tool("SteeredShop", ["ApusHTTP", "ApusNode", logging], []),
         tool("count-steps", ["ApusServer", "ApusTesting", "TestSupport", argumentParser]),
         tool("simulate", ["Simulator", argumentParser]),
-        released("ReleasedProgram", "6164b99", []),
-        released("SecondReleasedProgram", "36ae3b2", ["ApusHTTP"]),
         tests("ChaosProbe", in: "System", ["ApusLoad", "ApusServer", "ChaosProbe"]),
         tests("Fuzz", in: "System", ["FuzzTargets"]),
         tests(
@@ -430,6 +444,7 @@ if includesSystemTier {
         tests("Project", in: "System", ["ApusAgents", "ApusLoad", "ApusNode", "ApusTesting", "TestSupport"]),
         tests("Simulation", in: "System", ["Linearizability", "ProtocolModel", "Simulator"]),
     ]
+    package.targets += try releasedPrograms()
 
     // These programs use system calls that only Linux has.
     #if os(Linux)
@@ -441,14 +456,6 @@ if includesSystemTier {
         .target(
             name: "CApusEcho", dependencies: ["CApusLibUV", "CApusOpenSSL"],
             path: "Benchmarks/Sources/CApusEcho"),
-        released("ThirdReleasedProgram", "c61d97e8", ["ApusAgents", "ApusHTTP"]),
-        released("FourthReleasedProgram", "63f6237f", ["ApusAgents", "ApusHTTP"]),
-        released("FifthReleasedProgram", "ba50a294", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
-        released("SixthReleasedProgram", "159cfec6", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
-        released(
-            "SeventhReleasedProgram", "3a5252ae", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
-        released("EighthReleasedProgram", "c232a75f", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
-        released("NinthReleasedProgram", "dae720f8", ["ApusAgents", "ApusHTTP"], otherFiles: ["client.py"]),
     ]
     #endif
 }

@@ -416,7 +416,7 @@ struct BackupPropertyTests {
         let directory = NSTemporaryDirectory() + "apus-released-\(UUID())"
         try StoreFile.createDirectory(directory)
         defer { try? FileManager.default.removeItem(atPath: directory) }
-        let archive = URL(filePath: #filePath + "/../../../Released/63f6237f-continuous-backup.tar.gz")
+        let archive = URL(filePath: #filePath + "/../../../Released/0.4.0-continuous-backup.tar.gz")
             .standardized
         let tar = try Process.run(
             URL(filePath: "/usr/bin/env"), arguments: ["tar", "-xzf", archive.path, "-C", directory])

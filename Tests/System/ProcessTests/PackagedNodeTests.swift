@@ -29,7 +29,7 @@ extension ProcessTests {
         @Test("The example node continues with the data of the released package")
         func releasedPackageDataIsServed() async throws {
             try await ProcessFixture.with { fixture in
-                try await ReleasedTests.unpack("ba50a294-package.tar.gz", into: fixture.directory)
+                try await ReleasedFixture.unpack("0.5.0-package.tar.gz", into: fixture.directory)
                 try await fixture.startNode()
                 // Retention would delete a stored `soakArchive` at once.
                 for kind in Self.releasedKinds where kind != "soakArchive" {

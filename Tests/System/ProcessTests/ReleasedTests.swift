@@ -6,61 +6,130 @@ extension ProcessTests {
     /// Programs written against a release still compile unchanged and find their data; see Tests/Released.
     @Suite("Released programs and their data", .timeLimit(.minutes(10)))
     struct ReleasedTests {
-        /// The commit of each release, and the target that builds its program.
-        private static let releases =
-            [
-                (commit: "6164b99", program: "ReleasedProgram"),
-                (commit: "36ae3b2", program: "SecondReleasedProgram"),
-            ]
-            + linuxReleases
+        private static let root: URL = ReleasedFixture.folder.appending(path: "../..").standardized
+        private static let operatorToken: [String: String] = ["APUS_ACCESS_TOKEN": "baseline-operator-token"]
 
-        #if os(Linux)
-        private static let linuxReleases =
-            [
-                (commit: "c61d97e8", program: "ThirdReleasedProgram"),
-                (commit: "63f6237f", program: "FourthReleasedProgram"),
-                (commit: "ba50a294", program: "FifthReleasedProgram"),
-            ]
-            + releasesWithBackups
+        @Test("The table has the version and the commit of each release in the changelog")
+        func tableMatchesChangelog() throws {
+            let changelog = try String(contentsOf: Self.root.appending(path: "CHANGELOG.md"), encoding: .utf8)
+            let recorded = changelog.matches(of: /## (\S+)\n\nCommit `(\w+)`/).map { "\($0.1) \($0.2)" }
+            #expect(try ReleasedFixture.all().map { "\($0.version) \($0.commit)" } == recorded.reversed())
+        }
 
-        private static let releasesWithBackups =
-            [(commit: "159cfec6", program: "SixthReleasedProgram")] + releasesWithStoppedData
-
-        private static let releasesWithStoppedData = [
-            (commit: "3a5252ae", program: "SeventhReleasedProgram"),
-            (commit: "c232a75f", program: "EighthReleasedProgram"),
-        ]
-
-        /// The check of this release mostly waits, so its tests check several directories at once.
-        private static let ninthRelease: (commit: String, program: String) = (
-            "dae720f8", "NinthReleasedProgram"
-        )
-        private static let programs: [String] = releases.map(\.program) + [ninthRelease.program]
-        #else
-        private static let linuxReleases: [(commit: String, program: String)] = []
-        private static let programs: [String] = releases.map(\.program)
-        #endif
-
-        /// The environment of each deploy that fills the data, as the program's header describes.
-        private static func fillingDeploys(of program: String) -> [[String: String]] {
-            switch program {
-            case "FourthReleasedProgram", "NinthReleasedProgram":
-                [["BASELINE_DEPLOY": "1"], ["BASELINE_DEPLOY": "2"]]
-            case "FifthReleasedProgram":
-                [["BASELINE_DEPLOY": "1", "APUS_SHARDS": "1"], ["APUS_SHARDS": "1"]]
-            case "SixthReleasedProgram", "SeventhReleasedProgram", "EighthReleasedProgram":
-                [["BASELINE_DEPLOY": "1"]]
-            default: [[:]]
+        @Test("Data stored by a released program is fully readable", arguments: try ReleasedFixture.built())
+        func releasedDataIsReadable(release: ReleasedFixture) async throws {
+            let members = release.members ?? []
+            try await Self.concurrently(release.directories + members) { name in
+                try await release.withArchive { fixture in
+                    let options = try members.contains(name) ? Self.meshOptions() : []
+                    try await fixture.startNode(options, data: "\(fixture.directory)/\(name)")
+                    try await Self.check(release, in: fixture)
+                }
             }
         }
 
-        /// Extracts an archive of `Tests/Released`.
-        static func unpack(_ name: String, into directory: String) async throws {
-            let archive = URL(filePath: #filePath).appending(path: "../../../Released/\(name)").standardized
-            let tar = try ChildProcess("/bin/tar", ["-xzf", archive.path, "-C", directory])
-            try #require(try await tar.waitForExit() == .exited(0), "\(tar.output.text)")
+        @Test("The program compiles and works with data of its own", arguments: try ReleasedFixture.built())
+        func releasedProgramWorks(release: ReleasedFixture) async throws {
+            try await ProcessFixture.with(program: release.program) { fixture in
+                for deploy in release.deploys {
+                    let environment = ["BASELINE_DEPLOY": deploy]
+                    try await fixture.startNode(release.fillingOptions ?? [], environment: environment)
+                    let url = try await Self.url(of: fixture)
+                    try await Self.run(release.program, ["fill", url], environment: environment)
+                    try await fixture.killNode()
+                }
+                try await fixture.startNode()
+                try await Self.check(release, in: fixture)
+            }
         }
 
+        #if os(Linux)
+        @Test(
+            "A backup of a release restores all of its data",
+            arguments: try ReleasedFixture.built().filter { $0.backups != nil })
+        func releasedBackupIsRestored(release: ReleasedFixture) async throws {
+            try await Self.concurrently(release.backups ?? []) { name in
+                try await release.withArchive { fixture in
+                    try await Self.restore("base-backups/\(name)", in: fixture)
+                    try await fixture.startNode()
+                    try await Self.check(release, in: fixture)
+                }
+            }
+        }
+
+        @Test("The backup of a released cluster restores all of its data into a new cluster")
+        func releasedClusterBackupIsRestored() async throws {
+            let release = try ReleasedFixture.named("0.8.0")
+            try await release.withArchive { fixture in
+                try await Self.restore("cluster-backup", in: fixture)
+                try await fixture.startNode(try Self.meshOptions())
+                let url = try await Self.url(of: fixture)
+                let bootstrap = ["cluster", "init", "--nodes", "1", "--replication-factor", "1"]
+                try await Self.run("apus", bootstrap + ["--node", url], environment: Self.operatorToken)
+                try await Self.check(release, in: fixture)
+            }
+        }
+
+        @Test("A directory of 0.8 that 0.10 has upgraded and backed up is fully readable")
+        func upgradedDirectoryIsReadable() async throws {
+            let release = try ReleasedFixture.named("0.8.0")
+            try await ProcessFixture.with(program: release.program) { fixture in
+                try await ReleasedFixture.unpack("0.10.0/data.tar.gz", into: fixture.directory)
+                try await fixture.startNode(data: fixture.directory + "/upgraded-node")
+                try await Self.check(release, in: fixture)
+            }
+        }
+
+        @Test(
+            "A restore in shares that a release has begun forms a cluster with all of its data",
+            arguments: [false, true])
+        func releasedSharesFormACluster(stagesSecondShareAnew: Bool) async throws {
+            let release = try ReleasedFixture.named("0.10.0")
+            try await release.withArchive { first in
+                try await release.withArchive { second in
+                    var secondShare = second.directory + "/share-2"
+                    if stagesSecondShareAnew {
+                        let options = ["--plan", second.directory + "/restore-plan", "--share", "2"]
+                        try await Self.restore("base-backups/on-demand", options, in: second)
+                        secondShare = second.dataDirectory
+                    }
+                    try await first.startNode(try Self.meshOptions(), data: first.directory + "/share-1")
+                    try await second.startNode(try Self.meshOptions(), data: secondShare)
+                    try await Self.formCluster(first, second)
+                    try await Self.check(release, in: first)
+                }
+            }
+        }
+
+        /// Restores a backup of the unpacked archive into the fixture's data directory.
+        private static func restore(
+            _ backup: String, _ options: [String] = [], in fixture: ProcessFixture
+        ) async throws {
+            let source = "\(fixture.directory)/\(backup)"
+            try await run("apus", ["backup", "restore", source, "--data", fixture.dataDirectory] + options)
+        }
+
+        private static func formCluster(_ first: ProcessFixture, _ second: ProcessFixture) async throws {
+            let programs = URL(filePath: try Programs.path("apus")).deletingLastPathComponent().path
+            let environment = operatorToken.merging(["PATH": "\(programs):/usr/bin:/bin"]) { $1 }
+            let options = ["--nodes", "2", "--replication-factor", "2", "--voters", "1"]
+            let nodes = try await [url(of: first), url(of: second)]
+            let script = try ChildProcess(
+                root.appending(path: "deploy/cluster-init").path, options + nodes, environment: environment)
+            let exit = try await script.waitForExit(within: .seconds(240))
+            try #require(exit == .exited(0), "\(script.output.text)")
+        }
+        #endif
+
+        private static func meshOptions() throws -> [String] {
+            ["--mesh", "127.0.0.1:\(try FreePorts.take())"]
+        }
+
+        private static func url(of fixture: ProcessFixture) async throws -> String {
+            "http://127.0.0.1:\(try await fixture.port())"
+        }
+
+        @discardableResult
         private static func run(
             _ name: String, _ arguments: [String], environment: [String: String] = [:]
         ) async throws -> String {
@@ -70,115 +139,19 @@ extension ProcessTests {
             return program.output.text
         }
 
-        /// Serves a data directory, and expects the program to find everything that it stored.
-        private static func check(
-            _ data: String, with program: String, in fixture: ProcessFixture
-        ) async throws {
-            try await fixture.startNode(data: data)
-            try await checkRunningNode(with: program, in: fixture)
-        }
-
-        private static func checkRunningNode(with program: String, in fixture: ProcessFixture) async throws {
-            let url = "http://127.0.0.1:\(try await fixture.port())"
-            let output = try await run(program, ["check", url])
+        /// Expects the program to find everything that it stored on the running node, and stops that node.
+        private static func check(_ release: ReleasedFixture, in fixture: ProcessFixture) async throws {
+            let output = try await run(release.program, ["check", try await url(of: fixture)])
             #expect(output.contains("ok: everything that was stored then is served"), "\(output)")
             #expect(try await fixture.stopNode() == .exited(0))
         }
 
-        @Test("Data stored by a released program is fully readable", arguments: releases)
-        func releasedDataIsReadable(commit: String, program: String) async throws {
-            try await ProcessFixture.with(program: program) { fixture in
-                try await Self.unpack("\(commit)/data.tar.gz", into: fixture.directory)
-                try await Self.check(fixture.directory + "/base-data", with: program, in: fixture)
-            }
-        }
-
-        #if os(Linux)
-        @Test(
-            "The data of a released node that stopped normally is fully readable",
-            arguments: releasesWithStoppedData)
-        func stoppedDataIsReadable(commit: String, program: String) async throws {
-            try await ProcessFixture.with(program: program) { fixture in
-                try await Self.unpack("\(commit)/data.tar.gz", into: fixture.directory)
-                try await Self.check(fixture.directory + "/stopped-data", with: program, in: fixture)
-            }
-        }
-
-        @Test(
-            "A backup of a release restores all of its data",
-            arguments: releasesWithBackups, ["on-demand", "continuous"])
-        func releasedBackupIsRestored(release: (commit: String, program: String), name: String) async throws {
-            let program = release.program
-            try await ProcessFixture.with(program: program) { fixture in
-                try await Self.unpack("\(release.commit)/data.tar.gz", into: fixture.directory)
-                let backup = "\(fixture.directory)/base-backups/\(name)"
-                let data = fixture.directory + "/restored"
-                _ = try await Self.run("apus", ["backup", "restore", backup, "--data", data])
-                try await Self.check(data, with: program, in: fixture)
-            }
-        }
-
-        @Test("The backup of a released cluster restores all of its data into a new cluster")
-        func releasedClusterBackupIsRestored() async throws {
-            let program = "EighthReleasedProgram"
-            try await ProcessFixture.with(program: program) { fixture in
-                try await Self.unpack("c232a75f/data.tar.gz", into: fixture.directory)
-                let backup = fixture.directory + "/cluster-backup"
-                let data = fixture.directory + "/restored"
-                _ = try await Self.run("apus", ["backup", "restore", backup, "--data", data])
-                try await fixture.startNode(["--mesh", "127.0.0.1:\(try FreePorts.take())"], data: data)
-                let url = "http://127.0.0.1:\(try await fixture.port())"
-                let bootstrap = ["cluster", "init", "--nodes", "1", "--replication-factor", "1"]
-                let token = ["APUS_ACCESS_TOKEN": "baseline-operator-token"]
-                _ = try await Self.run("apus", bootstrap + ["--node", url], environment: token)
-                try await Self.checkRunningNode(with: program, in: fixture)
-            }
-        }
-
-        @Test("The directories of release 0.9, including a held copy and a member, are fully readable")
-        func ninthReleaseDataIsReadable() async throws {
-            let (commit, program) = Self.ninthRelease
-            try await Self.concurrently(["base-data", "stopped-data", "held-data", "adopted-member"]) {
-                name in
-                try await ProcessFixture.with(program: program) { fixture in
-                    try await Self.unpack("\(commit)/data.tar.gz", into: fixture.directory)
-                    let isMember: Bool = name == "adopted-member"
-                    let mesh: [String] = isMember ? ["--mesh", "127.0.0.1:\(try FreePorts.take())"] : []
-                    try await fixture.startNode(mesh, data: "\(fixture.directory)/\(name)")
-                    try await Self.checkRunningNode(with: program, in: fixture)
-                }
-            }
-        }
-
-        @Test("The backups of release 0.9, including a held copy and two timelines, restore all data")
-        func ninthReleaseBackupsAreRestored() async throws {
-            try await Self.concurrently(["on-demand", "continuous", "held", "shared"]) { name in
-                try await releasedBackupIsRestored(release: Self.ninthRelease, name: name)
-            }
-        }
-
+        /// A program's check mostly waits, so the parts of an archive are checked at once.
         private static func concurrently(
             _ names: [String], _ body: @escaping @Sendable (String) async throws -> Void
         ) async throws {
             try await withThrowingDiscardingTaskGroup { group in
                 for name in names { group.addTask { try await body(name) } }
-            }
-        }
-        #endif
-
-        @Test("The program compiles and works with data of its own", arguments: programs)
-        func releasedProgramWorks(name: String) async throws {
-            try await ProcessFixture.with(program: name) { fixture in
-                for deploy in Self.fillingDeploys(of: name) {
-                    try await fixture.startNode(environment: deploy)
-                    let url = "http://127.0.0.1:\(try await fixture.port())"
-                    _ = try await Self.run(name, ["fill", url], environment: deploy)
-                    try await fixture.killNode()
-                }
-                try await fixture.startNode()
-                let url = "http://127.0.0.1:\(try await fixture.port())"
-                let output = try await Self.run(name, ["check", url])
-                #expect(output.contains("ok: "), "\(output)")
             }
         }
     }

@@ -1,52 +1,72 @@
+import json
 import os
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-from servers import Process
+from servers import Process, free_address, wait_until
 
 ROOT: Path = Path(__file__).resolve().parents[3]
+RELEASED: Path = ROOT / "Tests/Released"
+VERSIONS: list[str] = [row["version"] for row in json.loads((RELEASED / "releases.json").read_text())]
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the released nodes are built only on Linux")
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="the released node is built only on Linux")
-@pytest.mark.parametrize(
-    ("commit", "program"),
-    [
-        ("ba50a294", "FifthReleasedProgram"),
-        ("159cfec6", "SixthReleasedProgram"),
-        ("3a5252ae", "SeventhReleasedProgram"),
-        ("c232a75f", "EighthReleasedProgram"),
-        ("dae720f8", "NinthReleasedProgram"),
-    ],
-)
-def test_a_released_program_runs_unchanged(folder: Path, commit: str, program: str) -> None:
-    data = folder / f"released-{commit}"
-    with Process(program, data, "--data", data) as node:
-        node.wait_until_listening()
-        result = subprocess.run(
-            [sys.executable, "-B", ROOT / "Tests/Released" / commit / "client.py", node.url],
-            env=os.environ | {"PYTHONPATH": str(ROOT / "clients/python/src")},
-            capture_output=True,
-            text=True,
-            timeout=300,
-            check=False,
-        )
+def serve(version: str, data: Path, *options: str) -> Process:
+    return Process(f"Released_{version.replace('.', '_')}", data, "--data", data, *options)
+
+
+def unpack(version: str, folder: Path) -> None:
+    folder.mkdir()
+    subprocess.run(["tar", "-xzf", RELEASED / version / "data.tar.gz", "-C", folder], check=True)
+
+
+def run_client(version: str, *arguments: str | Path) -> None:
+    result = subprocess.run(
+        [sys.executable, "-B", RELEASED / version / "client.py", *arguments],
+        env=os.environ | {"PYTHONPATH": str(ROOT / "clients/python/src")},
+        capture_output=True,
+        text=True,
+        timeout=300,
+        check=False,
+    )
     assert result.returncode == 0, result.stderr
     assert result.stdout.startswith("ok: ")
 
 
+@pytest.mark.parametrize("version", [name for name in VERSIONS if (RELEASED / name / "client.py").exists()])
+def test_a_released_program_runs_unchanged(folder: Path, version: str) -> None:
+    with serve(version, folder / f"released-{version}") as node:
+        node.wait_until_listening()
+        run_client(version, node.url)
+
+
 def test_an_export_has_everything_that_the_release_exported(folder: Path) -> None:
-    release: Path = ROOT / "Tests/Released/dae720f8"
     data: Path = folder / "released-export"
-    data.mkdir()
-    subprocess.run(["tar", "-xzf", release / "data.tar.gz", "-C", data], check=True)
+    unpack("0.9.0", data)
     kinds: list[str] = [f"--kind={kind}" for kind in ("payment", "leg", "courier", "gate", "notebook")]
     command: Path = Path(os.environ["APUS_PROGRAMS"], "apus")
     backup: Path = data / "base-backups/on-demand"
     subprocess.run([command, "actors", "export", *kinds, "--from", backup, data / "new"], check=True)
-    subprocess.run(
-        [sys.executable, "-B", release / "client.py", data / "export", data / "new"],
-        env=os.environ | {"PYTHONPATH": str(ROOT / "clients/python/src")},
-        check=True,
-    )
+    run_client("0.9.0", data / "export", data / "new")
+
+
+@pytest.mark.parametrize(
+    ("program", "directory", "is_member", "backups"),
+    [
+        ("0.10.0", "adopted-member", True, "base-backups/on-demand"),
+        ("0.8.0", "upgraded-node", False, "upgraded-backups"),
+    ],
+)
+def test_a_released_directory_expires_the_backups_that_it_inherited(
+    folder: Path, program: str, directory: str, is_member: bool, backups: str
+) -> None:
+    archive: Path = folder / f"released-{directory}"
+    unpack("0.10.0", archive)
+    options: list[str] = ["--mesh", free_address()] if is_member else []
+    with serve(program, archive / directory, *options) as node:
+        node.wait_until_listening()
+        wait_until(lambda: node.http.get("/readyz").is_success)
+        run_client("0.10.0", node.url, Path(os.environ["APUS_PROGRAMS"], "apus"), archive / backups)
