@@ -219,9 +219,9 @@ docs: deps ## Build the API reference in .build/docs
 		$(addprefix --target ,$(PUBLIC_MODULES)) --enable-experimental-combined-documentation \
 		--warnings-as-errors --output-path .build/docs
 
-site: ## Build the manual as a site with search in .build/site/html (option: REPOSITORY=URL)
+site: ## Build the manual as a site with search in .build/site/html (options: REPOSITORY=URL, SITE=URL)
 	@./Scripts/install-missing git python3 python3-venv
-	@./Scripts/build-site $(REPOSITORY)
+	@./Scripts/build-site "$(REPOSITORY)" "$(SITE)"
 
 reference: build ## Regenerate the generated pages and contents lists in docs/reference
 	APUS_UPDATE_REFERENCE="$(CURDIR)/docs/reference" $(TEST) --filter '^ProjectTests\.\w+PageTests'

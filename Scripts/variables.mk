@@ -19,7 +19,8 @@ LOAD =
 SCENARIO = mix
 CONFIGURATION = release
 PORT =
-REPOSITORY =
+REPOSITORY = https://example.org/apus
+SITE = http://127.0.0.1:8000
 
 PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting ApusAgents ApusModels ApusProviders
 # The programs in Tests/Released must stay exactly as they were written for their releases.

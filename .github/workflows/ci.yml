@@ -40,7 +40,6 @@ jobs:
           - guide
           - check-apple
           - check-arm64
-          - docs
     steps:
       - uses: actions/checkout@v4
         with:
@@ -148,14 +147,27 @@ jobs:
       - run: sudo env "PATH=$PATH" make ${{ matrix.goal }}
 
   site:
-    name: make site
+    name: make docs site
     runs-on: ubuntu-24.04
-    timeout-minutes: 15
+    container: swift:6.3-bookworm
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: make site REPOSITORY="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      - name: Prepare the container
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          Scripts/install-missing make pkg-config
+      - uses: ./.github/actions/cache-dependencies
+        with:
+          folder: .build-test
+          saves: false
+      - run: make docs
+      # Change SITE if the manual has its own domain.
+      - run: |
+          make site REPOSITORY="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" \
+            SITE="https://$GITHUB_REPOSITORY_OWNER.github.io/${GITHUB_REPOSITORY#*/}"
       - uses: actions/upload-pages-artifact@v5
         with:
           path: .build/site/html
