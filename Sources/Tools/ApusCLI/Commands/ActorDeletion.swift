@@ -12,9 +12,6 @@ struct ActorDeletion: Sendable {
         case rejected(String)
     }
 
-    /// The number of actors to delete concurrently, which lets the deletions share commits.
-    private static let batchSize: Int = 16
-
     let node: NodeConnection
     let filter: ActorFilter
     let includesKept: Bool
@@ -50,8 +47,10 @@ struct ActorDeletion: Sendable {
         if actor.kept == true, !includesKept { return .kept }
         let status = actor.run?.status.rawValue ?? "unknown"
         let listed = target.status ?? "unknown"
-        let isSame =
-            actor.run?.id == target.run && ActorFilter.statuses(equivalentTo: [listed]).contains(status)
+        let hasSameStatus: Bool =
+            ActorFilter.statuses(equivalentTo: [listed]).contains(status)
+            || actor.run?.isPausedForDeletion == true
+        let isSame: Bool = actor.run?.id == target.run && hasSameStatus
         let skipsHook = ["parked", "quarantined"].contains(status)
         let detail = skipsHook ? "deleted without calling onDestroy" : "deleted"
         guard isSame else { return .changed }
@@ -70,32 +69,21 @@ struct ActorDeletion: Sendable {
         }
     }
 
-    func delete(_ targets: [ActorSelection.Target], _ report: inout DeletionReport) async throws {
-        for start in stride(from: 0, to: targets.count, by: Self.batchSize) {
-            try await delete(batch: targets[start...].prefix(Self.batchSize), &report)
-        }
-    }
-
-    private func delete(batch: ArraySlice<ActorSelection.Target>, _ report: inout DeletionReport) async throws
-    {
-        let tasks = batch.map { target in
-            Task { () throws -> Outcome in
-                do {
-                    return try await delete(target)
-                } catch OperatorFailure.refused(let error) {
-                    return error.is(.actorNotFound) ? .changed : .rejected(error.message)
-                }
-            }
-        }
-        // Report the results of all deletions before throwing the first error.
-        var failure: (any Error)?
-        for (target, task) in zip(batch, tasks) {
-            do {
-                try report.add(await task.value, of: target)
+    /// - Parameter stopsAtOutage: Whether to throw if the nodes cannot serve a deletion. Otherwise, that
+    ///   deletion is reported as rejected.
+    func delete(
+        _ targets: [ActorSelection.Target], stopsAtOutage: Bool = false, _ report: inout DeletionReport
+    ) async throws {
+        try await ActorBatches.forEach(of: targets) { (target) async throws -> Outcome in
+            do throws(OperatorFailure) {
+                return try await delete(target)
             } catch {
-                failure = failure ?? error
+                guard case .refused(let cause) = error else { throw error }
+                if stopsAtOutage, cause.isOutage { throw error }
+                return cause.is(.actorNotFound) ? .changed : .rejected(cause.message)
             }
+        } receive: { target, outcome in
+            report.add(outcome, of: target)
         }
-        if let failure { throw failure }
     }
 }

@@ -12,6 +12,9 @@ extension ActorsCommand {
                 Actors marked with `apus actors keep` are skipped unless you pass \
                 --include-kept. A filter without --status also selects runs that have not finished.
 
+                If the filter is only --key or --kind, the command first pauses the selected runs, so that \
+                none reacts to the deletion of another. Repeat an interrupted command to finish its work.
+
                 If the filter is only --key and there is no --plan, the command waits for the deleted \
                 actors' messages. It exits with status 1 if a deleted actor exists again.
                 """)
@@ -53,6 +56,22 @@ extension ActorsCommand {
             }
         }
 
+        /// Whether the filter has only keys and kinds, so that a pause cannot change the selection.
+        private var pausesRuns: Bool {
+            get throws {
+                let filter: ActorFilter = try actors.selection.filter
+                var byAddress = ActorFilter()
+                byAddress.keyPatterns = filter.keyPatterns
+                byAddress.kinds = filter.kinds
+                return actors.actorKind == nil && filter == byAddress
+            }
+        }
+
+        private var arrivals: OrderedDeletion.Arrivals {
+            if plan != nil { return .none }
+            return untilGone ? .all : .children
+        }
+
         func validate() throws {
             if untilGone, try !isErasure {
                 throw ValidationError("--until-gone needs --key, and accepts no other filter and no --plan")
@@ -80,10 +99,17 @@ extension ActorsCommand {
                 targets = planned.filter { matching.contains($0.address) }
                 needsCompleteSelection = targets.count < planned.count
             }
-            try await deletion.delete(targets, &report)
-            if let plan, isPreview { try DeletionPlan.write(report.deletedTargets, to: plan) }
             var review: ErasureReview?
-            if try isErasure, !isPreview { review = try await finishErasure(deletion, &report) }
+            if try pausesRuns {
+                review = try await deleteInOrder(targets, deletion, &report)
+            } else {
+                var selected = SelectedRuns(at: node)
+                let unfinished: [ActorAddress] = targets.filter { !$0.hasEnded }.map(\.address)
+                try await selected.add(SelectedRuns.read(unfinished, at: node))
+                selected.warnOfAwaitingParents()
+                try await deletion.delete(targets, &report)
+            }
+            if let plan, isPreview { try DeletionPlan.write(report.deletedTargets, to: plan) }
             report.printSummary()
             try review?.conclude(mustBeGone: untilGone)
             if needsCompleteSelection { try node.omittedKinds.requireCompleteSelection() }
@@ -92,15 +118,33 @@ extension ActorsCommand {
             if report.rejectedCount > 0 || isOnlyActorSkipped { throw ExitCode(1) }
         }
 
+        /// Deletes the targets while their runs are paused, and returns the review of an erasure.
+        private func deleteInOrder(
+            _ targets: [ActorSelection.Target], _ deletion: ActorDeletion, _ report: inout DeletionReport
+        ) async throws -> ErasureReview? {
+            var ordered = OrderedDeletion(deletion, of: actors, including: arrivals)
+            do {
+                try await ordered.delete(targets, &report)
+                guard !isPreview else { return nil }
+                var review: ErasureReview?
+                if try isErasure { review = try await finishErasure(&ordered, at: deletion.node, &report) }
+                try await ordered.resumeSurvivors()
+                return review
+            } catch {
+                ordered.pause.reportInterruption()
+                throw error
+            }
+        }
+
         /// Reviews the deletion and, with `--until-gone`, repeats it while actors appear.
         private func finishErasure(
-            _ deletion: ActorDeletion, _ report: inout DeletionReport
+            _ deletion: inout OrderedDeletion, at node: NodeConnection, _ report: inout DeletionReport
         ) async throws -> ErasureReview {
-            var review: ErasureReview = try await ErasureReview(of: report, actors, at: deletion.node)
+            var review: ErasureReview = try await ErasureReview(of: report, actors, at: node)
             for _ in 1..<Self.passesMax {
                 guard untilGone, !review.remaining.isEmpty else { break }
                 try await deletion.delete(review.remaining, &report)
-                review = try await ErasureReview(of: report, actors, at: deletion.node)
+                review = try await ErasureReview(of: report, actors, at: node)
             }
             return review
         }

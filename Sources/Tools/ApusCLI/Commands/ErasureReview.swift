@@ -5,7 +5,6 @@ import ApusTransport
 ///
 /// Those messages can create a deleted actor again, as when the parent of a deleted child calls it.
 struct ErasureReview {
-    private static let namedActorsMax: Int = 20
     /// The time that messages get if the nodes cannot confirm their delivery.
     private static let unconfirmedWait: Duration = .seconds(2)
 
@@ -25,7 +24,8 @@ struct ErasureReview {
         isRestricted = node.omittedKinds.isRestricted
     }
 
-    private static func waitForMessages(at node: NodeConnection) async throws -> String? {
+    /// Waits for the messages in transit, and returns the reason if their arrival cannot be confirmed.
+    static func waitForMessages(at node: NodeConnection) async throws -> String? {
         do {
             try await MessageBarrier(node: node).wait()
             return nil
@@ -40,9 +40,9 @@ struct ErasureReview {
         let recreatedAddresses: Set<ActorAddress> = Set(recreated)
         let others: [ActorAddress] = remaining.map(\.address).filter { !recreatedAddresses.contains($0) }
         var findings: [String] = [doubt].compactMap { $0 }
-        if !others.isEmpty { findings.append("other actors match the keys now: \(Self.names(of: others))") }
+        if !others.isEmpty { findings.append("other actors match the keys now: \(others.abridgedNames)") }
         var failures: [String] = []
-        if !recreated.isEmpty { failures.append("deleted actors exist again: \(Self.names(of: recreated))") }
+        if !recreated.isEmpty { failures.append("deleted actors exist again: \(recreated.abridgedNames)") }
         if mustBeGone {
             failures += findings
             if isRestricted { failures.append("this token may not list all actors with these keys") }
@@ -52,11 +52,5 @@ struct ErasureReview {
         guard !failures.isEmpty else { return }
         let advice: String = "stop the clients that use these keys, and repeat the command with --until-gone"
         throw .ended((["the deletion is incomplete:"] + failures + [advice]).joined(separator: "\n  "))
-    }
-
-    private static func names(of addresses: [ActorAddress]) -> String {
-        let names: String = addresses.prefix(namedActorsMax).map(\.description).joined(separator: ", ")
-        return addresses.count > namedActorsMax
-            ? "\(names) and \(addresses.count - namedActorsMax) more" : names
     }
 }
