@@ -84,6 +84,28 @@ struct RollbackTextTests {
         #expect(lines.contains { $0.hasPrefix("charge step completed, ") && $0.contains(title) })
     }
 
+    @Test(
+        "The header names the work that a command has discarded without a rollback",
+        arguments: [
+            ("rewind", #"; these operations are not rolled back: "a; b", "c" and 2 more; reason: x"#, 1),
+            ("restart", #"; these operations are not rolled back: "a; b", "c" and 2 more"#, 1),
+            ("rewind", #"; these operations are rolled back first: "a""#, 0),
+            ("restart", #"; reason: x; these operations are not rolled back: "a""#, 0),
+            ("cancel", #"; these operations are not rolled back: "a""#, 0),
+        ])
+    func discardedWorkIsNamed(command: String, clauses: String, count: Int) {
+        let record = CommandDocument {
+            $0.at = Self.now
+            $0.command = command
+            $0.outcome = "the run has changed" + clauses
+        }
+        let actor = ActorDocument { $0.run = RunDocument { $0.steering = [record] } }
+        let lines: [String] = RunText(actor: actor, history: HistoryDocument()).lines(now: Self.now, .plain)
+        let earlier: [String] = lines.filter { $0.contains("the \(command) at ") }
+        #expect(earlier.count == count)
+        #expect(earlier.allSatisfy { $0.hasSuffix(#"are not rolled back: "a; b", "c" and 2 more"#) })
+    }
+
     @Test("The state is unknown if the node reports none, and a rollback's call has a name")
     func earlierNodeReportsNoState() {
         let lines: [String] = lines([

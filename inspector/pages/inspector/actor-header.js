@@ -11,13 +11,16 @@ import { controlOf } from "./remedies.js"
 import { remedyButtons, viewOf } from "./remedy-buttons.js"
 import { operationsByState, stateBadge } from "./rollback-states.js"
 import { addressOf, link, toActor } from "./route.js"
+import { unreversedWork } from "./run-fields.js"
 import { explain } from "./sentence.js"
 import { may } from "./session.js"
 import { settlements } from "./settlements.js"
-import { count, keyText } from "./words.js"
+import { clock, count, keyText, several } from "./words.js"
 
 /** The number of operations that the header names for each rollback state. */
 const namesMax = 4
+/** The number of commands whose unreversed work the header names. */
+const commandsMax = 3
 
 /**
  * @typedef {object} HeaderFacts
@@ -53,10 +56,28 @@ export function actorHeader(facts) {
     hasWorkflow && h("p.lead", h("b", said.text), " ", said.end, said.to && [" ", actorLink(said.to)]),
     waitsForLimit(actor.run) && h("actor-limits", { ".actor": actor }),
     said.detail && !explained && h("p.error", said.detail),
+    earlierEffects(actor),
     effects(actor, entries, view),
     (actor.attributes || actor.parent) && h("p.attributes", attributeLinks(actor.attributes, 8),
       actor.parent && h("span.attribute", h("small", "child of"), " ", actorLink(actor.parent))),
     notice)
+}
+
+/**
+ * Names the work that earlier commands left in effect. Without it, a repeated charge that was refunded once
+ * would look fully refunded.
+ * @param {any} actor
+ */
+function earlierEffects(actor) {
+  const records = (actor.run?.steering ?? []).filter(record => unreversedWork(record).length > 0)
+  const omitted = records.length - commandsMax
+  return records.length > 0 && h("ul.effects.earlier", { "aria-label": "Work before earlier commands" },
+    records.slice(-commandsMax).map(record => h("li", stateBadge("notRolledBack"),
+      ` The ${record.command} at ${clock(record.at, Date.now())} recorded that `,
+      unreversedWork(record).join("; "))),
+    omitted > 0 && h("li",
+      h("a", { href: toActor(actor, { view: "state" }) }, several(omitted, "earlier command")),
+      " also left work in effect."))
 }
 
 /**

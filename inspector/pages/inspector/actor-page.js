@@ -4,7 +4,7 @@ import { summarizeAgents } from "./agent-tree.js"
 import { format } from "./apus/json.js"
 import { download } from "./clipboard.js"
 import { openCommand } from "./command-dialog.js"
-import { h } from "./dom.js"
+import { displayed, h } from "./dom.js"
 import { ask, askTypes, client } from "./node.js"
 import { details, isRewindable } from "./operation-details.js"
 import { actorProblemsPath } from "./problems.js"
@@ -67,7 +67,7 @@ export class ActorPage extends View {
       this.#hasChat = ["uiMessages", "prompt", "stop", "approve"].every(name => actions?.has(name))
       this.update()
     })
-    document.title = `${this.kind} ${keyText(this.key)}`
+    document.title = displayed(`${this.kind} ${keyText(this.key)}`)
   }
 
   #changed(sight) {

@@ -1,7 +1,7 @@
 import { changes, ownerOf } from "./cluster-changes.js"
 import { describe, drawNode, drawPartitions, isWell, partitionLegend } from "./cluster-node.js"
 import { h } from "./dom.js"
-import { ask, client, follow, followHealth } from "./node.js"
+import { ask, client, follow } from "./node.js"
 import { factList } from "./parts.js"
 import { link } from "./route.js"
 import { View } from "./view.js"
@@ -18,7 +18,7 @@ export class ClusterPage extends View {
   /** @type {any} */
   #sight
   /** Why the node cannot serve, if it cannot. @type {string | undefined} */
-  #problem
+  outage
   #error = /** @type {any} */ (undefined)
   /** What happened while one looked. @type {{ time: number, text: string, isTrouble: boolean }[]} */
   #log = []
@@ -28,10 +28,6 @@ export class ClusterPage extends View {
   begin() {
     document.title = "Cluster"
     this.tick()
-    this.tie(followHealth(problem => {
-      this.#problem = problem
-      this.update()
-    }))
     this.tie(follow(async () => {
       const cluster = await ask("cluster")
       if (!cluster.member) return { cluster, status: await ask("status") }
@@ -61,8 +57,8 @@ export class ClusterPage extends View {
     const sight = this.#sight
     const notice = this.#error && client.online
       && h("p.notice", "This page is not updating: ", this.#error.message)
-    const problem = this.#problem
-      && h("header.head", { class: "failed" }, title, h("p.status", this.#problem), notice)
+    const problem = this.outage
+      && h("header.head", { class: "failed" }, title, h("p.status", this.outage), notice)
     const absence = this.#error ? `Cannot show the cluster: ${this.#error.message}` : "Loading…"
     if (!sight) return problem || h("header.head", title, h("p.status", absence))
     if (!sight.nodes) return problem || this.#alone(sight, notice)

@@ -6,6 +6,8 @@ const svg = "http://www.w3.org/2000/svg"
 const told = Symbol("description")
 /** How an attribute's value may reach the page; a link leads within the pages, or to another node's. */
 const safeLink = /^(#|https?:\/\/)/
+/** The embeddings, overrides and isolates, which change the direction of all text that follows them. */
+const directionControls = /[\u202a-\u202e\u2066-\u2069]/g
 
 /**
  * @typedef {object} Description
@@ -30,8 +32,18 @@ export function h(tag, ...content) {
   // A browser would make the button submit its form, which repeats the form's command.
   if (name === "button") props.type ??= "button"
   const children = content.flat(Infinity).filter(child => (child ?? false) !== false)
-  return { tag: name, props, children: children.map(child => child.tag ? child : String(child)) }
+  if (props.title) props.title = displayed(props.title)
+  return { tag: name, props, children: children.map(child => child.tag ? child : displayed(child)) }
 }
+
+/**
+ * Shows direction controls as escapes. Isolating an element would not suffice, because one text can contain
+ * both a user's data and the advice after it.
+ * @param {unknown} text
+ * @returns {string}
+ */
+export const displayed = text =>
+  String(text).replace(directionControls, control => `\\u${control.charCodeAt(0).toString(16)}`)
 
 /** Makes the children of an element what is described. @param {Element} parent @param {any} content */
 export function show(parent, ...content) {

@@ -35,6 +35,11 @@ export class GraphViewport {
     return this.#view.querySelector(".viewport") ?? this.#view
   }
 
+  /** @returns {number} the height in pixels, including any scrollbar */
+  get height() {
+    return this.#element.getBoundingClientRect().height
+  }
+
   /** The visible area in the coordinates of the graph, which is centered if it is narrow. @returns {Area} */
   get area() {
     const { scrollLeft, scrollTop, clientWidth, clientHeight } = this.#element

@@ -59,9 +59,9 @@ export class RunGraph extends View {
     const viewport = this.#viewport
     viewport.noticeScrolling()
     const graph = this.#layOut(this.tree)
-    // The header can grow when its remedies arrive.
-    if (this.clientHeight !== this.#height) viewport.fitIfLegible()
-    this.#height = this.clientHeight
+    // The tools take their row after the first drawing, and the header can grow when its remedies arrive.
+    if (viewport.height !== this.#height) viewport.fitIfLegible()
+    this.#height = viewport.height
     const focused = this.querySelector(".node:focus")?.getAttribute("data-path") ?? ""
     const pinned = [this.#anchor, this.selected, focused, this.#nextFocus ?? ""].filter(Boolean)
     const { boxIndices, edges } = partToDraw(graph, viewport.area, pinned)

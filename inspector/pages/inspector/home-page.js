@@ -1,7 +1,7 @@
 import { createActor } from "./create-actor.js"
 import { h } from "./dom.js"
 import { filterOf } from "./filter.js"
-import { ask, follow, followHealth, load } from "./node.js"
+import { ask, follow, load } from "./node.js"
 import { closedRunsNote, closedRunsPath, clusterCard, statusTiles } from "./overview-cards.js"
 import { problemList, undeliveredList } from "./problem-list.js"
 import { omissionIn, owingProblemsPath, problemsPath, severityColors, undeliveredPath } from "./problems.js"
@@ -17,7 +17,7 @@ import "./node-activity.js"
 export class HomePage extends View {
   query = /** @type {Record<string, string>} */ ({})
   /** Why the node cannot serve requests. @type {string | undefined} */
-  #outage
+  outage
   /** The cluster's status, if the token may read it. @type {any} */
   #cluster
   /** The last count of undelivered messages by target. @type {{ value?: any, error?: Error } | undefined} */
@@ -30,10 +30,6 @@ export class HomePage extends View {
     this.tick()
     this.tie(load("status", status => {
       this.#kinds = status?.kinds ?? []
-      this.update()
-    }))
-    this.tie(followHealth(outage => {
-      this.#outage = outage
       this.update()
     }))
     this.tie(follow(() => ask("cluster"), cluster => { this.#cluster = cluster },
@@ -78,7 +74,7 @@ export class HomePage extends View {
           !isSearching && senders > 0 && guarded("the undelivered messages",
             () => undeliveredList(this.#targets, () => this.#countTargets())),
           !isSearching && guarded("the remote tasks", () => taskList(tasks))),
-        guarded("the cluster's health", () => clusterCard(this.#cluster, this.#outage)),
+        guarded("the cluster's health", () => clusterCard(this.#cluster, this.outage)),
         h("node-activity", { key: "activity", ".census": census.value?.groups })),
     ]
   }
@@ -103,12 +99,13 @@ export class HomePage extends View {
    */
   #headline({ value, asOf = Infinity, error }, totals, census) {
     const actors = census.value?.count
-    if (this.#outage) return ["failed", this.#outage]
+    if (this.outage) return ["failed", this.outage]
     if (error) return ["failed", `Cannot check for problems: ${error.message}`]
     const found = totals.filter(total => total.count > 0)
     const facts = found.map(({ summary }) => summary.replace(/^\d+/, digits => count(Number(digits))))
-    const { nodes = 0, nodesUp = 0 } = this.#cluster ?? {}
-    if (nodesUp < nodes) facts.unshift(`${count(nodes - nodesUp)} of ${several(nodes, "node")} down`)
+    const { nodes, nodesUp, isOutdated } = this.#cluster ?? {}
+    if (isOutdated) facts.unshift("The state of the nodes is unknown")
+    else if (nodesUp < nodes) facts.unshift(`${count(nodes - nodesUp)} of ${several(nodes, "node")} down`)
     const elapsed = Date.now() - asOf
     const age = elapsed > staleAfterMs ? `, as of ${short(elapsed)} ago` : ""
     const color = severityColors[found[0]?.severity ?? "warning"]

@@ -1,7 +1,7 @@
 import { openDialog } from "./dialog.js"
 import { h } from "./dom.js"
 import { closeMenus } from "./menu.js"
-import { ask, askForToken, client, follow, needsToken } from "./node.js"
+import { ask, askForToken, client, follow, followHealth, needsToken } from "./node.js"
 import { factList } from "./parts.js"
 import { addressOf, link, originOf, parse } from "./route.js"
 import { identified } from "./session.js"
@@ -24,6 +24,8 @@ class Inspector extends View {
   #place = parse(location.hash)
   /** Other nodes, where the same pages are to be had while this one is away. @type {[number, string][]} */
   #others = []
+  /** Why the node cannot serve requests. @type {string | undefined} */
+  #outage
   #last = ""
   /** Whether the next render shows another page, which must then receive the focus. */
   #movesFocus = false
@@ -48,6 +50,11 @@ class Inspector extends View {
     })
     client.connect()
     identified.then(() => this.update())
+    this.tie(followHealth(outage => {
+      if (outage === this.#outage) return
+      this.#outage = outage
+      this.update()
+    }))
     this.tie(follow(() => ask("cluster/map"), map => {
       if (map) this.#others = map.nodes.filter(([id]) => id !== map.node)
     }, () => ({ least: 60_000, share: 0.1 })))
@@ -67,13 +74,18 @@ class Inspector extends View {
     }
     const { page, kind = "", key = [], query } = this.#place
     const { kinds = [], hold } = this.polls.get("status", { intervalMs: 5_000 }).value ?? {}
+    // These pages state an outage in their headlines.
+    const hasHeadline = page === "home" || page === "cluster"
     return [
       sidebar(this.#place, kinds, { search: () => this.#search(), help: () => this.#help() }),
       h("main", { key: "main" },
         !client.online && this.#away(),
+        client.online && this.#outage && !hasHeadline
+          && h("p.away", { key: "outage", role: "status" }, this.#outage),
         hold && h("p.hold", { key: "hold", role: "status" }, h("b", "On hold. "), hold),
         h(`${page}-page.page`, {
           key: pageOf(this.#place), tabindex: -1, ".query": query,
+          ...hasHeadline && { ".outage": this.#outage },
           ...page === "actor" && { ".kind": kind, ".key": key },
         })),
     ]

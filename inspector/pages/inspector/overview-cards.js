@@ -37,7 +37,7 @@ export function clusterCard(response, outage) {
   if (!cluster && !outage) return undefined
   const [color, health] = healthOf(cluster, outage)
   const facts = !cluster?.member ? [["Nodes", "Single node"]] : [
-    ["Nodes", `${count(cluster.nodesUp)} of ${count(cluster.nodes)} up`],
+    ["Nodes", describeNodes(cluster)],
     ["Partitions", count(cluster.partitions)],
     ["Replication factor", count(cluster.replicationFactor)],
   ]
@@ -45,6 +45,12 @@ export function clusterCard(response, outage) {
     h("div.heading", h("h2", { id: "health" }, h("a", { href: "#/cluster" }, "Cluster")),
       h("span.badge", { class: color }, health)),
     cluster && h("dl", facts.map(([name, value]) => [h("dt", name), h("dd", value)])))
+}
+
+/** A node without a majority does not know how many nodes are up. @param {any} cluster @returns {string} */
+function describeNodes({ nodes, nodesUp }) {
+  if (nodesUp === undefined) return `${count(nodes)}, state unknown`
+  return `${count(nodesUp)} of ${count(nodes)} up`
 }
 
 /** @param {any} cluster @returns {number} the partitions whose actors are unavailable */

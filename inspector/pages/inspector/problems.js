@@ -49,6 +49,17 @@ export const remedyViews = {
   deadLetters: "queues", fullQueue: "queues", backlog: "queues", failedAnswer: "chat", approval: "chat",
 }
 
+/**
+ * Moves owed rollbacks to the front, because a failed run may have left nothing in effect.
+ * @template {{ reason: string }} T
+ * @param {T[]} problems or totals, in the node's order
+ * @returns {T[]}
+ */
+export const owedFirst = problems => [
+  ...problems.filter(({ reason }) => reason === "owedRollback"),
+  ...problems.filter(({ reason }) => reason !== "owedRollback"),
+]
+
 /** The route that returns an actor's problems with their remedies. @param {string} address */
 export const actorProblemsPath = address => `v2/problems/actor?address=${encodeURIComponent(address)}`
 

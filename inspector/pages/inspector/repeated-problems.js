@@ -1,4 +1,7 @@
 // Removes the problems that only repeat an owed rollback, so that a page shows one cause as one problem.
+// The remaining problems are in the order in which pages show them.
+
+import { owedFirst } from "./problems.js"
 
 /** @typedef {import("./problems.js").Problem} Problem */
 /** @typedef {import("./problems.js").Report} Report */
@@ -22,7 +25,7 @@ function repeats(problem, owed) {
 /** @template {Advised} T @param {T[]} problems those of one actor @returns {T[]} */
 export function distinctProblems(problems) {
   const owed = problems.find(({ reason }) => reason === "owedRollback")
-  return problems.filter(problem => !repeats(problem, owed))
+  return owedFirst(problems.filter(problem => !repeats(problem, owed)))
 }
 
 /**
@@ -45,8 +48,8 @@ export function distinctReport(report, owing) {
   const repeatedCount = reason =>
     repeated.reduce((sum, problem) => sum + (problem.reason === reason ? problem.count : 0), 0)
   return {
-    ...report, problems: report.problems.filter(problem => !repeated.includes(problem)),
-    totals: report.totals.map(total =>
+    ...report, problems: owedFirst(report.problems.filter(problem => !repeated.includes(problem))),
+    totals: owedFirst(report.totals).map(total =>
       total.count === repeatedCount(total.reason) ? { ...total, count: 0 } : total),
   }
 }

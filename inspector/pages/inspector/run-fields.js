@@ -26,6 +26,21 @@ export function rewindTarget({ command, outcome, rewoundTo }) {
   return rewoundTo ?? outcome.match(/ rewound to "(.*?)"(?:[;,] |$)/s)?.[1]
 }
 
+/** A clause of `PlanText.swift` that names work which is not rolled back. Runs store this text. */
+const unreversedClause = /(?<=; )these [^:"]*not rolled back[^:"]*: ".*?"(?: and \d+ more)?(?=; |$)/gs
+
+/**
+ * The work that a command removed from the history without rolling it back. Only the command's record still
+ * names that work. A cancellation keeps the history, which has the current states.
+ * @param {{ command: string, outcome: string }} record
+ * @returns {string[]} the clauses of the recorded outcome
+ */
+export function unreversedWork({ command, outcome }) {
+  if (command === "cancel") return []
+  const [plan] = outcome.split("; reason: ")
+  return plan.match(unreversedClause) ?? []
+}
+
 /** @param {string} text @returns {Activity} */
 function decodeBranch(text) {
   const [, phrase, path] = text.match(/^(.*) at "(.*)"$/s) ?? []

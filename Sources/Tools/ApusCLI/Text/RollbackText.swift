@@ -31,6 +31,19 @@ struct RollbackText {
         return clauses.enumerated().map { ($0.offset == 0 ? "effects" : "", $0.element) }
     }
 
+    /// A label and a line for the work that each command removed from the history without rolling it back.
+    /// Only the command's record still names that work, in the clauses that `PlanText` has written.
+    static func earlierWork(of commands: [CommandDocument]) -> [(String, String)] {
+        let clause = /(?s); (these [^:"]*not rolled back[^:"]*: ".*?"(?: and \d+ more)?)(?=; |\z)/
+        // A cancellation keeps the history, which has the current states.
+        return commands.filter { $0.command != "cancel" }.flatMap { command in
+            let reason: Range<String.Index>? = command.outcome.firstRange(of: "; reason: ")
+            let plan: Substring = command.outcome[..<(reason?.lowerBound ?? command.outcome.endIndex)]
+            let source: String = "the \(command.command) at \(Phrases.time(command.at)) recorded that"
+            return plan.matches(of: clause).map { ("earlier", Phrases.oneLine("\(source) \($0.1)")) }
+        }
+    }
+
     /// Returns an operation's status, followed by its rollback state if it has one.
     func statusCell(of entry: EntryDocument) -> TextTable.Cell {
         let status: String = entry.displayedStatus

@@ -16,7 +16,8 @@ package struct RunText: Sendable {
         ]
         lines += problems
         let rollbacks: RollbackText = RollbackText(history.entries)
-        lines += (rollbacks.summary + details(run, now)).map { ActorText.line($0, $1, style) }
+        let earlierWork: [(String, String)] = RollbackText.earlierWork(of: run.steering ?? [])
+        lines += (rollbacks.summary + earlierWork + details(run, now)).map { ActorText.line($0, $1, style) }
         lines.append("")
         guard !history.entries.isEmpty else { return lines + ["  nothing recorded yet"] }
         let shown: [EntryDocument] = history.entries.filter(isShown)

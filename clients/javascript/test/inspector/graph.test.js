@@ -88,6 +88,46 @@ test("the graph opens at an owed refund, even if a later operation has failed", 
   assert.ok(await isInView('.node[data-path="charge-card"]'))
 })
 
+test("the overview lists an owed refund before a failed run that was refunded", async () => {
+  await page.evaluate(`location.hash = "#/"`)
+  await has(".problems tbody", /purchase\/owed[^]*purchase\/refunded/)
+  await has(".head .status", /^1 actor with an owed rollback/)
+})
+
+test("the graph's tools cover no part of the graph", async () => {
+  await visit("purchase/kept")
+  await has(".graph-tools", /Fit/)
+  assert.ok(await page.evaluate(`document.querySelector(".graph-tools").getBoundingClientRect().bottom
+    <= document.querySelector(".viewport").getBoundingClientRect().top`))
+  await until("the graph fits below the tools", () => isInView(".viewport svg"))
+})
+
+for (const command of ["rewind", "restart"]) {
+  test(`the header and the CLI name the charge that a ${command} has left in effect`, async () => {
+    const address = `purchase/${command}`
+    const waitsForSignature = () => until(`${address} waits`,
+      async () => (await request(address)).run.activity?.type === "message")
+    await request(address, "PUT")
+    await waitsForSignature()
+    cli("runs", command, address, "--yes", ...command === "rewind" ? ["--to", "charge-card"] : [])
+    await waitsForSignature()
+    await request(`${address}/cancel`, "POST", { rollback: true })
+    await visit(address)
+    await has(`${boxOf("charge-card")} .effect`, /^rolled back$/)
+    const earlierCharge = new RegExp(`${command} at .* recorded that .*not rolled back: .*"charge-card"`)
+    await has(".effects.earlier", earlierCharge)
+    assert.match(cli("runs", "show", address), earlierCharge)
+  })
+}
+
+test("a right-to-left override in a user's text is shown as an escape", async () => {
+  const address = `shipment/${encodeURIComponent("a\u202eb\u2067c")}`
+  await request(address, "PUT")
+  await page.evaluate(`location.hash = "#/actors/${address}"`)
+  await page.shows("shipment / a\\u202eb\\u2067c")
+  assert.doesNotMatch(await page.text, /[\u202e\u2067]/)
+})
+
 test("a child run shows its address and status, and opens in place", async () => {
   await visit("purchase/refunded")
   await has(boxOf("tracking"), /the address does not exist/)

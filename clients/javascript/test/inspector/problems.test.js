@@ -71,7 +71,7 @@ test("one screen shows the cluster, the runs, a button for each problem, and the
   const buttons = await page.evaluate(`[...document.querySelectorAll(".problems tbody tr")]
     .map(row => [...row.querySelectorAll("button")].filter(button => button.checkVisibility()))
     .map(visible => visible.map(button => button.textContent).join())`)
-  assert.deepEqual(buttons, ["Skip message…", "Recover…", "Run schedule…", "Resume…", "Retry now…"])
+  assert.deepEqual(buttons, ["Recover…", "Skip message…", "Run schedule…", "Resume…", "Retry now…"])
   const bottoms = await page.evaluate(`[".health", ".tiles", ".problems", "actor-list input"]
     .map(selector => document.querySelector(selector).getBoundingClientRect().bottom)`)
   assert.ok(Math.max(...bottoms) <= 860, String(bottoms))

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { branchActivities, mainActivity, rewindTarget }
+import { branchActivities, mainActivity, rewindTarget, unreversedWork }
   from "../../../../inspector/pages/inspector/run-fields.js"
 import { explain, glance } from "../../../../inspector/pages/inspector/sentence.js"
 import { isSkipped } from "../../src/search.js"
@@ -24,6 +24,18 @@ test("the text of an older node gives the same fields", () => {
   assert.equal(rewindTarget({ command: "rewind", outcome: 'the run was rewound to "a"; repeats "b"' }), "a")
   assert.equal(isSkipped({ changed: false, detail: "skipped: the actor is kept" }), true)
   assert.equal(isSkipped({ changed: false, detail: "the actor is not parked" }), false)
+})
+
+test("a command's record names the work that it has discarded without a rollback", () => {
+  const operations = 'these operations are not rolled back: "a; b", "c" and 2 more'
+  const children =
+    'these child runs are not rolled back with this run, so the work of a completed child stays: "d"'
+  const outcome = `the run was restarted; these external effects will be repeated: "e"; ${operations}`
+  assert.deepEqual(unreversedWork({ command: "restart", outcome }), [operations])
+  assert.deepEqual(unreversedWork({ command: "rewind", outcome: `${outcome}; ${children}; reason: x` }),
+    [operations, children])
+  assert.deepEqual(unreversedWork({ command: "cancel", outcome }), [])
+  assert.deepEqual(unreversedWork({ command: "restart", outcome: `restarted; reason: x; ${operations}` }), [])
 })
 
 test("a user's text is not mistaken for a field", () => {

@@ -75,6 +75,31 @@ for (const isCluster of [false, true]) {
   })
 }
 
+test("every page of a node without a majority names that cause, and throws nothing", async context => {
+  process.env.RELEASE = "showroom"
+  const nodes = await Nodes.start({ program: "steered-shop", count: 3 })
+  const server = await serveInspector(nodes.urls[0])
+  const page = await browser.open(server.url)
+  context.after(async () => {
+    await page.close()
+    server.close().closeAllConnections()
+    await nodes.stop()
+  })
+  // A narrow window hides the number of nodes.
+  await page.call("Emulation.setDeviceMetricsOverride",
+    { width: 1_360, height: 700, deviceScaleFactor: 1, mobile: false })
+  await ask(`${nodes.urls[0]}/v2/actors/purchase/a`, "PUT")
+  await page.shows("3 of 3 up")
+  for (const node of nodes.all.slice(1)) await node.stop()
+  await page.shows("3, state unknown")
+  for (const place of places) {
+    await page.evaluate(`(${navigate})("${place}")`)
+    await page.shows("cannot reach a majority")
+    assert.doesNotMatch(await page.text, /The inspector cannot show|undefined|NaN|All is well/, place)
+    assert.deepEqual(page.complaints, [], place)
+  }
+})
+
 test("a card that cannot be drawn shows its error, and the page continues", async context => {
   const nodes = await Nodes.start()
   const server = await serveInspector(nodes.urls[0])
