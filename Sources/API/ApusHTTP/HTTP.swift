@@ -86,7 +86,10 @@ public enum HTTP {
     /// The default request timeout: five minutes.
     public static let defaultTimeout = Duration.seconds(300)
 
-    private static func sendExpectingSuccess(_ call: HTTPCall) async throws -> HTTPAnswer {
+    /// Sends any request, follows redirects, and returns the response if it is successful.
+    /// - Throws: ``HTTPStatusError`` or ``HTTPCallError``.
+    @discardableResult
+    public static func sendExpectingSuccess(_ call: HTTPCall) async throws -> HTTPAnswer {
         var call = call
         call.followsRedirects = true
         let answer = try await send(call)
