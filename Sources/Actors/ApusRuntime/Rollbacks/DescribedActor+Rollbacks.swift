@@ -73,6 +73,7 @@ extension ListOwedRollbacks: ActorReader {
                 }
                 document.error = failure.document()
             } else if rollbacks.node(of: owed.work.rollback).map(rollbacks.isDeferred) == true {
+                document.isDeferred = true
                 // A run that has ended continues these retries, and cannot be paused.
                 document.error.message += """
                     ; the rollback is retried in the background, so a reversal by hand can double it; first \

@@ -24,6 +24,8 @@ package struct ListOwedRollbacks: ReadOperation {
         package var failedAt: Instant = .zero
         /// Whether `recover` can retry the rollback. It is absent in a list of messages.
         package var canRetry: Bool?
+        /// True if the run retries the rollback in the background, and otherwise absent.
+        package var isDeferred: Bool?
         /// Whether an operator has completed the rollback, whose commit waits until the run is resumed.
         package var isReversedByHand: Bool { error.type == "ReversedByHand" }
         package init() {}

@@ -19,22 +19,15 @@ extension RunsCommand {
         var key: [String] = []
 
         func run(on node: NodeConnection) async throws {
-            var count: Int = 0
-            var retryableCount: Int = 0
-            var reversedCount: Int = 0
+            var summary = OwedSummary()
             for address in try await addresses(at: node) {
                 var after: UInt64? = 0
                 while let last = after {
                     let (page, bytes) = try await node.read(ListOwedRollbacks(after: last), of: address)
-                    count += page.rollbacks.count
                     after = page.more ? page.rollbacks.last?.id : nil
                     guard common.json else {
                         for rollback in page.rollbacks {
-                            if rollback.isReversedByHand {
-                                reversedCount += 1
-                            } else if rollback.canRetry == true {
-                                retryableCount += 1
-                            }
+                            summary.add(rollback)
                             Console.print(rollback.lines(of: address))
                         }
                         continue
@@ -45,14 +38,7 @@ extension RunsCommand {
                     }
                 }
             }
-            guard !common.json else { return }
-            let retry: String =
-                retryableCount > 0 ? "retry \(retryableCount) with `apus runs recover`, or " : ""
-            let advice: String =
-                reversedCount == count
-                ? "already reversed by hand, so only run each `settle` command"
-                : "read each error, then \(retry)finish by hand and run its `settle` command"
-            Console.print(count == 0 ? "no rollbacks are owed" : "\(count) owed; \(advice)")
+            if !common.json { Console.print(summary.text) }
         }
 
         private func addresses(at node: NodeConnection) async throws -> [ActorAddress] {
@@ -108,8 +94,9 @@ extension ListOwedRollbacks.Rollback {
     /// Returns the command that records a reversal by hand, or finishes a recorded reversal.
     private func settlement(at address: ActorAddress) -> Remedy {
         if isReversedByHand { return ProblemExample.resumption(at: address) }
-        return ProblemExample.settlement(
-            ofRollback: id, of: operation, canRetry: canRetry == true, at: address)
+        // The error of a deferred rollback advises `resolve`, which also stops its retries.
+        let canComplete: Bool = canRetry == true && isDeferred != true
+        return ProblemExample.settlement(ofRollback: id, of: operation, canRetry: canComplete, at: address)
     }
 
     fileprivate func lines(of address: ActorAddress) -> [String] {

@@ -102,7 +102,7 @@ struct DeferredRollbackTests {
         shop.node.restart()
         let owed: Payload = try #require(try shop.owed().first)
         let id: UInt64 = try #require(owed["id"]?.integer)
-        #expect(try shop.status() == "completed")
+        #expect(try shop.status() == "completed" && owed["isDeferred"]?.text == "true")
         #expect(owed["error"]?["message"]?.string?.contains("`runs resolve --id \(id)`") == true)
         try shop.send(.resolveRollback(id))
         shop.provider.set([:])
