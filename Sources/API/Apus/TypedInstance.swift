@@ -152,6 +152,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
             state: before.state, memory: before.memory, key: key, now: now, db: Database(database, .write),
             scheduledAt: scheduledAt, caller: caller, instance: self, scheduleNumber: before.scheduleNumber)
         let result = try body(&turn)
+        if turn.effects.destroysActor { try turn.effects.restrictDestruction() }
         if turn.effects.destroysActor {
             if connections != nil { try disconnectAll(&turn) }
             try kind.definition.onDestroy(&turn)

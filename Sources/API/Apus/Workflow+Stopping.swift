@@ -96,7 +96,7 @@ private enum WorkDeadline {
     static func timer<Definition: DurableActor, Value: Codable & Sendable>(
         for duration: Duration
     ) -> Branch<Definition, WorkEnd<Value, NoOutput>> {
-        Branch<Definition, WorkEnd<Value, NoOutput>>("timer") { branch in
+        Branch<Definition, WorkEnd<Value, NoOutput>>(DeadlineScopes.timerName) { branch in
             try await branch.sleep("deadline", for: duration)
             return .stopped(NoOutput())
         }
@@ -135,7 +135,7 @@ private enum WorkEnd<Value: Codable & Sendable, Stop: Codable & Sendable>: Codab
     static func branch<Definition>(
         _ work: @escaping @Sendable (inout Workflow<Definition>) async throws -> Value
     ) -> Branch<Definition, WorkEnd> {
-        Branch("work") { branch in
+        Branch(DeadlineScopes.bodyName) { branch in
             do {
                 let end = WorkEnd.finished(try await work(&branch))
                 // Catch encoding errors now: if this branch failed, the race would still await a stop.

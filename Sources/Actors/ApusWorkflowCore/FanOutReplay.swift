@@ -50,7 +50,7 @@ package struct FanOutReplay: Sendable {
             case .items(let fanOut)? = history.items[Int(index)].entry?.operation
         else { return nil }
         if case .join(let branches)? = history.recordedOperation(at: fork),
-            history.lastRollback(under: fork) == nil
+            !history.needsRollbackCode(fork.index)
         {
             let differ = branches.contains { $0.outcome != branches[0].outcome }
             let hasResults = branches.contains { $0.outcome != .completed(value: Array("null".utf8)) }

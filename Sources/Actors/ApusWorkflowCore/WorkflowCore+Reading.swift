@@ -26,7 +26,7 @@ extension WorkflowCore {
     }
 
     /// Returns the nodes that contain a node, from its parent to the root.
-    func ancestors(of node: Node) -> [Node] {
+    package func ancestors(of node: Node) -> [Node] {
         Array(Swift.sequence(first: node, next: parent).dropFirst())
     }
 

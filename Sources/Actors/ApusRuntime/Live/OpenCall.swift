@@ -54,6 +54,10 @@ final class OpenOperation<Value: Sendable>: OpenCall, @unchecked Sendable {
 
     func resume(_ result: Result<Value, any Error>) { if unregister() { continuation.resume(with: result) } }
 
+    /// Ends this call without a result, so that another operation can resume its code.
+    /// - Returns: nil if the call has already ended.
+    func takeContinuation() -> UnsafeContinuation<Value, any Error>? { unregister() ? continuation : nil }
+
     func succeed() where Value == Void { resume(.success(())) }
 
     override func failAtEpochEnd() { resume(.failure(epochEndError ?? RunClosed())) }

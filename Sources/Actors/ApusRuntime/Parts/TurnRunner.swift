@@ -108,6 +108,7 @@ struct TurnRunner {
             } else {
                 try checkSize(bytes, returning: value)
             }
+            if effects.omitsDestruction { warnOfOmittedDestruction(by: place) }
             effects.commitMemory?()
             parts.refreshTimes()
             if let change { turn.operations.append(.changeDatabase(change)) }
@@ -120,6 +121,14 @@ struct TurnRunner {
             }
             throw error
         }
+    }
+
+    private func warnOfOmittedDestruction(by place: TurnSite) {
+        host.logger.warning(
+            """
+            \(place.description) did not destroy \(host.address), because its run is retrying deferred \
+            rollbacks; delete the actor when `apus runs owed` lists none, or give its kind a retention policy
+            """)
     }
 
     /// Runs a lifecycle hook as a turn. If the hook fails, logs the error, passes it to `failed` and returns

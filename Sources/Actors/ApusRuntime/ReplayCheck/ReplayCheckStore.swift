@@ -88,6 +88,25 @@ final class ReplayCheckStore: HostStore {
 }
 
 extension StoredActor {
+    /// If the run has ended with deferred rollbacks, returns the actor as it is stored during their next
+    /// retry, which replays the run (W281).
+    func retryingDeferredRollbacks(_ items: ReplayCheckStore.ItemReader) throws -> StoredActor {
+        guard let record = try runRecord(), record.status.hasEnded, record.rollbackRetryTime != nil else {
+            return self
+        }
+        let entries: [HistoryEntry] = try items(.history, [], .count(.max)).map {
+            try HistoryEntry.decode($0.body)
+        }
+        var core = RunCore(record, wake: .atOnce)
+        core.load(entries.filter { $0.sequence >= record.lineage.firstSequence })
+        guard Rollbacks(in: core.history).hasDeferred else { return self }
+        let retry = PendingCommand(.resume(SavedStatus(of: record)), after: [])
+        core.postpone(retry, at: Timestamp(rawValue: record.statusChangedAt))
+        var actor: StoredActor = self
+        actor.run = core.record.encoded()
+        return actor
+    }
+
     /// Returns a copy of the actor that is due immediately and is not parked, paused or stalled.
     func wakeableCopy(reopensRun: Bool = false) throws -> StoredActor {
         var record = try runRecord() ?? RunRecord(status: .pending, since: createdAt, startedAt: createdAt)

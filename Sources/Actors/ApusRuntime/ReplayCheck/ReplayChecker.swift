@@ -88,7 +88,7 @@ package final class ReplayChecker {
                 store.serve(actor, items, in: collector.begin(within: timeout, continuation))
             }
         }
-        let found = await activate(try stored.wakeableCopy())
+        let found = await activate(try stored.retryingDeferredRollbacks(items).wakeableCopy())
         // The run of a kind without a workflow completes with an empty history. Replay it, to learn whether
         // the kind has a workflow now.
         guard try stored.runRecord()?.status == .completed, try items(.history, [], .count(1)).isEmpty else {

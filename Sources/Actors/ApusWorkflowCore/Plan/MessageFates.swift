@@ -28,6 +28,31 @@ struct MessageFates {
         return interrupt(unsettled(in: scopes), after: rollbacks)
     }
 
+    /// Returns the messages that finished scopes have taken in a branch that is compensated. No code can
+    /// settle them anymore, so they become dead letters, unless their work is final.
+    func atCompensation(of branch: Node) -> [PlannedMessage] {
+        guard let lastRollback = history.lastRollback(under: branch).flatMap(history.sequence) else {
+            return []
+        }
+        let open = Set(history.openScopes(in: branch))
+        let isFinal: (Node) -> Bool = Checkpoints(in: history).finality(under: branch)
+        let receives: [HistoryEntry] = history.entries(under: history.path(of: branch)).filter {
+            $0.operation.kind == .next
+        }
+        let scopes: [Node] = receives.compactMap { history.node(at: $0.path).flatMap(history.parent) }
+        let finished: [Node] = scopes.filter { !open.contains($0) && handlers.handler(in: $0) == nil }
+        let reversed: [Delivery] = unsettled(in: finished).filter { delivery in
+            let isHandled: Bool = history.ancestors(of: delivery.next).contains {
+                history.isHandled($0.index)
+            }
+            if isHandled || isFinal(delivery.next) { return false }
+            // A loop has processed the messages of its finished iterations, unless later work is reversed.
+            return history.finishedIterations(around: delivery.next).isEmpty
+                || history.firstSequence(under: delivery.next.index) < lastRollback
+        }
+        return reversed.map { plan($0, .deadLetter) }
+    }
+
     func atRestart(rollsBack: Bool, after rollbacks: RunPlan) -> [PlannedMessage] {
         let held: [Delivery] = heldAtRestart()
         var planned: [PlannedMessage] = interrupt(held, after: rollbacks)

@@ -80,6 +80,8 @@ package struct Rollbacks {
     /// Whether a rollback has failed, and the run retries it in the background.
     package func isDeferred(_ node: Node) -> Bool { history.deferredRollbacks.contains(node.index) }
 
+    package var hasDeferred: Bool { !history.deferredRollbacks.all.isEmpty }
+
     /// Whether a rollback stands for the rollbacks that a loop has pruned, so that no code can perform it.
     package func isPruned(_ node: Node) -> Bool {
         history.parent(of: node).flatMap(history.recordedOperation)?.kind == .pruned

@@ -34,6 +34,7 @@ struct RunPlanner {
             return RunPlan(
                 owed: owed(for: messages).map(\.rollback),
                 messages: messages.map { PlannedMessage(message: $0, place: .queued, fate: .deleted) })
+        case .compensateBranch(let branch): return RunPlan(messages: fates.atCompensation(of: branch))
         case .endFork(let fork, let branches):
             let due = history.rollbacks(under: fork).filter {
                 rollbacks.isDue($0, under: fork) || interrupted.includes($0, ifInterrupting: fork)
@@ -299,8 +300,11 @@ struct RunPlanner {
         let path: HistoryPath = history.path(of: iteration)
         let due = history.rollbacks(under: iteration).filter(mayHaveEffect).map(rollbacks.reference)
         var plan: RunPlan = abandons ? RunPlan(abandoned: due) : RunPlan(awaited: due)
+        // Only the replay for a command enters a skipped iteration, so its background retries would end.
+        if !abandons { plan.awaited += history.deferredRollbacks(under: iteration).map(rollbacks.reference) }
         plan.owed = remainingOwed(after: plan).map(\.rollback).filter { $0.operation.isUnder(path) }
-        plan.messages = fates.atSkip(of: numbers, in: path, returnsOthers: due.isEmpty && plan.owed.isEmpty)
+        let isReversed: Bool = due.isEmpty && plan.awaited.isEmpty && plan.owed.isEmpty
+        plan.messages = fates.atSkip(of: numbers, in: path, returnsOthers: isReversed)
         // The next iteration begins with the same state, so it repeats the work that precedes a message.
         let entries: [HistoryEntry] = history.entries(under: path)
         let preparation: [HistoryEntry] = entries.prefix { $0.operation.kind != .next }

@@ -28,6 +28,7 @@ struct RunActivity {
 
         var failure: FailureRecord? {
             if let error = step?.lastError { return error }
+            if case .wait(let wait, _) = self, let problem = wait.goal.problem { return problem }
             // An interruption does not count as an attempt, so this is a user's error of the same name.
             guard case .wait(let wait, let step?) = self, wait.goal == .retry, step.countedAttempts > 0 else {
                 return nil
@@ -86,7 +87,7 @@ struct RunActivity {
         switch wait.goal {
         case .sleep: return .sleeping
         case .retry: return .retrying
-        case .message, .answer, .room, .permit, .worker, .job, .event: return .waiting
+        case .message, .answer, .requestOutcome, .room, .permit, .worker, .job, .event: return .waiting
         }
     }
 
@@ -118,7 +119,7 @@ struct RunActivity {
         case .retry: return "the next attempt of step \"\(history.path(of: activeBranch.node))\""
         case .message(let queues, _):
             return "a message in " + queues.map { "\"\($0)\"" }.joined(separator: " or ")
-        case .answer(let target, _): return "the answer of \(target)"
+        case .answer(let target, _), .requestOutcome(_, let target, _): return "the answer of \(target)"
         case .room(let target): return "room for a message to \(target)"
         case .worker(let step, let task): return "a worker of task \"\(task)\" for step \"\(step)\""
         case .job:

@@ -8,6 +8,9 @@ package struct RunWait: Hashable, Sendable {
         /// A response from the actor `target`. `needsRun` is true if it comes from that actor's run
         /// rather than from an action.
         case answer(target: String, needsRun: Bool = false)
+        /// The response to the request in `queue` of `target`, which `operation` has sent. A compensation
+        /// waits for it, because it reverses only a request that has succeeded.
+        case requestOutcome(operation: String, target: String, queue: String)
         /// Outbox capacity for a message to another actor.
         case room(target: String)
         /// Permission to run `step`: a slot in each of `limits`, or free node capacity if `limits` is
@@ -30,4 +33,18 @@ package struct RunWait: Hashable, Sendable {
     package var deadline: UInt64?
     /// Whether the wait shares its ticket with a step.
     let belongsToStep: Bool
+}
+
+extension RunWait.Goal {
+    /// The error to report for a wait that blocks a compensation, and that no timeout ends.
+    var problem: FailureRecord? {
+        guard case .requestOutcome(let operation, let target, let queue) = self else { return nil }
+        return FailureRecord(
+            type: "UnansweredRequest",
+            message: """
+                the compensation waits for the response to the request "\(operation)"; answer it, or find \
+                its ID with `apus queues show \(target)`, and withdraw it with \
+                `apus queues cancel \(target) --queue \(queue) --message ID`
+                """)
+    }
 }

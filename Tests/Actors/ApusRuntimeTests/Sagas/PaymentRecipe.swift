@@ -15,6 +15,7 @@ protocol PaymentProvider: Sendable {
 }
 
 enum PaymentStatus { case unpaid, processing, paid, cancelled, refunded }
+struct PaymentIsProcessing: Error {}
 
 extension Workflow {
     /// Charges the customer, and returns the amount. The charge is reversed if this throws.
@@ -28,7 +29,7 @@ extension Workflow {
         } rollback: { id, _ in
             switch try await provider.status(of: id) {
             case .unpaid: try await provider.cancel(id)
-            case .processing: throw RetryAfter(.minutes(1), "the payment has no outcome yet")
+            case .processing: throw PaymentIsProcessing()
             case .paid: try await provider.refund(id)
             case .cancelled, .refunded: break
             }

@@ -13,6 +13,15 @@ struct ManualProgramTests {
         #expect(guide.text.filter { !$0.isWhitespace }.contains(recipe.filter { !$0.isWhitespace }))
     }
 
+    @Test("The test with Stripe's rules runs the reference's client")
+    func testedClientMatchesReference() throws {
+        let reference = try SourceText(root: Repository.root, path: "docs/reference/workflows.md")
+        let tested = try SourceText(root: Repository.root, path: "Tests/API/ApusHTTPTests/Stripe.swift")
+        let client: String = tested.lines.drop { !$0.hasPrefix("struct") }.joined()
+        #expect(client.contains("sendsIdempotencyKey"))
+        #expect(reference.text.filter { !$0.isWhitespace }.contains(client.filter { !$0.isWhitespace }))
+    }
+
     @Test(
         "The fault tests run the workflow that the page shows",
         arguments: [

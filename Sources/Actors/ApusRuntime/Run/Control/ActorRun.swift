@@ -35,8 +35,8 @@ struct ActorRun {
     var isWaiting: Bool { shared.core.isWaiting }
     /// Whether a search of a long queue is in progress, which a new activation would start again.
     var isSearchingQueues: Bool { shared.offers.isYielding }
-    /// Whether deferred rollbacks are being retried, which a new activation would start again.
-    var isRetryingRollbacks: Bool { run.deferrals.isRetrying }
+    /// Whether rollbacks are being retried or are checking a limit, which a new activation would start again.
+    var isRetryingRollbacks: Bool { run.deferrals.isRetrying || shared.deferrals.limitCheckCount > 0 }
     /// Whether every branch is waiting or running a step attempt.
     var isQuiescent: Bool { shared.core.isQuiescent }
     /// The number of running step attempts.

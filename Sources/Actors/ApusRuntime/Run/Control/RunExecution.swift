@@ -237,6 +237,7 @@ struct RunExecution: ExecutionControl {
                 """)
             return
         }
+        run.recorder.warnings.runContinues(in: .root)
         var change = RunChange()
         if let endOperation { change.operations = [run.leftovers.addEntry(at: endOperation)] }
         let hasOutput = output != Payload.null.bytes

@@ -51,8 +51,12 @@ struct DeferredRetries {
             return
         }
         guard let request = RollbackRunner(steps: steps).stepRequest(for: node) else {
-            // If a race has ended before its loser registered the closure, the next replay registers it.
-            if !shared.compensations.isIncomplete { ledger.endDeferral(of: node) }
+            if shared.compensations.isIncomplete {
+                // A race has ended before its loser registered the closure. The next replay registers it.
+                deferrals.scheduleRetry(of: reference.id, advisedDelay: RetryPolicy.default.cap)
+            } else {
+                ledger.endDeferral(of: node)
+            }
             continuation.resume(throwing: RunClosed())
             return
         }

@@ -320,6 +320,8 @@ struct ForkRunner {
             of: fork, outcomes: outcomes, keepsValues: host.formatVersion.supports(.errorValues))
         let outcome: HistoryOperation = fork.request.rule.isRace ? .race(records) : .join(records)
         operations += markUnusedBranches(of: fork, endingAs: outcome)
+        let letters: RunChange = deadLetterReversedMessages(of: fork, endingAs: outcome)
+        operations += letters.operations
         CompensationTable(host, shared).markIfIncomplete(fork: node)
         let cancelledCalls = scopes(of: fork, ended: false).flatMap { awaitedRuns.calls(under: $0) }
         closeBranches(of: node)
@@ -329,7 +331,18 @@ struct ForkRunner {
         let results = records.enumerated().map { index, record in
             fork.results[index].map { .completed(.fresh($0.value)) } ?? BranchResult(record)
         }
-        host.record(operations) { resume(fork, with: results) }
+        host.record(operations) {
+            letters.onCommit()
+            resume(fork, with: results)
+        }
+    }
+
+    /// Keeps the messages that the finished scopes of compensated branches have taken (W288).
+    private func deadLetterReversedMessages(of fork: Execution, endingAs end: HistoryOperation) -> RunChange {
+        guard !keepsFinishedWork(fork), !host.kind.queues.isEmpty else { return RunChange() }
+        let unused: [Node] = shared.core.history.unusedBranches(of: fork.node, endingAs: end)
+        let messages: [PlannedMessage] = unused.flatMap { plans.planCompensation(of: $0).messages }
+        return taken.apply(messages, because: TakenMessages.reversal)
     }
 
     /// Whether the finished work of a fork's unused branches stays in effect.
@@ -398,6 +411,7 @@ struct ForkRunner {
         if !unfinished.isEmpty {
             awaitDeferredRollbacks(ofHandlersIn: fork.node)
             let plan: RunPlan = plans.planEnd(of: fork.node, cancelling: unfinished)
+            recorder.warnings.branchesReturn(plan.messages(.returned, .returnedAfterRollback))
             requeued = taken.apply(plan.messages(.returned)).operations
             steps.leases.revokeUnopened(under: fork.node, as: .cancelled)
         }

@@ -100,8 +100,9 @@ struct LeftoverMessages {
         var taken: [QueuedMessage] = []
         let status = recorder.status
         let now = host.now
+        let rule: DestructionRule = recorder.destruction.ruleForHooks
         let turn = host.turns.performHook("onUnreadMessages", in: recorder.traces.trace(at: .root)) {
-            let result = try hooks.handleUnread(messages, status: status, now: now)
+            let result = try rule.apply { try hooks.handleUnread(messages, status: status, now: now) }
             taken = result.taken
             return result.effects
         }

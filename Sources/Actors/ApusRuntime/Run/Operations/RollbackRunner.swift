@@ -33,9 +33,11 @@ struct RollbackRunner {
     @concurrent func compensate(
         _ scope: Node, among selection: Set<UInt64>? = nil, initiator: Initiator
     ) async throws {
-        while true {
+        for round in 0... {
             let hasMore = try await scheduler.performImmediately {
-                try hasNext(under: scope, among: selection, initiator: initiator)
+                let hasMore: Bool = try hasNext(under: scope, among: selection, initiator: initiator)
+                if hasMore, round == 0 { recorder.warnings.compensationBegins(in: scope, among: selection) }
+                return hasMore
             }
             guard hasMore else { return }
             do {

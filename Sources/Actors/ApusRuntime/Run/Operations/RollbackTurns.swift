@@ -116,8 +116,13 @@ struct RollbackTurns {
     }
 
     private func awaitResponse(to sent: SentMessage, at pendingCall: Node) {
-        let wait = PendingWait(
-            goal: .answer(target: sent.target), node: scope, trigger: .signal(proceed), call: call)
+        var goal = RunWait.Goal.answer(target: sent.target)
+        // Unlike an action, a request can stay unanswered indefinitely.
+        if let action = sent.request?.name, let queue = OutgoingCall.queue(requestedBy: action) {
+            let path: String = recorder.path(of: pendingCall).description
+            goal = .requestOutcome(operation: path, target: sent.target, queue: queue)
+        }
+        let wait = PendingWait(goal: goal, node: scope, trigger: .signal(proceed), call: call)
         table.awaitOutcome(of: pendingCall, wait)
     }
 
@@ -130,12 +135,16 @@ struct RollbackTurns {
 
     private func runTurn(_ name: String, _ body: (Timestamp) throws -> TurnEffects) {
         let now = host.now
+        let rule: DestructionRule = recorder.destruction.rule(isRollback: true)
         do {
             let (_, turn) = try host.turns.perform(
                 .turn("\(name) (rollback)"), in: recorder.traces.trace(at: node), mayExceedOutboxLimit: true
-            ) { ((), try body(now)) }
+            ) { ((), try rule.apply { try body(now) }) }
             let status = RollbackStatus(calls.state(after: turn, at: node))
             calls.record(turn, with: addAttempt(status), at: node, then: proceed)
+        } catch is DestructionPostponed {
+            recorder.destruction.wait(
+                before: name, isRollback: true, in: scope, resuming: call, retry: proceed)
         } catch is RunClosed {
             // The recorded result is undecodable, which stalls the run.
             call.failAtEpochEnd()

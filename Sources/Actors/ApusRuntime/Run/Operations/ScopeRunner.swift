@@ -222,6 +222,7 @@ struct ScopeRunner {
     /// Ends an iteration or an `attempt` whose code has thrown, and releases the messages that it took (W34).
     func fail(_ scope: Node, with error: any Error, resuming call: OpenOperation<Void>) throws {
         try recorder.leave(scope)
+        recorder.warnings.scopeFailed(scope)
         // During a replay for a rollback, the command's plan decides on the messages.
         let isRollingBack: Bool = shared.core.rollbackCause != nil
         if !isRollingBack { try taken.requireRoomForFailure(of: scope) }

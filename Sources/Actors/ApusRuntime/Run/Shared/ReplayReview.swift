@@ -156,7 +156,7 @@ struct ReplayReview {
     }
 
     /// Reports how the replay has ended, and completes the check of the actor.
-    /// - Parameter unregistered: The pending compensations for which the replay has found no code.
+    /// - Parameter unregistered: The pending and deferred compensations for which the replay has found no code.
     func finish(with result: Result<[UInt8], any Error>, unregistered: [Node]) {
         if history.endOfReplay != nil { check.markOperationReached() }
         // The replay of a rollback only registers compensations, and stops at the failure.
@@ -180,11 +180,23 @@ struct ReplayReview {
             let other: String = history.endOfReplay.map { "continues at \"\($0)\"" } ?? "ends the run"
             doubt(name, "waits for a message, but the code \(other) when its actor next wakes")
         }
-        for node in unregistered {
-            let step: String = history.path(of: node).components.dropLast().last?.description ?? ""
-            let text = "the run stalls if it must compensate \"\(step)\", which has no `rollback:` now"
-            check.report(DeployFinding(text, isRollingBack ? .problem : .undecided(step)))
-        }
+        for node in unregistered { reportMissingCode(of: node, isRollingBack: isRollingBack) }
         check.finish(nil)
+    }
+
+    private func reportMissingCode(of rollback: Node, isRollingBack: Bool) {
+        let rollbacks = Rollbacks(in: history)
+        let record: RunRecord = shared.core.record
+        let isDeferred: Bool = rollbacks.isDeferred(rollback)
+        let id: UInt64 = rollbacks.reference(to: rollback).id
+        // The other work of an ended run is final.
+        if record.hasWorkflowEnded, !isDeferred, record.pendingCommand?.rollbacks.contains(id) == false {
+            return
+        }
+        let step: String = history.path(of: rollback).components.dropLast().last?.description ?? ""
+        let consequence: String =
+            isDeferred ? "the run cannot retry the rollback of" : "the run stalls if it must compensate"
+        let text: String = "\(consequence) \"\(step)\", which has no `rollback:` now"
+        check.report(DeployFinding(text, isRollingBack ? .problem : .undecided(step)))
     }
 }

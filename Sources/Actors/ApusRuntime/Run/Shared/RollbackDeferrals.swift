@@ -11,14 +11,16 @@ struct RollbackDeferrals {
     struct State {
         /// The execution in which a round is in progress.
         fileprivate var retryingExecution: ExecutionID?
-        /// The latest time that a failed attempt has advised for its retry.
-        fileprivate var advisedTime: Timestamp = Timestamp(rawValue: 0)
+        /// The retry times that the last attempts have advised, by the ID of their rollback.
+        fileprivate var advisedTimes: [UInt64: Timestamp] = [:]
+        /// The number of unanswered requests of `PausedLimitCheck`.
+        var limitCheckCount: Int = 0
     }
 
     /// The number of failed attempts after which the run continues.
     private static let awaitedAttemptsMax: UInt64 = 3
     /// The longest advised retry delay for which the run waits.
-    private static let awaitedDelayMax: Duration = .seconds(10)
+    static let awaitedDelayMax: Duration = .seconds(10)
 
     let host: any RunHost
     private let shared: SharedRunState
@@ -46,6 +48,11 @@ struct RollbackDeferrals {
         return false
     }
 
+    /// Whether a rollback is deferred if its limit is paused.
+    func mayDefer(_ step: StepProgress) -> Bool {
+        step.isDeferred || (shared.core.record.edition != nil && mayContinue(past: step))
+    }
+
     /// Whether the workflow itself waits for a rollback, rather than a command or a redelivery.
     private func mayContinue(past step: StepProgress) -> Bool {
         guard shared.core.rollbackCause == nil, host.options.failedRollbacks != .retry,
@@ -54,20 +61,20 @@ struct RollbackDeferrals {
         return !Rollbacks(in: history).precedesRedelivery(step.node, compensating: step.scope)
     }
 
-    /// Makes sure that a round follows a rollback's failed attempt.
-    func scheduleRetry(advisedDelay: Duration?) {
-        if let advisedDelay {
-            shared.deferrals.advisedTime = max(shared.deferrals.advisedTime, host.now + advisedDelay)
-        }
-        guard let scheduled = shared.core.record.rollbackRetryTime else {
-            scheduleRound()
+    /// Makes sure that a round follows a rollback's failed attempt. A scheduled round never moves later.
+    func scheduleRetry(of id: UInt64, advisedDelay: Duration?) {
+        shared.deferrals.advisedTimes[id] = advisedDelay.map { host.now + $0 }
+        guard let scheduled = shared.core.record.rollbackRetryTime.map(Timestamp.init(rawValue:)) else {
+            shared.core.setRollbackRetryTime(nextRoundTime())
             return
         }
-        shared.core.setRollbackRetryTime(max(Timestamp(rawValue: scheduled), shared.deferrals.advisedTime))
+        // A round that awaits the advice of other rollbacks must not delay this one.
+        guard scheduled > host.now + RetryPolicy.default.cap, let next = nextRoundTime() else { return }
+        shared.core.setRollbackRetryTime(min(scheduled, next))
     }
 
     func retryNow() {
-        shared.deferrals.advisedTime = host.now
+        shared.deferrals.advisedTimes = [:]
         shared.core.setRollbackRetryTime(host.now)
     }
 
@@ -89,27 +96,27 @@ struct RollbackDeferrals {
 
     func beginRound() {
         reserveRound()
+        shared.deferrals.advisedTimes = [:]
         shared.deferrals.retryingExecution = shared.core.execution
     }
 
     func endRound() {
         shared.deferrals.retryingExecution = nil
-        scheduleRound()
+        shared.core.setRollbackRetryTime(nextRoundTime())
     }
 
-    /// The rollback with the most attempts sets the delay, so that new ones do not speed up the rounds.
-    private func scheduleRound() {
-        var attemptsMax: UInt64?
-        for node in history.deferredRollbacks(under: .root) {
-            guard case .rollback(_, let attempts, _, _)? = history.recordedOperation(at: node) else {
-                continue
-            }
-            attemptsMax = max(attemptsMax ?? 0, attempts)
+    /// Returns the earliest time that suits any deferred rollback, or nil if there is none. The rollback with
+    /// the most attempts sets the least delay, so that new ones do not speed up the rounds.
+    private func nextRoundTime() -> Timestamp? {
+        var attemptsMax: UInt64 = 0
+        var earliest: Timestamp?
+        for entry in history.deferredRollbacks(under: .root).compactMap(history.entry) {
+            guard case .rollback(_, let attempts, _, _) = entry.operation else { continue }
+            attemptsMax = max(attemptsMax, attempts)
+            let advised: Timestamp = shared.deferrals.advisedTimes[entry.sequence] ?? host.now
+            earliest = earliest.map { min($0, advised) } ?? advised
         }
-        let next: Timestamp? = attemptsMax.map { attempts in
-            let delay: Duration = RetryPolicy.default.delay(after: attempts, chance: host.random())
-            return max(host.now + delay, shared.deferrals.advisedTime)
-        }
-        shared.core.setRollbackRetryTime(next)
+        guard let earliest else { return nil }
+        return max(earliest, host.now + RetryPolicy.default.delay(after: attemptsMax, chance: host.random()))
     }
 }

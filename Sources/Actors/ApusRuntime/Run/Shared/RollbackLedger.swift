@@ -64,7 +64,7 @@ struct RollbackLedger {
         let nodes: [Node] = references.compactMap(rollbacks.node).filter(rollbacks.isPending)
         let failure = FailureRecord(type: Self.abandonedType, message: reason)
         // A rollback that is already owed keeps its own error.
-        owe(nodes.filter { !contains(rollbacks.reference(to: $0).id) }, because: failure)
+        owe(nodes.filter { !owes($0) }, because: failure)
         for node in nodes { set(node, to: .failed(failure, timedOut: false)) }
     }
 
@@ -138,7 +138,7 @@ struct RollbackLedger {
         }
         let note = FailureRecord(type: FailureRecord.reversedByHand, message: decision)
         set(node, to: .retrying(at: host.now.rawValue, interruptions: attempts), noting: note)
-        if contains(rollbacks.reference(to: node).id) { owe([node], because: note) }
+        if owes(node) { owe([node], because: note) }
     }
 
     /// Whether an earlier execution of an operation is owed. Only `--abandon` repeats such an operation.
@@ -152,6 +152,8 @@ struct RollbackLedger {
             return false
         }
     }
+
+    func owes(_ node: Node) -> Bool { contains(rollbacks.reference(to: node).id) }
 
     /// Removes a rollback that has succeeded, if it is owed.
     func settle(at node: Node) {

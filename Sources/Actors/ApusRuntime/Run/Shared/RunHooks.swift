@@ -63,8 +63,9 @@ struct RunHooks {
             }
         }
         let now = host.now
+        let rule: DestructionRule = recorder.destruction.ruleForHooks
         let turn = host.turns.performHook(name, in: recorder.traces.trace(at: .root), failed: failed) {
-            let effects: TurnEffects = try hook(now)
+            let effects: TurnEffects = try rule.apply { try hook(now) }
             if effects.destroysActor, !mayDestroyActor { throw DestructionDuringRestart() }
             return effects
         }

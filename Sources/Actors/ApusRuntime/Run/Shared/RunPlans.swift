@@ -53,6 +53,10 @@ struct RunPlans {
         withoutQueues(shared.core.history).plan(.endFork(fork, cancelling: branches))
     }
 
+    func planCompensation(of branch: Node) -> RunPlan {
+        withoutQueues(shared.core.history).plan(.compensateBranch(branch))
+    }
+
     private func withoutQueues(_ history: WorkflowCore) -> StoredRun {
         StoredRun(shared.core.record, history, at: host.now.rawValue, isFailure: ReplyRecord.isFailure)
     }

@@ -22,6 +22,8 @@ struct RunRecorder {
     private var scheduler: RunScheduler { RunScheduler(host, shared) }
     var traces: RunTraces { RunTraces(host, shared) }
     var generatedValues: GeneratedValueCheck { GeneratedValueCheck(recorder: self, shared: shared) }
+    var destruction: RunDestruction { RunDestruction(host, shared) }
+    var warnings: CompensationWarnings { CompensationWarnings(host, shared) }
     var rejections: RejectedOperations { RejectedOperations(host, shared) }
     /// The review of this replay by a deploy check. It is nil in normal execution.
     var review: ReplayReview? { host.replayCheck.map { ReplayReview(host: host, shared: shared, check: $0) } }
@@ -143,6 +145,7 @@ struct RunRecorder {
         } else if scope != .root, !shared.core.history.hasChildren(place.node) {
             try requireUnreversed(scope)
         }
+        if place.recorded == nil, kind != .checkpoint { warnings.runContinues(in: scope) }
         publishPosition(at: place.node)
         return place
     }

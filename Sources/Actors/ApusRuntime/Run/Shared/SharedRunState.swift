@@ -28,6 +28,8 @@ final class SharedRunState: @unchecked Sendable {
     var compensations: CompensationTable.State = CompensationTable.State()
     var ledger: RollbackLedger.State = RollbackLedger.State()
     var deferrals: RollbackDeferrals.State = RollbackDeferrals.State()
+    var destruction: RunDestruction.State = RunDestruction.State()
+    var warnings: CompensationWarnings.State = CompensationWarnings.State()
     var rejections: RejectedOperations.State = RejectedOperations.State()
     let outbox: OutboxGate.State = OutboxGate.State()
     var traces: RunTraces.State = RunTraces.State()

@@ -192,6 +192,9 @@ struct TakenMessages {
     static let interruption: Unretryable = Unretryable(
         "the handler was interrupted, and its work was not rolled back")
 
+    static let reversal: ActorError = ActorError(
+        .messageUnanswered, "the branch that took the message was rolled back")
+
     /// Takes a message from the scope or the queue that has it.
     private func remove(_ planned: PlannedMessage) -> [TurnOperation] {
         switch planned.place {

@@ -53,6 +53,7 @@ struct StepFailures {
         if step.request.isRollback, let progress = shared.core.steps[step.ticket],
             deferrals.defers(progress, advisedDelay: delay)
         {
+            shared.core.failBeforeDeferral(step.ticket, with: failure, at: host.now)
             deferRollback(step, after: failure, advisedDelay: delay)
             return
         }
@@ -68,13 +69,12 @@ struct StepFailures {
     }
 
     /// Lists a rollback as owed, and lets the code that waits for it continue (W281).
-    private func deferRollback(_ step: StepExecution, after failure: FailureRecord, advisedDelay: Duration?) {
-        shared.core.failBeforeDeferral(step.ticket, with: failure, at: host.now)
+    func deferRollback(_ step: StepExecution, after failure: FailureRecord, advisedDelay: Duration?) {
         steps.release(step, as: .failed(failure, timedOut: false))
         guard let entry = shared.core.endDeferred(step.ticket, after: failure, at: host.now) else { return }
         recorder.publishPosition(at: step.node)
         RollbackLedger(host, shared).owe([step.node], because: failure)
-        deferrals.scheduleRetry(advisedDelay: advisedDelay)
+        deferrals.scheduleRetry(of: entry.sequence, advisedDelay: advisedDelay)
         let subject: String = "the rollback \"\(entry.path)\" of \(host.address)"
         host.report(
             .retrying("\(subject) is owed, and is retried in the background: \(failure.summary)", [:]))
@@ -179,7 +179,12 @@ struct StepFailures {
         // `RunClosed` means that the stored result is undecodable. The resulting stall ends the step.
         if error is RunClosed { return }
         guard !step.request.isRollback else {
-            attemptFailed(step, with: host.turns.failureRecord(of: error).ofRollbackCommit(), isFinal: true)
+            let failure: FailureRecord = host.turns.failureRecord(of: error).ofRollbackCommit()
+            attemptFailed(step, with: failure, isFinal: !(error is DestructionPostponed))
+            return
+        }
+        if error is DestructionPostponed {
+            commitAfterRollbacks(step, encodedResult: bytes, result: result)
             return
         }
         let reason = RunTurns.stallReason(for: error, failsIfOversized: step.request.failsIfOversized)
@@ -195,5 +200,20 @@ struct StepFailures {
         host.addToCommit(operations)
         let closed = recorder.stall(reason, cause: error)
         step.call.resume(.failure(closed))
+    }
+
+    /// Stores the result of a step whose commit turn destroys the actor, and repeats that turn later (W287).
+    private func commitAfterRollbacks(
+        _ step: StepExecution, encodedResult bytes: [UInt8], result: OperationResult
+    ) {
+        let pending = StepState.commitPending(value: bytes, reason: DestructionPostponed.reason)
+        guard let entry = steps.end(step, as: pending) else { return }
+        let operations: [TurnOperation] = [TurnOperation(entry)] + compensations.add(step, result: result)
+        let request: StepRequest = step.request
+        recorder.destruction.wait(before: request.name, in: request.scope, resuming: step.call) {
+            guard let continuation = step.call.takeContinuation() else { return }
+            steps.replayOrOpen(request, at: step.node, recorded: entry.operation, resuming: continuation)
+        }
+        host.record(operations)
     }
 }

@@ -24,6 +24,11 @@ struct StepPermits {
         case outboxFull
         /// The backlog is full, so the step waits behind another step of this run with the same limit key.
         case deferred(key: ExactString)
+
+        var isQueued: Bool {
+            guard case .queued = self else { return false }
+            return true
+        }
     }
 
     private static let cheapItemsMax: Int = 128
@@ -83,6 +88,10 @@ struct StepPermits {
                 .fail(FailureRecord(type: "InvalidLimit", message: fault), timedOut: false), of: step)
             return
         }
+        let pauseCheck = PausedLimitCheck(context: context)
+        let checksPause: Bool = pauseCheck.applies(to: step)
+        let hadClaim: Bool =
+            checksPause && existingClaim(of: path, keys: limit?.keys ?? [], ticket: step.ticket) != nil
         let access: Access
         do {
             access = try requestAccess(for: path, limit: limit, ticket: step.ticket)
@@ -98,8 +107,12 @@ struct StepPermits {
             if let decision { steps.perform(decision, of: step) }
         case .queued, .outboxFull, .deferred:
             let goal = Self.waitGoal(ofStep: path, limit: limit)
-            _ = shared.core.wait(
-                for: goal, at: step.request.scope, until: retryTime(for: access), as: step.ticket)
+            var deadline: UInt64? = retryTime(for: access)
+            if checksPause {
+                let nextCheck: Timestamp = pauseCheck.check(step, hasNewClaim: access.isQueued && !hadClaim)
+                deadline = min(deadline ?? .max, nextCheck.rawValue)
+            }
+            _ = shared.core.wait(for: goal, at: step.request.scope, until: deadline, as: step.ticket)
             didBeginWait(step.ticket, for: access)
         }
     }
@@ -312,11 +325,12 @@ struct StepPermits {
     // MARK: Leaving the queue
 
     /// Removes the claims of aborted steps. An actor that is being unloaded keeps its queue positions.
-    func abort(_ waiting: RunCore.PendingOperations) {
+    func abort(_ waiting: RunCore.PendingOperations) { removeClaims(of: waiting.steps + waiting.waits) }
+
+    func removeClaims(of tickets: [RunCore.Ticket]) {
         let claims = ownClaims
         guard !claims.isEmpty else { return }
-        let tickets = Set(waiting.steps + waiting.waits)
-        let aborted = tickets.flatMap { claims.all(.ticket($0)) }
+        let aborted = Set(tickets).flatMap { claims.all(.ticket($0)) }
         for claim in aborted.sorted(by: { $0.sequence < $1.sequence }) {
             if host.isActive {
                 host.claims?.remove(claim)
