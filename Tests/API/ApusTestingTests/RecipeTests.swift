@@ -71,4 +71,46 @@ struct RecipeTests {
         try await node.advance(by: .minutes(1))
         #expect(effects.all == ["a", "b", "a"])
     }
+
+    @Test("A topic delivers each event once to each subscriber, despite crashes and a paused subscriber")
+    func topicDeliversEachEventOnce() async throws {
+        let node = try await TestNode(Newsroom())
+        let topic = node.client.topic("sports")
+        func received(by key: String) async throws -> [String] {
+            try await node.settle()
+            return try await node.client.subscriber(key).snapshot().state.received
+        }
+        for key in ["steady", "steady", "paused", "leaving"] { try await topic.subscribe(key) }
+        try await topic.publish("1")
+        node.crash()
+        #expect(try await received(by: "paused") == ["1"])
+        try await node.client.subscriber("paused").steer(.pause(reason: ""))
+        try await topic.unsubscribe("leaving")
+        try await topic.subscribe("late")
+        for event in ["2", "3"] {
+            try await topic.publish(event)
+            node.crash()
+        }
+        #expect(try await received(by: "steady") == ["1", "2", "3"])
+        #expect(try await received(by: "leaving") == ["1"])
+        #expect(try await received(by: "late") == ["2", "3"])
+        #expect(try await received(by: "paused") == ["1"])
+        try await node.client.subscriber("paused").steer(.resume)
+        #expect(try await received(by: "paused") == ["1", "2", "3"])
+    }
+
+    @Test("A full topic rejects a subscriber, and still reaches all others")
+    func fullTopicStillPublishes() async throws {
+        let node = try await TestNode(Newsroom())
+        let topic = node.client.topic("sports")
+        let keys: [String] = (1...1_024).map(String.init)
+        for key in keys { try await topic.subscribe(key) }
+        let error = await #expect(throws: ActorError.self) { try await topic.subscribe("excess") }
+        #expect(error?.code == "topic_full")
+        try await topic.publish("goal")
+        try await node.settle()
+        for key in keys {
+            #expect(try await node.client.subscriber(key).snapshot().state.received == ["goal"])
+        }
+    }
 }

@@ -51,3 +51,37 @@ struct AccountSync: DurableActor {
         }
     }
 }
+
+struct Topic: DurableActor {
+    struct State: DurableState { var subscribers: Set<String> = [] }
+    struct Actions: Declarations {
+        let subscribe = Action<String, NoOutput> { turn, key in
+            turn.state.subscribers.insert(key)
+            if turn.state.subscribers.count > 1_024 { throw ActorError("topic_full", "too many subscribers") }
+        }
+        let unsubscribe = Action<String, NoOutput> { turn, key in turn.state.subscribers.remove(key) }
+        let publish = Action<String, NoOutput> { turn, event in
+            for key in turn.state.subscribers {
+                turn.send(event, to: \.news, of: \Newsroom.subscriber, key)
+            }
+        }
+    }
+}
+
+struct Subscriber: DurableActor {
+    struct State: DurableState { var received: [String] = [] }
+    struct Queues: Declarations { let news = Queue<String>() }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.consume("news", from: \.news) { scope, event in
+            let text = event.body
+            try await scope.turn("store") { turn in turn.state.received.append(text) }
+        }
+    }
+}
+
+struct Newsroom: Registry {
+    let edition = Edition.v1
+    let topic = Topic()
+    let subscriber = Subscriber()
+}
