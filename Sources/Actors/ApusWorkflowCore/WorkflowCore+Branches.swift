@@ -128,6 +128,29 @@ extension WorkflowCore {
         progress(of: items[Int(node.index)].branch).isReplayOnly
     }
 
+    /// Returns whether a join or race that contains a node has recorded its outcome.
+    package func isInEndedFork(_ node: Node) -> Bool {
+        ancestors(of: node).contains { ancestor in
+            switch recordedOperation(at: ancestor) {
+            case .join, .race: true
+            default: false
+            }
+        }
+    }
+
+    /// Returns the pending compensations in the branches that a fork has recorded as completed.
+    func rollbacks(inCompletedBranchesOf fork: Node) -> Set<Node> {
+        guard lastRollback(under: fork) != nil else { return [] }
+        switch recordedOperation(at: fork) {
+        case .join(let records), .race(let records):
+            let completed: [Node] = records.filter(\.hasCompleted).compactMap {
+                node(named: $0.name, in: fork)
+            }
+            return Set(completed.flatMap(rollbacks(under:)))
+        default: return []
+        }
+    }
+
     // MARK: Crashes
 
     /// Sets the number of consecutive crashes that have interrupted the run.

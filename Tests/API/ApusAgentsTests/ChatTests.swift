@@ -91,6 +91,12 @@ struct ChatTests {
         #expect(try await node.chat.request(Prompt(text), to: \.prompts).text == "Re: \(text) end")
     }
 
+    @Test("A chat replies to a request although its branches replay", .replayingAfterEachOperation)
+    func repliesAfterReplay() async throws {
+        let node = try await TestNode(model: echoModel())
+        #expect(try await node.chat.request("hi", to: \.prompts).text == "Re: hi end")
+    }
+
     @Test("Retries are finite, each attempt is counted, and the chat stays usable")
     func retriesAreFiniteAndCounted() async throws {
         let model = echoModel()

@@ -36,7 +36,10 @@ struct RunPlanner {
                 messages: messages.map { PlannedMessage(message: $0, place: .queued, fate: .deleted) })
         case .compensateBranch(let branch): return RunPlan(messages: fates.atCompensation(of: branch))
         case .endFork(let fork, let branches):
-            let due = history.rollbacks(under: fork).filter {
+            // Only an enclosing scope compensates a completed branch, after its own later operations (W51).
+            let used: Set<Node> = history.rollbacks(inCompletedBranchesOf: fork)
+            let unused: [Node] = history.rollbacks(under: fork).filter { !used.contains($0) }
+            let due = unused.filter {
                 rollbacks.isDue($0, under: fork) || interrupted.includes($0, ifInterrupting: fork)
             }
             var plan = RunPlan(awaited: due.map(rollbacks.reference))

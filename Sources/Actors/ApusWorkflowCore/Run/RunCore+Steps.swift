@@ -127,7 +127,10 @@ extension RunCore {
             let startEntry = recordOperation(operation, at: step.node, time: time)
             return .attemptAfter(startEntry)
         }
-        guard step.hasUnrecordedCrash else { return .attempt }
+        // A crash counts as an attempt even if the step was still waiting, and therefore has no compensation.
+        // The host adds it together with the entry (W164).
+        let lacksRollback: Bool = step.compensatesFailure && history.rollback(of: step.node) == nil
+        guard step.hasUnrecordedCrash || lacksRollback else { return .attempt }
         // Commit the previous crash to the history before retrying. After another crash, a missing record
         // shows that the retry never started, so it is not counted.
         step.attemptState = .committing

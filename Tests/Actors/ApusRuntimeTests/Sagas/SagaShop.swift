@@ -29,6 +29,8 @@ final class SagaProvider: Sendable {
         /// By service, or "refund".
         var health: [String: Health] = [:]
         var price: Int = 100
+        /// Whether the first attempt of each refund fails, so that the history shows the refund as begun.
+        var refundsFailOnce: Bool = false
         /// Whether the deployed code is that of a later release.
         var isDeployed: Bool = false
     }
@@ -67,6 +69,7 @@ final class SagaProvider: Sendable {
     }
 
     func reverse(_ request: Request, key: String) async throws {
+        if state.refundsFailOnce, StepAttempt.current?.number == 1 { throw RetryAfter(.seconds(1), "busy") }
         let health: Health = state.health["refund"] ?? .up
         if health != .busy, health != .rejecting { reverseByHand(key, cents: request.cents) }
         try await Self.respond(health)
@@ -179,19 +182,27 @@ final class SagaShop {
     private final class Offers: Sendable { let leases = Mutex<[Lease]>([]) }
 
     let node: SteppedNode
-    let provider: SagaProvider = SagaProvider()
+    let provider: SagaProvider
     private var workerCount: Int = 0
 
-    init(
+    /// Starts the sale on a node whose `Sale` uses `provider`.
+    init(node: SteppedNode, provider: SagaProvider) throws {
+        self.node = node
+        self.provider = provider
+        try node.perform(.create(input: nil), on: Self.sale)
+    }
+
+    convenience init(
         _ health: [String: SagaProvider.Health] = [:], options: ActorOptions = ActorOptions(),
         format: FormatVersion = .current, edition: Edition? = nil, child: @escaping Sale.Script = payment,
         _ parent: @escaping Sale.Script
     ) throws {
+        let provider = SagaProvider()
         provider.set(health)
         let sale = Sale(options: options, provider: provider, parent: parent, child: child)
-        node = try SteppedNode(Sales(edition: edition, sale: sale))
+        let node = try SteppedNode(Sales(edition: edition, sale: sale))
         node.store.formatVersion = format
-        try node.perform(.create(input: nil), on: Self.sale)
+        try self.init(node: node, provider: provider)
     }
 
     func status(_ actor: String = sale) throws -> String? { try node.status(of: actor) }

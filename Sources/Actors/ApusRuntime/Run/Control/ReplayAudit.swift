@@ -65,6 +65,15 @@ struct ReplayAudit {
         }
     }
 
+    /// Prevents a replay before a reserved step, such as a model call. That step receives its request in
+    /// memory from the preceding turn, so a replay would fail every attempt.
+    func exempt(_ name: String, in scope: WorkflowCore.Node) {
+        guard run.recorder.isOpen(scope) else { return }
+        let state = run.state.audit ?? State()
+        run.state.audit = state
+        state.checkedPaths.insert(run.recorder.path(of: name, in: scope))
+    }
+
     /// On the first visit of a new operation, remembers it and replays. On the second, reports any
     /// difference. While another branch is busy, the operation is not checked.
     private func compareOrReplay(_ name: String, in scope: WorkflowCore.Node, probe: @escaping Probe) throws {

@@ -98,7 +98,8 @@ struct RunExecution: ExecutionControl {
         let driver = WorkflowDriver(run, runName: shared.name)
         let execution: ExecutionID = shared.core.execution
         let isReviewed: Bool = host.replayCheck != nil
-        run.state.execution.task = Task(executorPreference: host) {
+        // A branch, a tool or a step can request a replay, which must not inherit their task-local values.
+        run.state.execution.task = Task.detached(executorPreference: host) {
             let result: Result<[UInt8], any Error>
             do {
                 let output = try await instance.run(driver)
@@ -136,6 +137,8 @@ struct RunExecution: ExecutionControl {
     /// - Parameter hasCode: Pass false if the actor was loaded without its code. The replay is then left to
     ///   the next activation.
     func recordAndReplay(_ change: RunChange, hasCode: Bool = true) {
+        // After a restart or a rewind, the same path can have another operation.
+        run.state.audit = nil
         shared.core.scheduleReplay()
         host.record(change)
         guard hasCode else { return }

@@ -96,6 +96,7 @@ final class WorkflowDriver: RunDriver {
         _ limit: StepLimit?, forStep name: String, after earlier: String, in scope: Node
     ) async throws {
         try await run.scheduler.performOperation { [self] in
+            audit?.exempt(name, in: scope)
             try run.steps.permits.reserve(limit, forStep: name, after: earlier, in: scope, resuming: $0)
         }
     }

@@ -95,8 +95,7 @@ struct RollbackRunner {
     ) throws -> Bool {
         guard shared.core.history.lastRollback(under: scope, among: selection) != nil else { return false }
         guard initiator == .workflowCode, shared.core.history.isReplayOnly(scope) else { return true }
-        // The replay for a rollback must also register the compensations that follow this scope.
-        guard shared.core.rollbackCause != nil else { throw RunClosed() }
+        guard recorder.isRegisteringCompensations(in: scope) else { throw RunClosed() }
         return false
     }
 

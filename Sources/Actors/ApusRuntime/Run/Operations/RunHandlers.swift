@@ -78,8 +78,8 @@ struct RunHandlers {
         of scope: Node, because error: any Error, resuming call: OpenOperation<Void>
     ) throws {
         try recorder.requireOpen(scope)
-        // A replay for a rollback continues with the later iterations. The command releases the messages.
-        if shared.core.history.isReplayOnly(scope), shared.core.rollbackCause != nil {
+        // A replay for a rollback continues with the later iterations. Its initiator releases the messages.
+        if recorder.isRegisteringCompensations(in: scope) {
             call.succeed()
             return
         }

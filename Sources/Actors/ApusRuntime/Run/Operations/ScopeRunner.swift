@@ -248,7 +248,9 @@ struct ScopeRunner {
     func endAttempt(_ scope: Node, failure: (any Error)?) throws {
         try recorder.leave(scope)
         if failure == nil {
-            try recorder.requireUnreversed(scope)
+            // If the scope has succeeded before, its work was reversed by the failure of an enclosing scope.
+            let hasSucceeded: Bool = shared.core.history.recordedOperation(at: scope) == .attempt(nil)
+            if !hasSucceeded { try recorder.requireUnreversed(scope) }
             try recorder.generatedValues.end(scope)
         }
         guard shared.core.history.recordedOperation(at: scope) == nil else {
@@ -256,7 +258,7 @@ struct ScopeRunner {
             return
         }
         // A replay for a rollback has skipped the scope's compensations, so the scope has not ended.
-        if failure != nil, shared.core.rollbackCause != nil { throw RunClosed() }
+        if failure != nil, recorder.isRegisteringCompensations(in: scope) { throw RunClosed() }
         stage(.attempt(failure.map(FailureRecord.init(describing:))), at: scope)
     }
 

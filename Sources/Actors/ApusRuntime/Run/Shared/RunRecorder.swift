@@ -55,6 +55,13 @@ struct RunRecorder {
         !shared.core.history.isReplayOnly(scope) && !contains(name, in: scope)
     }
 
+    /// Whether a scope replays only to register its compensations, which an enclosing fork or the whole run
+    /// then performs. Its code must continue past its own unfinished rollbacks, to register the later ones.
+    func isRegisteringCompensations(in scope: Node) -> Bool {
+        guard shared.core.history.isReplayOnly(scope) else { return false }
+        return shared.core.rollbackCause != nil || shared.core.history.isInEndedFork(scope)
+    }
+
     func requireOpen(_ scope: Node) throws(RunClosed) {
         if !isOpen(scope) {
             throw RunClosed()

@@ -225,7 +225,8 @@ struct StepRunner {
             permits.occupyCapacity(step)
             prepareAttempt(step)
         case .queue(let entry):
-            if let entry { host.addToCommit([recorder.put(entry, at: step.node)]) }
+            // The permit can be granted at once, and the attempt must not precede its input.
+            if let entry { host.record([recorder.put(entry, at: step.node)]) }
             permits.request(for: step)
         case .attemptAfter(let entry):
             permits.occupyCapacity(step)
