@@ -4,6 +4,7 @@ import { parse } from "./json.js"
 import { uuid } from "./session.js"
 import { MessageBuilder, isBehind } from "./ui-message.js"
 
+/** @typedef {import("../types/index.js").BlobReference} BlobReference */
 /** @typedef {import("../types/index.js").ChatMessage} ChatMessage */
 /** @typedef {import("../types/index.js").ChatState} ChatState */
 /**
@@ -59,6 +60,10 @@ export class Chat {
   #session
   /** Whether the transcript is being read, and whether it must then be read again. */
   #refreshing = { isActive: false, isStale: false }
+  /** The latest unfinished upload of a prompt's files. @type {Promise<unknown> | undefined} */
+  #upload
+  /** A repeated prompt must refer to the same blobs. @type {WeakMap<Blob, BlobReference>} */
+  #storedFiles = new WeakMap()
   #actor
   #client
   #world
@@ -89,15 +94,17 @@ export class Chat {
   /**
    * Sends a prompt, which appears in `messages` immediately.
    * @param {string} content
-   * @param {{ id?: string, whenBusy?: "queue" | "interrupt" | "reject", metadata?: unknown }} options
+   * @param {import("../types/index.js").PromptOptions} options
    * @returns {Promise<string>} the prompt's ID, once the prompt is durable
    */
-  send = async (content, { id = uuid(), whenBusy, metadata } = {}) => {
+  send = async (content, { id = uuid(), whenBusy, metadata, files } = {}) => {
     /** @type {Exchange} */
     const local = { prompt: { id, role: "user", parts: [{ type: "text", text: content }] }, isLocal: true }
     if (!this.#exchanges.some(({ prompt }) => prompt.id === id)) this.#exchanges.push(local)
     try {
-      await this.#command("prompt", { content, id, whenBusy, metadata })
+      const blobs = files?.length || this.#upload ? await this.#store(files ?? []) : []
+      const prompt = { content, id, whenBusy, metadata }
+      await this.#command("prompt", blobs.length > 0 ? { ...prompt, files: blobs } : prompt)
     } catch (error) {
       this.#exchanges = this.#exchanges.filter(exchange => exchange !== local)
       this.#publish()
@@ -150,6 +157,36 @@ export class Chat {
     this.#before = page.before ?? undefined
     this.#exchanges = [...exchangesOf(page.messages), ...this.#exchanges]
     this.#publish()
+  }
+
+  /**
+   * Uploads a prompt's files after those of earlier prompts, so that the prompts keep their order.
+   * @param {readonly (Blob | BlobReference)[]} files
+   * @returns {Promise<BlobReference[]>}
+   */
+  async #store(files) {
+    const storeAll = async () => {
+      /** @type {BlobReference[]} */
+      const blobs = []
+      for (const file of files) blobs.push("id" in file ? file : await this.#storeOnce(file))
+      return blobs
+    }
+    const upload = this.#upload = Promise.resolve(this.#upload).then(storeAll, storeAll)
+    this.#commandError = undefined
+    this.#publish()
+    try { return await upload } catch (error) {
+      this.#commandError = error
+      throw error
+    } finally {
+      if (this.#upload === upload) this.#upload = undefined
+    }
+  }
+
+  /** @param {Blob} file @returns {Promise<BlobReference>} */
+  async #storeOnce(file) {
+    const blob = this.#storedFiles.get(file) ?? await this.#actor.blobs.store(file, {})
+    this.#storedFiles.set(file, blob)
+    return blob
   }
 
   /** @param {string} action @param {object | string | null} input */

@@ -366,13 +366,8 @@ export interface Chat {
   readonly state: ChatState
   /** Calls the listener after each change. Returns a function that unsubscribes. */
   subscribe(listener: (state: ChatState) => void): () => void
-  /**
-   * Sends a prompt, and returns its ID once it is durable. Sending the same `id` again has no effect.
-   * `whenBusy` applies if an answer is in progress; the default is `queue`. Tools receive `metadata`.
-   */
-  send(
-    content: string, options?: { id?: string; whenBusy?: "queue" | "interrupt" | "reject"; metadata?: unknown },
-  ): Promise<string>
+  /** Sends a prompt, and returns its ID once it is durable. */
+  send(content: string, options?: PromptOptions): Promise<string>
   /** Stops the running answer and all queued ones. The partial text is kept. */
   stop(): Promise<void>
   /** Approves or rejects the tool call whose part has this `approval.id`. */
@@ -385,6 +380,17 @@ export interface Chat {
   regenerate(id: string): Promise<void>
   /** Deletes a prompt and its answer. */
   remove(id: string): Promise<void>
+}
+
+export interface PromptOptions {
+  /** Sending the same ID again has no effect. */
+  id?: string
+  /** Applies if an answer is in progress. The default is `queue`. */
+  whenBusy?: "queue" | "interrupt" | "reject"
+  /** JSON that tools receive. */
+  metadata?: unknown
+  /** Files to upload, or blobs that the chat already stores. The kind must set `uploadBytesMax`. */
+  files?: readonly (Blob | BlobReference)[]
 }
 
 export interface ChatState {

@@ -28,6 +28,14 @@ async function openChat(page) {
       assert.ok(index >= 0, `the client has not sent ${action}`)
       return node.calls.splice(index, 1)[0]
     },
+    /** Like `take`, for a call that follows the reading of a file. */
+    async awaitCall(action) {
+      while (!node.calls.some(frame => frame.action === action)) {
+        await settle()
+        node.calls.push(...world.last.hear())
+      }
+      return node.take(action)
+    },
     async reply(action, output = null) {
       const call = node.take(action)
       world.last.say({ type: "reply", id: call.id, output })
@@ -118,6 +126,38 @@ test("a prompt appears at once, appears once when stored, and disappears if it i
     error: { group: "user", code: "chat_busy", message: "" } })
   await assert.rejects(rejected, { code: "chat_busy" })
   assert.deepEqual([ids(), node.chat.state.error.code], [["p"], "chat_busy"])
+})
+
+test("a prompt's files are uploaded once, and later prompts keep their order", async () => {
+  const node = await openChat({ messages: [] })
+  const reference = id => ({ id, kind: "chat", key: ["a"], size: 2, contentType: "text/plain" })
+  const files = [new Blob(["hi"], { type: "text/plain" }), reference("old")]
+  const sent = [node.chat.send("read", { id: "p", files }), node.chat.send("next", { id: "q" })]
+  assert.deepEqual(node.chat.state.messages.map(({ id }) => id), ["p", "q"])
+  const upload = await node.awaitCall("apus:blob-write")
+  assert.deepEqual([upload.input.bytes, upload.input.contentType], [btoa("hi"), "text/plain"])
+  node.world.last.say({ type: "reply", id: upload.id, output: reference("new") })
+  await settle()
+  const first = await node.reply("prompt", "p")
+  assert.deepEqual(first.input, { content: "read", id: "p", files: [reference("new"), reference("old")] })
+  assert.deepEqual((await node.reply("prompt", "q")).input, { content: "next", id: "q" })
+  assert.deepEqual(await Promise.all(sent), ["p", "q"])
+
+  node.chat.send("read", { id: "p", files })
+  await settle()
+  assert.deepEqual((await node.reply("prompt", "p")).input, first.input)
+})
+
+test("a prompt whose upload is rejected disappears, and does not block the next one", async () => {
+  const node = await openChat({ messages: [] })
+  const rejected = node.chat.send("read", { files: [new Blob(["hi"])] })
+  node.chat.send("next", { id: "q" })
+  node.world.last.say({ type: "error", id: (await node.awaitCall("apus:blob-write")).id,
+    error: { group: "access", code: "forbidden", message: "" } })
+  await assert.rejects(rejected, { code: "forbidden" })
+  await settle()
+  assert.deepEqual(node.chat.state.messages.map(({ id }) => id), ["q"])
+  assert.equal((await node.reply("prompt", "q")).input.id, "q")
 })
 
 test("another client's prompt is loaded, older pages stay, and unsubscribing cancels", async () => {
