@@ -64,6 +64,8 @@ package protocol ActorKindDefinition: Sendable {
     var asyncActions: Set<String> { get }
     /// The actions that clients cannot call.
     var internalActions: Set<String> { get }
+    /// Returns whether a call of an action may create an absent actor.
+    func createsActor(calling action: String, input: [UInt8]) -> Bool
     /// The names of the streaming actions.
     var streamActions: Set<String> { get }
     /// Whether the kind declares `onRequest`.
@@ -158,6 +160,10 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let internalActions: Set<String> = Set(
         DeclarationTable<Definition.Actions>.shared.members.filter { $0.declared.access == .internal }
             .map(\.name))
+    private let selectivelyCreatingActions: [String: any SelectivelyCreatingAction] =
+        DeclarationTable<Definition.Actions>.shared.members.reduce(into: [:]) { actions, member in
+            actions[member.name] = member.declared as? any SelectivelyCreatingAction
+        }
     let streamActions: Set<String>
     let queries: Set<String>
     let queues: [String: any QueueDeclaration]
@@ -226,6 +232,10 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
         retainedEventCounts = retained
         connectionRules = ConnectionRules(definition)
         skippedHooks = SkippedHooks(of: definition, named: name)
+    }
+
+    func createsActor(calling action: String, input: [UInt8]) -> Bool {
+        selectivelyCreatingActions[action]?.createsActor(input: input) ?? true
     }
 
     var takesInput: Bool { Definition.Input.self != NoInput.self }

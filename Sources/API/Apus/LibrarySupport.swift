@@ -27,10 +27,41 @@ extension TypedInstance: ApprovalSource {
     }
 }
 
+/// The input of a library's asynchronous action, which decides whether its call creates an absent actor.
+package protocol CreationDecidingInput {
+    var createsActor: Bool { get }
+}
+
+/// An action whose call fails with `actor.not_found` for some inputs, instead of creating the actor.
+protocol SelectivelyCreatingAction: Sendable {
+    func createsActor(input: [UInt8]) -> Bool
+}
+
+extension ActorAsyncAction: SelectivelyCreatingAction where Input: CreationDecidingInput {
+    func createsActor(input: [UInt8]) -> Bool {
+        (try? PayloadCoding.decode(Input.self, from: input))?.createsActor ?? false
+    }
+}
+
 /// Controls what happens when a workflow turn or commit exceeds the state or record size limit.
 package enum OversizedTurn {
     /// Whether an oversized turn in the current task throws an error. By default, it stalls the run.
     @TaskLocal package static var shouldFail: Bool = false
+}
+
+/// Lets a library add a wait before operations that an earlier execution may have attempted.
+package enum UnchangedKeys {
+    /// Runs `body` so that the messages that it takes do not change the idempotency keys and random numbers
+    /// of later operations.
+    package static func run<Definition, Value>(
+        in workflow: inout Workflow<Definition>, _ body: (inout Workflow<Definition>) async throws -> Value
+    ) async throws -> Value {
+        let driver: any RunDriver = workflow.driver
+        let outer = driver.inputDigest(in: workflow.branch)
+        let value = try await body(&workflow)
+        try await driver.revertDigest(driver.inputDigest(in: workflow.branch), to: outer, in: workflow.scope)
+        return value
+    }
 }
 
 extension Workflow {
@@ -84,6 +115,13 @@ package enum CountedEvent: Sendable {
 }
 
 extension Turn {
+    package var address: ActorAddress { get throws { try instance.address } }
+
+    /// Calls an action of the actor at an address after the turn commits, and discards its result.
+    package mutating func call<Output>(_ call: ActionCall<Output>, at target: ActorAddress) throws {
+        effects.posts.append(OutgoingPost(oneWay: try OutgoingCall(call, of: target)))
+    }
+
     /// Increments the metric for `event` if the turn succeeds.
     package mutating func count(_ event: CountedEvent) { effects.countedEvents.append(event) }
 

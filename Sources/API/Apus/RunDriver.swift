@@ -41,10 +41,9 @@ package protocol RunDriver: AnyObject, Sendable {
     ) async throws
     /// Adds bytes to the input digest of the scope's branch, and returns the previous digest.
     @concurrent func addToDigest(_ bytes: [UInt8], in scope: WorkflowCore.Node) async throws -> InputDigest
-    /// Undoes `addToDigest(_:in:)` by restoring the digest `outer`. Does nothing if the branch has received a
-    /// message since that call.
+    /// Restores the digest `outer`. Does nothing unless the branch's digest is still `inner`.
     @concurrent func revertDigest(
-        _ bytes: [UInt8], to outer: InputDigest, in scope: WorkflowCore.Node
+        _ inner: InputDigest, to outer: InputDigest, in scope: WorkflowCore.Node
     ) async throws
     @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult
     @concurrent func sleep(_ name: String, in scope: WorkflowCore.Node, until: SleepDeadline) async throws

@@ -97,7 +97,7 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
         let bytes = Array(result.utf8)
         let outer = try await driver.addToDigest(bytes, in: scope)
         let value = try await body(&self)
-        try await driver.revertDigest(bytes, to: outer, in: scope)
+        try await driver.revertDigest(outer.adding(bytes), to: outer, in: scope)
         return value
     }
 

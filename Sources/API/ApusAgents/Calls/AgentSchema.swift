@@ -12,6 +12,8 @@ enum AgentSchema: String {
     case repairs = "agent_repairs"
     /// The tables that track the tasks that this actor delegated to other actors or received from them.
     case links = "agent_links"
+    /// The table that stores who asked for each task that this actor has received as a sub-agent.
+    case askers = "agent_askers"
     /// The approvers and files of tool calls. They have their own table, because release 0.3 could not write
     /// to `agent_calls` if it had more columns.
     case details = "agent_details"
@@ -46,6 +48,7 @@ enum AgentSchema: String {
         case .chat: Self.chatTables
         case .contexts: "CREATE TABLE agent_contexts (exchange INTEGER, position INTEGER, text TEXT NOT NULL)"
         case .repairs: "CREATE TABLE agent_repairs (exchange INTEGER, position INTEGER, omits_from TEXT)"
+        case .askers: "CREATE TABLE agent_askers (id TEXT PRIMARY KEY, asker TEXT NOT NULL)"
         case .details:
             """
             CREATE TABLE agent_details (

@@ -87,6 +87,10 @@ final class ModelAttempt: Sendable {
                 }
                 result = .success(value: try await accept(response, step))
                 if response.finishReason == .contentFilter { refusal = response.finishDetail ?? "refusal" }
+            } catch let error as ActorError where error.is(.streamEnded) {
+                try Task.checkCancellation()
+                // A stop ends the answer's stream before the run cancels the request.
+                result = .failure(reason: .interruption)
             } catch {
                 try Task.checkCancellation()
                 let reason = AttemptFailureReason(

@@ -281,7 +281,6 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             if isAllowed {
                 state = reply.treatments[place].needsApproval ? .awaitingApproval : .running
             }
-            if state == .awaitingApproval { turn.count(.approvalRequested) }
             let output = isAllowed ? nil : "Not run: \(omission)."
             try turn.db.executeSecurely(
                 """
@@ -289,6 +288,10 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                 VALUES (\(exchange), \(key.position), \(place), \(state), NULL, \(output), \(reply.tag))
                 """
             )
+        }
+        for (place, plan) in reply.treatments.enumerated() where plan.needsApproval {
+            turn.count(.approvalRequested)
+            try turn.announceApproval(of: CallKey(message: key, place: place).publicID(tag: reply.tag))
         }
         guard reply.treatments.isEmpty, reply.response.isPaused != true else {
             return try turn.publishChange(of: key)

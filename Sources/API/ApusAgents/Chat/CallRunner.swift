@@ -26,7 +26,7 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
     ) async throws {
         let key = pending.key
         do {
-            if pending.needsApproval, try await !waitForApproval(key, &workflow) { return }
+            guard try await obtainApproval(for: pending, &workflow) else { return }
         } catch {
             toolbox.reviewUnfinished(pending.call, in: workflow)
             throw error
@@ -55,13 +55,28 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
         if pending.isWorkflow, output != nil { try await workflow.rollbackCheckpoint("result-stored") }
     }
 
+    /// Waits for a call's approval if it needs one, and returns whether the call may run.
+    ///
+    /// Another release may have planned the call, so the current tools also decide until it has begun (A77).
+    private func obtainApproval(
+        for pending: PendingCall, _ workflow: inout Workflow<Definition>
+    ) async throws -> Bool {
+        if pending.needsApproval { return try await waitForApproval(pending.key, &workflow) }
+        let recorded = try await workflow.remainingOperations()
+        let waits = recorded.isEmpty ? toolbox.needsApproval(pending.call) : recorded["approval"] != nil
+        guard waits else { return true }
+        // A crash can hide a step's first attempt, whose idempotency key the approved attempt must reuse.
+        return try await UnchangedKeys.run(in: &workflow) { try await waitForApproval(pending.key, &$0) }
+    }
+
     /// Waits until a tool call is approved, denied or stopped, and returns whether it may run. Signals only
     /// wake the run; the decision is read from the database.
     private func waitForApproval(_ key: CallKey, _ workflow: inout Workflow<Definition>) async throws -> Bool
     {
         try await workflow.loop("approval") { loop in
-            let state: ToolUse.State? = try await loop.turn("read") {
-                try Transcript(db: $0.db).call(key)?.state
+            let state: ToolUse.State? = try await loop.turn("read") { turn in
+                try turn.requireApproval(of: key)
+                return try Transcript(db: turn.db).call(key)?.state
             }
             guard state == .awaitingApproval else { return .done(state == .running) }
             _ = try await loop.next("wait", from: \.chat.signals) {

@@ -29,12 +29,21 @@ public protocol ChatAgent: DurableActor, _MayDecideNearMisses where OnRequestOut
     ///
     /// Implement only one form. It need not be `mutating`, and changes to `self` are discarded.
     mutating func mayDecide(on use: ToolUse, caller: RequestContext?) async throws -> Bool
+
+    /// Called exactly once for each call that needs approval, in the turn in which the call begins to wait.
+    ///
+    /// It is also called for the calls of sub-agents, which have a ``ToolUse/parentID``. If it throws, the
+    /// answer fails. It need not be `mutating`, and changes to `self` are discarded.
+    mutating func onApprovalRequest(_ turn: inout Turn<Self>, _ use: ToolUse) throws
 }
 
 extension ChatAgent {
     /// By default, every caller may approve or deny a tool call. If the kind has a `mayDecide` with a wrong
     /// signature, no caller may.
     public func mayDecide(on use: ToolUse, caller: RequestContext?) -> Bool { !attemptsMayDecide }
+
+    /// The default implementation does nothing.
+    public func onApprovalRequest(_ turn: inout Turn<Self>, _ use: ToolUse) throws {}
 
     /// Serves the chat routes, and responds with 404 to all other requests.
     public func onRequest(

@@ -163,6 +163,11 @@ public struct ToolUse: Hashable, Sendable, Codable {
     public var decidedAt: String?
     /// The files of the result, if it has any.
     public var files: [Blob]?
+    /// The name of the caller whose prompt led to the call, or `nil` if it is unknown. For a sub-agent's
+    /// call, this is the caller of the delegating chat. Only `mayDecide` and `onApprovalRequest` receive it.
+    public var askedBy: String?
+    /// The key of the chat that received that prompt. Only `mayDecide` and `onApprovalRequest` receive it.
+    public var chatKey: [String]?
 }
 
 /// A decision about a tool call that awaits approval.

@@ -79,8 +79,27 @@ extension ChatAgent {
     /// Whether the kind declares anything that resembles `mayDecide`, correctly or not.
     var attemptsMayDecide: Bool { _DecideMiss.self != NoAuthorization.self || !mayDecideMembers.isEmpty }
 
+    /// A warning for each method about approvals that has a wrong signature.
+    public var _ignoredGuards: [String] { mayDecideWarnings + approvalHookWarnings }
+
+    private var approvalHookWarnings: [String] {
+        let similar = TypeMember.all(of: self).filter {
+            $0.name.lowercased() == "onapprovalrequest" && $0.mentions(["ToolUse", "ToolCall"])
+        }
+        let isCorrect = similar.contains {
+            $0.name == "onApprovalRequest" && !$0.isStatic && $0.shape == "(inout Turn, ToolUse) -> ()"
+        }
+        guard !similar.isEmpty, !isCorrect else { return [] }
+        return [
+            """
+            `onApprovalRequest` has the wrong signature and would never be called; write `func \
+            onApprovalRequest(_ turn: inout Turn<Self>, _ use: ToolUse) throws`
+            """
+        ]
+    }
+
     /// A warning if the kind's only `mayDecide` has a wrong signature.
-    public var _ignoredGuards: [String] {
+    var mayDecideWarnings: [String] {
         let isCorrect = mayDecideMembers.contains {
             $0.name == "mayDecide" && !$0.isStatic && $0.mentions(["RequestContext"])
                 && $0.shape.replacing(" async", with: "") == "(on: ToolUse, caller: Optional) -> Bool"

@@ -234,6 +234,7 @@ extension QueueOf: CleanupHook where Body == ChatSignal {
         for row in try Transcript(db: turn.db).unfinishedExchanges() {
             try turn.interrupt(row, as: .failed, error: "the actor's run was cancelled")
         }
+        try turn.stopSubAgents()
         try turn.releaseGrants()
     }
 }
@@ -310,13 +311,13 @@ extension ActionContext where Definition: ChatAgent {
     /// Applies a caller's decisions in one turn, if `mayDecide` allows all of them.
     func decide(_ approvals: [Approval], as caller: RequestContext?) async throws {
         let uses: [ToolUse] = try await turn("tool-uses") { turn in
-            try approvals.map { try turn.toolUse($0.id).use }
+            try approvals.map { try turn.toolUseWithAsker($0.id) }
         }
         var definition = definition
         for (use, approval) in zip(uses, approvals) where use.isApproved != approval.approved {
             try await definition.requireDecision(on: use, caller: caller)
             guard try await definition.mayDecide(on: use, caller: caller) else {
-                let reasons = ["you may not approve or deny \(use.name)"] + definition._ignoredGuards
+                let reasons = ["you may not approve or deny \(use.name)"] + definition.mayDecideWarnings
                 throw ActorError(.forbidden, reasons.joined(separator: ": "))
             }
         }

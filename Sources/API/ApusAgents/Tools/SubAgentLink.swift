@@ -1,7 +1,10 @@
 import Apus
+import ApusBase
 
 /// A task that this actor has delegated to a chat in another actor. The link, its budget grant and the
 /// sub-agent's prompt share one ID.
+///
+/// A link outlives its task, because `apus` reads `address` to erase or export the sub-agent.
 struct SubAgentLink: Codable, Sendable {
     struct Row: Decodable, Sendable { var link: SubAgentLink }
 
@@ -11,6 +14,8 @@ struct SubAgentLink: Codable, Sendable {
     /// The tool call that waits for the answer, if it is in the transcript.
     var call: CallKey?
     var sharesApprovals: Bool
+    /// True once a request has stopped the task and charged its usage.
+    var isStopped: Bool?
 
     static func query(_ id: String) -> SQL { "SELECT link FROM agent_links WHERE id = \(id)" }
 
@@ -50,6 +55,17 @@ extension Turn {
         for id in try UsageLedger(db: db).answerGrantIDs()
         where try call == nil || SubAgentLink.load(id, from: db)?.call == call {
             try releaseGrant(id)
+        }
+    }
+
+    /// Stops the sub-agents of all answers with messages, which unlike schedules survive this actor's
+    /// deletion.
+    mutating func stopSubAgents() throws {
+        for id in try UsageLedger(db: db).answerGrantIDs() {
+            guard let link = try SubAgentLink.load(id, from: db),
+                let target = ActorAddress(path: link.address)
+            else { continue }
+            try call(SubAgentRequest.status(id: id, caller: "\(try address)", stops: true).call, at: target)
         }
     }
 

@@ -2,7 +2,7 @@ import Apus
 import ApusBase
 
 /// The input of the action through which a chat and its sub-agents coordinate. Clients cannot call it.
-enum SubAgentRequest: Sendable, InternalMessage {
+enum SubAgentRequest: Sendable, InternalMessage, CreationDecidingInput {
     /// Scheduled by a chat for itself, to fail an answer that exceeds its timeout.
     case deadline(exchange: Int)
     /// Sent to the parent chat, which fetches and stores the status of the delegated task `id`. If `stops` is
@@ -12,10 +12,10 @@ enum SubAgentRequest: Sendable, InternalMessage {
     case notify(id: String, failures: Int = 0)
     /// Sent to the sub-agent, which stores the parent's address `caller` and returns the task's status. If
     /// `stops` is true, it stops the task first.
-    case status(id: String, caller: String, stops: Bool)
+    case status(id: String, caller: String, stops: Bool, asker: Asker? = nil)
     /// Sent to the sub-agent to approve or deny one of its tool calls. `user` is the encoded
     /// `RequestContext`.
-    case decide(approval: Approval, user: [UInt8]?)
+    case decide(approval: Approval, user: [UInt8]?, asker: Asker?)
 
     struct Status: Codable, Sendable {
         /// The calls that await approval, or have received a decision.
@@ -29,6 +29,13 @@ enum SubAgentRequest: Sendable, InternalMessage {
     fileprivate static let failuresMax: Int = 18
 
     var call: ActionCall<Status> { ActionCall(Self.actionName, self) }
+
+    /// Only `status` can precede the prompt that creates a chat. Any other request that finds no chat has
+    /// outlived it (A78).
+    var createsActor: Bool {
+        guard case .status = self else { return false }
+        return true
+    }
 }
 
 extension SubAgentRequest: Codable {
@@ -37,8 +44,8 @@ extension SubAgentRequest: Codable {
     private enum Stored: Codable {
         case poll(id: String, stops: Bool, failures: Int = 0)
         case notify(id: String, failures: Int = 0)
-        case status(id: String, caller: String, stops: Bool)
-        case decide(approval: Approval, user: [UInt8]?)
+        case status(id: String, caller: String, stops: Bool, delegatedBy: Asker?)
+        case decide(approval: Approval, user: [UInt8]?, delegatedBy: Asker?)
     }
 
     /// The start of the `poll` ID of a deadline. The number of the exchange follows.
@@ -54,8 +61,10 @@ extension SubAgentRequest: Codable {
                 self = .poll(id: id, stops: stops, failures: failures)
             }
         case .notify(let id, let failures): self = .notify(id: id, failures: failures)
-        case .status(let id, let caller, let stops): self = .status(id: id, caller: caller, stops: stops)
-        case .decide(let approval, let user): self = .decide(approval: approval, user: user)
+        case .status(let id, let caller, let stops, let asker):
+            self = .status(id: id, caller: caller, stops: stops, asker: asker)
+        case .decide(let approval, let user, let asker):
+            self = .decide(approval: approval, user: user, asker: asker)
         }
     }
 
@@ -65,8 +74,10 @@ extension SubAgentRequest: Codable {
             case .deadline(let exchange): .poll(id: "\(Self.deadlinePrefix)\(exchange)", stops: true)
             case .poll(let id, let stops, let failures): .poll(id: id, stops: stops, failures: failures)
             case .notify(let id, let failures): .notify(id: id, failures: failures)
-            case .status(let id, let caller, let stops): .status(id: id, caller: caller, stops: stops)
-            case .decide(let approval, let user): .decide(approval: approval, user: user)
+            case .status(let id, let caller, let stops, let asker):
+                .status(id: id, caller: caller, stops: stops, delegatedBy: asker)
+            case .decide(let approval, let user, let asker):
+                .decide(approval: approval, user: user, delegatedBy: asker)
             }
         try stored.encode(to: encoder)
     }
@@ -93,12 +104,18 @@ extension ActionContext where Definition: ChatAgent {
             else { break }
             do {
                 try await send(.poll(id: id, stops: false), to: caller)
-            } catch is ActorError {
+            } catch let error as ActorError {
+                if error.is(.actorNotFound) { break }
                 try await retry(.notify(id: id, failures: failures + 1), after: failures)
             }
-        case .status(let id, let caller, let stops):
-            return try await turn { try $0.status(of: id, for: caller, stops: stops) }
-        case .decide(let approval, let user):
+        case .status(let id, let caller, let stops, let asker):
+            return try await turn { turn in
+                try asker?.store(forPrompt: id, in: turn.db)
+                return try turn.status(of: id, for: caller, stops: stops)
+            }
+        case .decide(let approval, let user, let asker):
+            // An earlier release may have sent the `status` requests, without an asker.
+            if let asker { try await turn("asker") { try $0.store(asker, ofCall: approval.id) } }
             try await decide([approval], as: try user.map(RequestContext.decode))
         }
         return SubAgentRequest.Status()
@@ -124,23 +141,37 @@ extension ActionContext where Definition: ChatAgent {
                     "decide on this call in \(link.address), or declare the tool with sharesApprovals: true")
             }
             let decision = Approval(id: relayed.use.id, approved: approval.approved, reason: approval.reason)
-            try await send(.decide(approval: decision, user: user?.encoded()), to: link.address)
+            let asker = try await asker(of: link)
+            try await send(.decide(approval: decision, user: user?.encoded(), asker: asker), to: link.address)
         }
     }
 
+    /// Returns the link of a task, unless a request has stopped that task.
     private func link(_ id: String) async throws -> SubAgentLink? {
         guard try await !db.rows(AgentSchema.links.existenceQuery).isEmpty else { return nil }
-        return try await db.first(SubAgentLink.Row.self, SubAgentLink.query(id))?.link
+        let link = try await db.first(SubAgentLink.Row.self, SubAgentLink.query(id))?.link
+        return link?.isStopped == true ? nil : link
+    }
+
+    private func asker(of link: SubAgentLink) async throws -> Asker? {
+        guard let call = link.call else { return nil }
+        return try await Asker(ofExchange: call.message.exchange, in: self)
     }
 
     private func poll(_ id: String, stops: Bool) async throws {
         guard let link = try await link(id) else { return }
-        let status = try await send(.status(id: id, caller: "\(try address)", stops: stops), to: link.address)
-        try await turn("store") { turn in
-            if let call = link.call { try turn.relay(status.uses, of: id, beside: call) }
-            guard stops, try turn.db.execute("DELETE FROM agent_links WHERE id = \(id)").changedRows > 0
-            else { return }
-            try UsageLedger(db: turn.db).charge(status.usage, to: link.scope)
+        let asker = try await asker(of: link)
+        let status = try await send(
+            .status(id: id, caller: "\(try address)", stops: stops, asker: asker), to: link.address)
+        do {
+            try await turn("store") { turn in
+                if let call = link.call { try turn.relay(status.uses, of: id, beside: call) }
+                if stops { try turn.endTask(id, charging: status.usage) }
+            }
+        } catch let failure as AnnouncementFailure {
+            try await turn("fail") { try $0.failAnswer(after: failure) }
+            // The node logs the error of an action.
+            throw failure
         }
     }
 
@@ -158,7 +189,45 @@ extension ActionContext where Definition: ChatAgent {
     }
 }
 
+/// The error that `onApprovalRequest` has thrown for a sub-agent's call.
+private struct AnnouncementFailure: Error, CustomStringConvertible {
+    let exchange: Int
+    let cause: any Error
+
+    var description: String { "onApprovalRequest failed: \(cause)" }
+}
+
 extension Turn where Definition: ChatAgent {
+    fileprivate func store(_ asker: Asker, ofCall id: String) throws {
+        guard let row = try Transcript(db: db).exchange(toolUse(id).key.message.exchange) else { return }
+        try asker.store(forPrompt: row.id, in: db)
+    }
+
+    /// Marks a task as stopped and charges its usage, unless another request has done so.
+    fileprivate func endTask(_ id: String, charging usage: Usage) throws {
+        guard var link = try SubAgentLink.load(id, from: db), link.isStopped != true else { return }
+        link.isStopped = true
+        try db.execute("UPDATE agent_links SET link = \(link) WHERE id = \(id)")
+        try UsageLedger(db: db).charge(usage, to: link.scope)
+    }
+
+    fileprivate mutating func failAnswer(after failure: AnnouncementFailure) throws {
+        guard let row = try Transcript(db: db).exchange(failure.exchange), row.status == .running else {
+            return
+        }
+        let visible = ChatFailure(failure.cause)
+        try abort(row, as: .failed, error: visible.isPublic ? visible.text : ActorError.internalError.message)
+    }
+
+    private mutating func announceRelayedCall(_ key: CallKey) throws {
+        guard let row = try Transcript(db: db).call(key) else { return }
+        do {
+            try announceApproval(of: key.publicID(tag: row.tag))
+        } catch {
+            throw AnnouncementFailure(exchange: key.message.exchange, cause: error)
+        }
+    }
+
     fileprivate mutating func status(
         of id: String, for caller: String, stops: Bool
     ) throws -> SubAgentRequest.Status {
@@ -209,7 +278,9 @@ extension Turn where Definition: ChatAgent {
                         \(RelayedCall(link: link, parentPlace: call.place, use: use)),
                         lower(hex(randomblob(4))))
                     """)
-                try details.store(for: CallKey(message: step, place: place), in: db)
+                let key = CallKey(message: step, place: place)
+                try details.store(for: key, in: db)
+                try announceRelayedCall(key)
                 place += 1
             }
         }

@@ -98,7 +98,11 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         return response
     }
 
-    func needsApproval(_ call: ToolCall) -> Bool { functions[call.name]?.needsApproval?(call) ?? false }
+    /// Returns whether a call needs approval. A call that cannot run needs none.
+    func needsApproval(_ call: ToolCall) -> Bool {
+        guard functions[call.name]?.needsApproval?(call) == true else { return false }
+        return (try? bind(call, isNew: true)) != nil
+    }
 
     func isWorkflow(_ call: ToolCall) -> Bool { functions[call.name]?.isWorkflow ?? false }
 

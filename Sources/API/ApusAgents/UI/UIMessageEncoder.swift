@@ -7,6 +7,8 @@ struct UIMessageEncoder {
     private var isStepOpen = false
     /// The calls whose complete input the client has received.
     private var sentCallIDs: Set<String>
+    /// The calls that the client displays as running. A deploy can still make such a call wait for approval.
+    private var runningCallIDs: Set<String> = []
 
     /// Creates an encoder. `announced` contains the IDs of the calls that the client has already received.
     init(announced: Set<String> = []) { self.sentCallIDs = announced }
@@ -43,18 +45,16 @@ struct UIMessageEncoder {
             "type": "tool-input-available", "toolCallId": id, "toolName": .string(use.name),
             "input": use.uiInput,
         ]
-        var chunks: [RawJSON] = []
-        if sentCallIDs.insert(use.id).inserted {
-            chunks.append(input)
-            if use.state == .awaitingApproval || use.state == .denied {
-                chunks.append(["type": "tool-approval-request", "toolCallId": id, "approvalId": id])
-            }
-        } else if use.state == .running {
-            // The call was approved. Send its input again, which makes clients hide the approval request.
-            chunks.append(input)
+        let isNew = sentCallIDs.insert(use.id).inserted
+        let wasRunning = runningCallIDs.remove(use.id) != nil
+        // An approved call's input is sent again, which makes clients hide the approval request.
+        var chunks: [RawJSON] = isNew || use.state == .running ? [input] : []
+        if isNew || wasRunning, use.state == .awaitingApproval || use.state == .denied {
+            chunks.append(["type": "tool-approval-request", "toolCallId": id, "approvalId": id])
         }
         switch use.state {
-        case .awaitingApproval, .running: break
+        case .awaitingApproval: break
+        case .running: runningCallIDs.insert(use.id)
         case .succeeded:
             chunks.append(["type": "tool-output-available", "toolCallId": id, "output": use.uiOutput])
         case .failed:

@@ -18,6 +18,11 @@ struct KindAdmission {
                 throw .notFound(address)
             }
         }
+        if case .action(let name, let input)? = operation,
+            !kind.createsActor(calling: name, input: input.bytes)
+        {
+            throw .notFound(address)
+        }
         guard kind.options.creation == .explicit else { return }
         var needsInput: Bool { kind.declaration { _ in .unknown }.input != nil }
         if let operation, operation.definition == .getOrCreate {

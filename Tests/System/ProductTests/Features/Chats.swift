@@ -12,6 +12,8 @@ struct Helpdesk: ChatAgent {
         var notes: [Int] = []
         /// The ID of each prompt for which `onAnswer` was called, in order.
         var answered: [Int] = []
+        /// The arguments of each call for which `onApprovalRequest` was called, in order.
+        var announced: [String] = []
     }
 
     /// A way in which the fake model misbehaves. A prompt whose text is the case's name triggers it.
@@ -42,6 +44,14 @@ struct Helpdesk: ChatAgent {
             return ModelResponse(
                 message: ChatMessage(role: .assistant, parts: [.toolCall(call)]), finishReason: .toolCalls)
         }
+    }
+
+    func onApprovalRequest(_ turn: inout Turn<Self>, _ use: ToolUse) {
+        turn.state.announced.append(use.arguments)
+    }
+
+    func mayDecide(on use: ToolUse, caller: RequestContext?) -> Bool {
+        use.askedBy == "operator" && use.chatKey == ["h"]
     }
 
     func run(_ workflow: inout Workflow<Self>) async throws {
@@ -159,6 +169,10 @@ struct Chats: Feature {
         try verify(
             list("answered") == expectedState.answered, "each answer ends once, in the order of the prompts",
             "\(state ?? .null), expected \(expectedState)")
+        try verify(
+            state?["announced"]?.array?.compactMap(\.string) == expectedState.announced,
+            "each call that waits for approval is announced once",
+            "\(state ?? .null), expected \(expectedState)")
         let hasFailed = prompts.last { [.completed, .failed].contains($0.status) }?.status == .failed
         for (reason, applies) in [("approval", waitingIndex != nil), ("failedAnswer", hasFailed)] {
             let found = try await actor.world.get("/actors/count?kind=helpdesk&attention=\(reason)")
@@ -176,7 +190,11 @@ struct Chats: Feature {
         while waitingIndex == nil, let index = prompts.firstIndex(where: { $0.status == .queued }) {
             prompts[index].status = .running
             let fault = faults[prompts[index].number]
-            if prompts[index].number.isMultiple(of: 2) { finish(index, runsTool: fault == nil) }
+            if prompts[index].number.isMultiple(of: 2) {
+                finish(index, runsTool: fault == nil)
+            } else {
+                expectedState.announced.append(#"{"value":\#(prompts[index].number)}"#)
+            }
             if fault == .rejects || fault == .refuses { prompts[index].status = .failed }
         }
     }

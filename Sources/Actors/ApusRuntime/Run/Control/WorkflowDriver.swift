@@ -230,10 +230,10 @@ final class WorkflowDriver: RunDriver {
         try await run.scheduler.performImmediately { [self] in try run.scopes.addToDigest(bytes, in: scope) }
     }
 
-    @concurrent func revertDigest(_ bytes: [UInt8], to outer: InputDigest, in scope: Node) async throws {
+    @concurrent func revertDigest(_ inner: InputDigest, to outer: InputDigest, in scope: Node) async throws {
         try await run.scheduler.performImmediately { [self] in
             try run.recorder.requireOpen(scope)
-            run.scopes.replaceDigest(outer.adding(bytes), by: outer, in: scope)
+            run.scopes.replaceDigest(inner, by: outer, in: scope)
         }
     }
 
