@@ -19,6 +19,7 @@ struct ActorDeletion: Sendable {
 
     private func delete(_ target: ActorSelection.Target) async throws(OperatorFailure) -> Outcome {
         guard !isPreview else { return try await predictOutcome(target) }
+        let filter: ActorFilter = target.delegator == nil ? filter : ActorFilter()
         let condition = CommandCondition(run: target.run, filter: filter, skipsKept: !includesKept)
         var node = node
         node.waitsForUpgrade = false

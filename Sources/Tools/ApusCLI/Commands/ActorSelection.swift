@@ -49,6 +49,8 @@ struct ActorSelection: ParsableArguments {
         var address: ActorAddress
         var run: String?
         var status: String?
+        /// Set for a sub-agent that does not match the filter, but was created by this selected actor.
+        var delegator: ActorAddress?
     }
 
     /// Returns all selected actors. Commands fetch the whole list before they change any actor, so that

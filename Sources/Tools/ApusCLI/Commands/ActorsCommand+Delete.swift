@@ -15,8 +15,9 @@ extension ActorsCommand {
                 If the filter is only --key or --kind, the command first pauses the selected runs, so that \
                 none reacts to the deletion of another. Repeat an interrupted command to finish its work.
 
-                If the filter is only --key and there is no --plan, the command waits for the deleted \
-                actors' messages. It exits with status 1 if a deleted actor exists again.
+                If the filter is only --key and there is no --plan, the command also deletes the \
+                sub-agents that the selected chats have created, and waits for the deleted actors' \
+                messages. It exits with status 1 if a deleted actor exists again.
                 """)
 
         /// The number of times that `--until-gone` deletes the matching actors.
@@ -123,6 +124,8 @@ extension ActorsCommand {
             _ targets: [ActorSelection.Target], _ deletion: ActorDeletion, _ report: inout DeletionReport
         ) async throws -> ErasureReview? {
             var ordered = OrderedDeletion(deletion, of: actors, including: arrivals)
+            if try isErasure { ordered.subAgents = SubAgentErasure(for: deletion) }
+            defer { ordered.subAgents?.warnOfOmissions(in: report) }
             do {
                 try await ordered.delete(targets, &report)
                 guard !isPreview else { return nil }
@@ -140,11 +143,12 @@ extension ActorsCommand {
         private func finishErasure(
             _ deletion: inout OrderedDeletion, at node: NodeConnection, _ report: inout DeletionReport
         ) async throws -> ErasureReview {
-            var review: ErasureReview = try await ErasureReview(of: report, actors, at: node)
+            var review: ErasureReview = try await ErasureReview(
+                of: report, actors, deletion.subAgents, at: node)
             for _ in 1..<Self.passesMax {
                 guard untilGone, !review.remaining.isEmpty else { break }
                 try await deletion.delete(review.remaining, &report)
-                review = try await ErasureReview(of: report, actors, at: node)
+                review = try await ErasureReview(of: report, actors, deletion.subAgents, at: node)
             }
             return review
         }

@@ -66,9 +66,14 @@ extension ActorsCommand {
         private func exportFolder(from scan: ActorScan) async throws {
             let folder = try ExportFolder(path: path, includesContents: !statesOnly)
             do {
-                try await scan.run(fields: ExportFolder.fields, read: folder.export) { _, line in
-                    try folder.add(line)
-                    return nil
+                if try SubAgentExport.applies(to: scanned.selection.filter) {
+                    var export = SubAgentExport(to: folder)
+                    try await export.run(scan)
+                } else {
+                    try await scan.run(fields: ExportFolder.fields, read: folder.export) { _, line in
+                        try folder.add(line)
+                        return nil
+                    }
                 }
             } catch {
                 if scan.readCount == 0 { folder.discard() }

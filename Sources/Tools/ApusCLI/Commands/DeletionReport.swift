@@ -23,7 +23,7 @@ struct DeletionReport {
 
     mutating func add(_ outcome: ActorDeletion.Outcome, of target: ActorSelection.Target) {
         let address = target.address
-        let detail: String
+        var detail: String
         switch outcome {
         case .deleted(let status, let deletion, let consequences):
             if !consequences.isEmpty { unreversedCount += 1 }
@@ -40,6 +40,7 @@ struct DeletionReport {
             exemptAddresses.insert(address)
             detail = "rejected: \(message)"
         }
+        if let delegator = target.delegator { detail += "; it is a sub-agent of \(delegator)" }
         count += 1
         if isJSON {
             Console.print(json: Payload.object(address.members + ["detail": detail]).bytes)

@@ -15,9 +15,14 @@ struct ErasureReview {
     private let doubt: String?
     private let isRestricted: Bool
 
-    init(of report: DeletionReport, _ selection: ActorSelection, at node: NodeConnection) async throws {
+    init(
+        of report: DeletionReport, _ selection: ActorSelection, _ subAgents: SubAgentErasure?,
+        at node: NodeConnection
+    ) async throws {
         doubt = try await Self.waitForMessages(at: node)
-        let matches: [ActorSelection.Target] = try await selection.targets(at: node, defaultStatuses: [])
+        var matches: [ActorSelection.Target] = try await selection.targets(at: node, defaultStatuses: [])
+        let listed: Set<ActorAddress> = Set(matches.map(\.address))
+        matches += try await subAgents?.remainingSubAgents().filter { !listed.contains($0.address) } ?? []
         remaining = matches.filter { !report.exemptAddresses.contains($0.address) }
         let deleted: Set<ActorAddress> = Set(report.deletedTargets.map(\.address))
         recreated = matches.map(\.address).filter(deleted.contains)

@@ -25,6 +25,8 @@ struct OrderedDeletion {
     private let selection: ActorSelection
     private let arrivals: Arrivals
     private(set) var pause: DeletionPause
+    /// Set if the deletion includes the sub-agents of its targets.
+    var subAgents: SubAgentErasure?
 
     init(_ deletion: ActorDeletion, of selection: ActorSelection, including arrivals: Arrivals) {
         self.deletion = deletion
@@ -50,6 +52,7 @@ struct OrderedDeletion {
             guard listing < Self.listingsMax else { break }
             added = try await findArrivals(addingTo: &targets, besides: selected)
         }
+        try await addSubAgents(to: &targets, &selected, &executing)
         selected.warnOfAwaitingParents(except: Set(selected.runs.keys))
 
         let earlierCount: Int = report.deletedTargets.count
@@ -63,6 +66,28 @@ struct OrderedDeletion {
     }
 
     mutating func resumeSurvivors() async throws { try await pause.resumeSurvivors() }
+
+    /// Adds and pauses one generation of sub-agents at a time, because a paused chat creates no further ones.
+    private mutating func addSubAgents(
+        to targets: inout [Target], _ selected: inout SelectedRuns,
+        _ executing: inout [ActorAddress: ActorError]
+    ) async throws {
+        var known: Set<ActorAddress> = Set(targets.map(\.address))
+        var generation: [Target] = targets
+        while let found = try await subAgents?.findSubAgents(of: generation), !found.isEmpty {
+            for subAgent in found { selected.delegators[subAgent.address] = subAgent.delegator }
+            generation = found.filter { known.insert($0.address).inserted }
+            targets += generation
+            let runs = try await SelectedRuns.read(
+                generation.filter { !$0.hasEnded }.map(\.address), at: node)
+            pause.adopt(runs.filter(\.value.isPausedForDeletion).keys)
+            let deletable = runs.filter { deletion.includesKept || !$0.value.isKept }
+            try await selected.add(deletable)
+            if deletion.isPreview { continue }
+            executing.merge(try await pause.pause(deletable.keys.sorted())) { $1 }
+            try await pauseLinkedRuns(among: &executing, in: selected)
+        }
+    }
 
     /// Repeats the pause of the executing runs that cannot simply be deleted first, and throws if it fails.
     private mutating func pauseLinkedRuns(

@@ -32,6 +32,8 @@ struct SelectedRuns {
     private(set) var runs: [ActorAddress: Run] = [:]
     /// The readable ancestors of `runs` that are not among them. They can pass a cancellation on.
     private var otherAncestors: [ActorAddress: Run] = [:]
+    /// The actor that created each selected sub-agent. It is ordered like a parent.
+    var delegators: [ActorAddress: ActorAddress] = [:]
 
     init(at node: NodeConnection) { self.node = node }
 
@@ -80,7 +82,9 @@ struct SelectedRuns {
         var ancestors: Set<ActorAddress> = []
         var child: ActorAddress = address
         // Reused keys can link runs in a cycle.
-        while let parent = run(at: child)?.parent, ancestors.insert(parent).inserted { child = parent }
+        while let parent = run(at: child)?.parent ?? delegators[child], ancestors.insert(parent).inserted {
+            child = parent
+        }
         return ancestors
     }
 

@@ -28,13 +28,16 @@ final class ActorScan {
     }
 
     /// Calls `read` for a few actors at once, and passes the results to `accept` in order.
-    /// - Parameter accept: Returns a reason if the result counts as a failure of the actor.
+    /// - Parameters:
+    ///   - subAgents: The actors to read instead of those that match the filter.
+    ///   - accept: Returns a reason if the result counts as a failure of the actor.
     func run<Value: Sendable>(
-        fields: Set<String>, read: @escaping @Sendable (any SelectedActor) async throws -> Value,
+        subAgents: Set<ActorAddress>? = nil, fields: Set<String>,
+        read: @escaping @Sendable (any SelectedActor) async throws -> Value,
         accept: (ActorAddress, Value) throws -> String?
     ) async throws {
         var nextProgress: ContinuousClock.Instant = .now + Self.progressInterval
-        gaps = try await source.forEachBatch(matching: filter, fields: fields) { actors in
+        func process(_ actors: [any SelectedActor]) async throws {
             let results: [Result<Value, any Error>] = try await Self.read(actors, with: read)
             for (actor, result) in zip(actors, results) {
                 switch result {
@@ -47,6 +50,14 @@ final class ActorScan {
             Console.printError("read \(readCount) actors so far")
             nextProgress = .now + Self.progressInterval
         }
+        let found: [String] =
+            if let subAgents {
+                try await source.forEachBatch(ofSubAgents: subAgents, fields: fields, process)
+            } else {
+                try await source.forEachBatch(matching: filter, fields: fields, process)
+            }
+        let known: Set<String> = Set(gaps)
+        gaps += found.filter { !known.contains($0) }
     }
 
     /// Passes the actors to `examine` until it returns false. They do not count as read.

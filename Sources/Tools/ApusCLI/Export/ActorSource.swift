@@ -9,6 +9,12 @@ protocol ActorSource {
     func forEachBatch(
         matching filter: ActorFilter, fields: Set<String>, _ body: ([any SelectedActor]) async throws -> Void
     ) async throws -> [String]
+
+    /// Like `forEachBatch(matching:fields:_:)`, for those of the sub-agents that exist and can be reached.
+    func forEachBatch(
+        ofSubAgents addresses: Set<ActorAddress>, fields: Set<String>,
+        _ body: ([any SelectedActor]) async throws -> Void
+    ) async throws -> [String]
 }
 
 /// An actor on a node or in a backup. No method wakes it.

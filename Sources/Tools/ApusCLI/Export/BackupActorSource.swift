@@ -39,6 +39,15 @@ struct BackupActorSource: ActorSource {
         }
     }
 
+    func forEachBatch(
+        ofSubAgents addresses: Set<ActorAddress>, fields: Set<String>,
+        _ body: ([any SelectedActor]) async throws -> Void
+    ) async throws -> [String] {
+        try await forEachBatch(matching: ActorFilter(), fields: fields) { actors in
+            try await body(actors.filter { addresses.contains($0.address) })
+        }
+    }
+
     private static func gaps(of search: BackupSearch, isBackupComplete: Bool) -> [String] {
         // The data that was not read may contain the kinds and the attributes.
         let absentKinds: [String] = isBackupComplete ? search.absentKinds : []

@@ -1,12 +1,15 @@
+import ApusBackup
 import ApusBase
 import ApusProtocol
 import ApusTransport
+import Synchronization
 
 /// Reads actors through a node.
 struct NodeActorSource: ActorSource {
     private static let batchSize: Int = 16
 
     private let node: NodeConnection
+    private let skippedSubAgents: SkippedSubAgents = SkippedSubAgents()
 
     init(_ connection: NodeConnection) {
         var node: NodeConnection = connection
@@ -47,6 +50,66 @@ struct NodeActorSource: ActorSource {
         var gaps: [String] = omittedKinds.isEmpty ? [] : [OmittedKinds.explanation(of: omittedKinds)]
         if unindexedCount > 0 { gaps.append(ActorText.unindexedMessage(unindexedCount)) }
         return gaps
+    }
+
+    func forEachBatch(
+        ofSubAgents addresses: Set<ActorAddress>, fields: Set<String>,
+        _ body: ([any SelectedActor]) async throws -> Void
+    ) async throws -> [String] {
+        let sorted: [ActorAddress] = addresses.sorted()
+        var gaps: [String] = []
+        for start in stride(from: 0, to: sorted.count, by: Self.batchSize) {
+            let batch: [ActorAddress] = Array(sorted[start...].prefix(Self.batchSize))
+            let descriptions: [Result<[UInt8]?, ActorError>] = try await batch.mapConcurrently { address in
+                do throws(OperatorFailure) {
+                    return .success(try await describe(subAgent: address))
+                } catch .refused(let error) {
+                    return .failure(error)
+                }
+            }
+            var actors: [NodeActor] = []
+            for (address, description) in zip(batch, descriptions) {
+                switch description {
+                case .success(nil): continue
+                case .success(let json?):
+                    let listing: Payload = ActorFilter.project(Payload(json), to: fields)
+                    actors.append(NodeActor(address: address, listing: listing, node: node))
+                case .failure(let error):
+                    gaps.append("cannot read the sub-agent \(address): \(error.message)")
+                }
+            }
+            try await body(actors)
+        }
+        return gaps
+    }
+
+    /// Returns a sub-agent's description. Returns nil if it does not exist, and after a warning if the token
+    /// or the program cannot reach it.
+    func describe(subAgent address: ActorAddress) async throws(OperatorFailure) -> [UInt8]? {
+        do throws(OperatorFailure) {
+            return try await node.perform(.describe, on: address)
+        } catch .refused(let error) where error.is(.actorNotFound) {
+            return nil
+        } catch .refused(let error) where error.is(.forbidden) || error.is(.kindNotFound) {
+            skippedSubAgents.report(address, error)
+            return nil
+        } catch {
+            throw error
+        }
+    }
+
+    func subAgentLinks(of address: ActorAddress) async throws -> SubAgentLinks {
+        try await SubAgentLinks(of: NodeActor(address: address, listing: .null, node: node))
+    }
+}
+
+/// Warns once of each sub-agent that a command cannot reach.
+private final class SkippedSubAgents: Sendable {
+    private let reported: Mutex<Set<ActorAddress>> = Mutex([])
+
+    func report(_ address: ActorAddress, _ error: ActorError) {
+        guard reported.withLock({ $0.insert(address).inserted }) else { return }
+        Console.printError("warning: the sub-agent \(address) is skipped: \(error.message)")
     }
 }
 
