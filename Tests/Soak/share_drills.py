@@ -5,6 +5,7 @@ Each node's disk is a tmpfs, so run this in a mount namespace: `unshare --map-ro
 """
 
 import argparse
+import re
 import shutil
 import subprocess
 import sys
@@ -13,14 +14,17 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from drill import LOSS_SECONDS_MAX, Drill
+from drill import KEYS, LOSS_SECONDS_MAX, Drill, increment
 from soak import Failure, Node, free_ports, wait_for
 
 NODE_COUNT: int = 6
 DISK_MIB: int = 96
+# More than the reserve of a disk, but too little for a new replica.
+CROWDED_FREE_MIB: int = 16
 FILLED_SHARE: float = 0.7
 FILLER_BYTES: int = 1_000_000
 ACCOUNTS: range = range(12)
@@ -38,6 +42,7 @@ class ShareDrill(Drill):
         self.environment |= {"PLAN": str(folder / "plan"), "COUNT": str(NODE_COUNT)}
         self.filler_count: int = 0
         self.transfers: list[tuple[float, int]] = []
+        self.planning_output: str = ""
         for node in self.nodes:
             node.directory.parent.mkdir()
             mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", str(node.directory.parent)]
@@ -56,6 +61,9 @@ class ShareDrill(Drill):
 
     def query(self, key: str, sql: str, write: bool = False) -> Any:
         return self.call(f"/v2/actors/verifyAccount/{key}/database/query", {"sql": sql, "write": write})
+
+    def await_message(self, text: str) -> None:
+        wait_for(f'"{text}"', lambda: text in self.nodes[0].request("GET", "/cluster")[1].get("message", ""))
 
     def used_share(self) -> float:
         return max(shutil.disk_usage(node.directory.parent).used for node in self.nodes) / (DISK_MIB << 20)
@@ -94,7 +102,7 @@ class ShareDrill(Drill):
         self.kill_all()
         for node in self.nodes:
             shutil.rmtree(node.directory)
-        self.follow("Restore in shares", DATA=str(self.nodes[0].directory))
+        self.planning_output = self.follow("Restore in shares", DATA=str(self.nodes[0].directory))
         return lost_at
 
     def stage(self, share: int, node: Node) -> None:
@@ -182,6 +190,8 @@ def restore_after_losing_first_node(drill: ShareDrill) -> None:
     drill.kill_all()
 
     # Begin again. The abandoned attempt must not affect a new plan.
+    if "never had all shares" not in drill.shell(f"! apus cluster recover {second.directory} 2>&1"):
+        raise Failure("the recovery does not allow a new attempt")
     for node in drill.nodes:
         shutil.rmtree(node.directory)
     Path(drill.environment["PLAN"]).unlink()
@@ -202,10 +212,68 @@ def restore_after_losing_first_node(drill: ShareDrill) -> None:
     drill.verify_transfers(lost_at)
 
 
+def recover_after_losing_a_share(drill: ShareDrill) -> None:
+    section = "Lose a disk during a restore"
+    drill.launch(drill.nodes)
+    drill.shell(f"deploy/cluster-init --partitions {drill.partitions} $NODES")
+    *survivors, lost = drill.nodes
+    lost_at = drill.lose_everything()
+    for index, node in enumerate(drill.nodes):
+        drill.stage(index + 1, node)
+
+    # The cluster has all shares, but cannot copy them until the disks have room.
+    drill.launch(drill.nodes)
+    obstacles = [node.directory.with_name("obstacle") for node in drill.nodes]
+    for obstacle in obstacles:
+        obstacle.write_bytes(bytes(shutil.disk_usage(obstacle.parent).free - (CROWDED_FREE_MIB << 20)))
+    drill.shell("! deploy/cluster-init $NODES", APUS_INIT_WAIT_SECONDS="5")
+    for text in ("are unavailable until", "partitions lacks disk space"):
+        drill.await_message(text)
+    lost.kill()
+    shutil.rmtree(lost.directory)
+    for obstacle in obstacles:
+        obstacle.unlink()
+    drill.await_message(section)
+
+    def has_replicated_the_rest() -> bool:
+        cluster = drill.call("/cluster", method="GET")
+        return bool(cluster["partitionsAtRisk"] == cluster["partitionsOffline"])
+
+    wait_for("the other partitions to serve", has_replicated_the_rest)
+    with ThreadPoolExecutor(len(KEYS)) as pool:
+        counts = list(pool.map(lambda key: increment(survivors[0], key, 1), KEYS))
+    acknowledged = [key for key, count in zip(KEYS, counts, strict=True) if count]
+    if not 0 < len(acknowledged) < len(KEYS):
+        raise Failure(f"{len(acknowledged)} of {len(KEYS)} writes were acknowledged")
+    drill.stage(NODE_COUNT, lost)
+    drill.launch([lost])
+    refusal = drill.shell("! deploy/cluster-init $NODES 2>&1", APUS_INIT_WAIT_SECONDS="3")
+    if "apus cluster recover" not in refusal or "two copies of all data" not in refusal:
+        raise Failure(f"the refusal does not name the procedure: {refusal}")
+    drill.kill_all()
+
+    planned = re.search(r"timeline (\S+), time (\S+)", drill.planning_output)
+    if not planned:
+        raise Failure(f"the planning does not name its backup: {drill.planning_output}")
+    drill.environment |= {"TIMELINE": planned[1], "TIME": planned[2]}
+    drill.environment["SURVIVORS"] = " ".join(str(node.directory) for node in survivors)
+    for node in drill.nodes:
+        node.directory = node.directory.with_name("recovered")
+    for block in (0, 1):
+        drill.follow(section, block, DATA=str(drill.nodes[0].directory))
+    drill.launch(drill.nodes)
+    drill.follow("Start the new cluster", APUS_NODE=drill.nodes[0].url)
+    drill.verify_transfers(lost_at)
+    if missing := [key for key in acknowledged if increment(drill.nodes[0], key, 0) != 1]:
+        raise Failure(f"acknowledged writes are lost: {missing}")
+    print(f"  kept all {len(acknowledged)} writes that were acknowledged during the bootstrap")
+
+
 DRILLS: dict[str, Callable[[ShareDrill], None]] = {
     "shares": restore_on_same_disks,
     "missing-share": restore_without_one_node,
     "lost-first-node": restore_after_losing_first_node,
+    "lost-share": recover_after_losing_a_share,
 }
 
 

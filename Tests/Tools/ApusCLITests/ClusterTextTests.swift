@@ -32,6 +32,10 @@ import Testing
                 "voters      1 2 3", "nodes       4, 3 up", "replicas    2 per partition",
                 "partitions  256, 1 offline, 3 under-replicated", "map         version 77",
             ])
+        document.bootstrapping = true
+        let waiting: String = "partitions  256, 1 offline, 3 waiting for replicas"
+        #expect(ClusterText.summaryLines(document, .plain).contains(waiting))
+        document.bootstrapping = nil
         (document.partitionsAtRisk, document.partitionsOffline, document.founder) = (0, 0, false)
         document.message = "a hint"
         let lines = ClusterText.summaryLines(document, .plain)

@@ -46,7 +46,11 @@ package struct SpaceLimits: Hashable, Sendable {
 
     /// Returns the number of partitions that lack a replica because it fits on none of the available nodes.
     package func blockedPartitionCount(in map: ClusterMap) -> Int {
-        guard !isUnlimited, map.bootstrap == nil else { return 0 }
+        guard !isUnlimited else { return 0 }
+        switch map.bootstrap {
+        case .awaitingShares?, .awaitingNodes?: return 0
+        case .replicating?, nil: break
+        }
         let wanted = min(map.settings.replicationFactor, loads(in: map).count)
         return map.partitions.count { !map.isOffline($0) && $0.targets.count < wanted }
     }

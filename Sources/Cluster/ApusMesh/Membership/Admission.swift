@@ -62,11 +62,12 @@ struct Admission: Sendable {
 
     private static func unneededShareError(_ share: RestoreShare, in map: ClusterMap) -> ActorError {
         guard let holders = map.shareHolders else {
-            return .notAdmitted(
-                """
-                the node has \(share), but the cluster waits for no share; run `apus cluster init` on a node \
-                that has a share, or join with an empty data directory
-                """)
+            let isDataMissing: Bool = map.bootstrap != nil || map.partitions.contains(where: map.isOffline)
+            let remedy: String =
+                isDataMissing
+                ? "if that share's disk was lost before it was replicated, \(ClusterMap.lostDiskAdvice)"
+                : "run `apus cluster init` on a node that has a share, or join with an empty data directory"
+            return .notAdmitted("the node has \(share), but the cluster waits for no share; \(remedy)")
         }
         let cause: String =
             holders.includes(share)

@@ -43,10 +43,11 @@ extension ClusterDocument {
         let advice = "add disk space or a node"
         if blockedCount > 0 {
             partitionsLackingSpace = blockedCount
-            messages.append("the rebuild of \(blockedCount) partitions lacks disk space; \(advice)")
+            let work: String = map.bootstrap == nil ? "rebuild" : "replication"
+            messages.append("the \(work) of \(blockedCount) partitions lacks disk space; \(advice)")
         } else if !irreplaceable.isEmpty {
             irreplaceableNodes = irreplaceable
-            messages.append("the cluster lacks the disk space to rebuild a lost node's replicas; \(advice)")
+            messages.append("if a node fails, the others lack the disk space for its replicas; \(advice)")
         }
         if !messages.isEmpty { message = messages.joined(separator: "; ") }
     }
@@ -120,8 +121,14 @@ extension ClusterMap {
     package var bootstrapAdvice: String? {
         guard let bootstrap else { return nil }
         if let shareHolders { return advice(awaiting: shareHolders) }
+        let progress: String = progressAdvice(in: bootstrap)
+        guard partitions.contains(where: isOffline) else { return progress }
+        return "\(progress); if a node that is down has lost its disk, \(Self.lostDiskAdvice)"
+    }
+
+    private func progressAdvice(in bootstrap: Bootstrap) -> String {
         guard case .awaitingNodes(let count, _) = bootstrap, nodes.count(where: \.isUp) < count else {
-            return "the cluster is new; each partition serves requests once it has all its replicas"
+            return replicationAdvice
         }
         // The cluster knows how many nodes to expect, but learns their addresses only when they join.
         let joined: [String] = nodes.prefix(16).map {
@@ -139,6 +146,17 @@ extension ClusterMap {
             the cluster serves no requests until its \(count) nodes have joined and are running; \
             \(nodes.count) joined so far\(nodes.count > joined.count ? ", including" : ":") \
             \(joined.joined(separator: ", ")); \(remedy)
+            """
+    }
+
+    private var replicationAdvice: String {
+        let waitingCount: Int = partitions.count { $0.inSync.count < inSyncMin }
+        guard waitingCount > 0 else {
+            return "the cluster is new; each partition serves requests once it has all its replicas"
+        }
+        return """
+            the cluster is new, and \(waitingCount) of its \(partitions.count) partitions are unavailable \
+            until they have all their replicas
             """
     }
 
@@ -161,9 +179,19 @@ extension ClusterMap {
             """
     }
 
-    /// The remedy if a cluster that waits for shares loses its only voter.
-    static let lostFirstNodeAdvice: String =
-        "if the only voter is lost, stop all nodes, erase their directories, and restore all shares again"
+    /// The remedy if a cluster that waits for shares loses its only voter. This map may be outdated, so only
+    /// the directories of all nodes prove that nothing was acknowledged.
+    static let lostFirstNodeAdvice: String = """
+        if the only voter is lost, stop all nodes, and see "Lose a disk during a restore" in the recovery \
+        runbook
+        """
+
+    /// The remedy if a new cluster loses the only replica of some partitions.
+    static let lostDiskAdvice: String = """
+        keep the other nodes' directories, which may have acknowledged writes: stop all nodes, and run `apus \
+        cluster recover` with those directories and a restore of the whole backup, on a disk with room for \
+        two copies of all data (see "Lose a disk during a restore" in the recovery runbook)
+        """
 
     /// A warning if the cluster has several nodes, but keeps only one replica of each partition.
     var singleReplicaWarning: String? {

@@ -35,7 +35,11 @@ package struct SurvivingMap {
             return
         }
         guard map.shareHolders == nil else {
-            throw .configuration("this cluster never had all shares of its restore; restore the backup again")
+            throw .configuration(
+                """
+                this cluster never had all shares of its restore, so it has acknowledged nothing; if these \
+                are all surviving directories, erase them, and restore the backup again
+                """)
         }
         try requireOneCluster(map)
     }

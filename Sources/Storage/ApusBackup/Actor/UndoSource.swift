@@ -18,6 +18,7 @@ struct UndoSource {
     private var earlierReleaseName: String { cluster + ".earlier" }
 
     func image(selecting name: String?, warn: (String) -> Void) async throws(OperatorFailure) -> ActorImage {
+        try await folder.store.requireMatchingKey()
         if let name, name.hasPrefix(cluster + ".") {
             let selected: ReplacedImages = images(of: name == earlierReleaseName ? nil : name)
             guard let image = try await selected.imageToUndo() else { throw try await absence(in: name) }

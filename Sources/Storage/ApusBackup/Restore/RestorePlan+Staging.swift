@@ -87,6 +87,8 @@ extension RestorePlan {
     }
 
     private func restorePoint(in folder: BackupFolder) async throws -> RestorePoint {
+        // Without the key, the files would appear to be damaged.
+        try await folder.store.requireMatchingKey()
         var point = RestorePoint(folder: folder, name: name, manifest: manifest)
         guard let moment = contents.continuous else { return point }
         let catalogs: [Catalog] = try await folder.catalogs(of: moment.timeline)

@@ -81,7 +81,10 @@ package enum ClusterText {
             parts.append(style(.yellow, "\(count) without an owner"))
         }
         if let count = cluster.partitionsAtRisk, count > 0 {
-            parts.append(style(.yellow, "\(count) under-replicated"))
+            // In a new cluster, such a partition serves no requests yet (R22).
+            let condition: String =
+                cluster.bootstrapping == true ? "waiting for replicas" : "under-replicated"
+            parts.append(style(.yellow, "\(count) \(condition)"))
         }
         if parts.isEmpty {
             guard cluster.partitionsOffline != nil else { return "" }
