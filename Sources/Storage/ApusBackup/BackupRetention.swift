@@ -8,10 +8,26 @@ struct SavedBackup: Sendable {
 
     /// The time in the name, in seconds since 1970.
     var seconds: Int? { BackupFolder.time(of: name).map { Int($0.timeIntervalSince1970) } }
+
+    /// Whether the backup has all partitions, and all its files are in the listing of their directory.
+    func isComplete(among stored: [String: StoredFile]) -> Bool {
+        manifest.unavailable == nil && manifest.parts.allSatisfy { $0.isStored(in: stored) }
+    }
 }
 
 /// Deletes the expired on-demand backups of one deployment, and the files that they no longer use (D311).
 package struct BackupRetention: Sendable {
+    /// The values of `--keep` and `--predecessor`.
+    package struct Policy: Sendable {
+        var count: Int
+        var predecessors: [String]
+
+        package init(count: Int, predecessors: [String] = []) {
+            self.count = count
+            self.predecessors = predecessors
+        }
+    }
+
     /// The data that remains in the folder besides the backups of the deployment's timeline.
     package struct Remainder: Sendable, Equatable {
         /// The cluster's other timelines whose backups ended before this one's began. They never expire.
@@ -20,8 +36,8 @@ package struct BackupRetention: Sendable {
         package var inheritedWriters: [String] = []
         /// The number of files that belong to no backup.
         package var unlistedFileCount: Int = 0
-        /// The own backups that are dated after the new one and may have data that it lacks. They are kept.
-        package var unorderedBackups: [String] = []
+        /// The own backups that show changes that the new one lacks. They are kept.
+        package var divergentBackups: [String] = []
     }
 
     /// The backup that a run has just saved.
@@ -37,7 +53,7 @@ package struct BackupRetention: Sendable {
 
     private let folder: BackupFolder
     private let writer: String
-    /// The backup that must not expire. If nil, the names alone decide the order.
+    /// The backup that must not expire. If nil, it is the writer's last backup by name.
     var newBackup: NewBackup?
     /// The other writers whose backups count as the deployment's own.
     var predecessors: [String] = []
@@ -53,70 +69,85 @@ package struct BackupRetention: Sendable {
 
     private var store: any BackupStore { folder.store }
 
-    /// Deletes all but the newest `count` own backups, and then the files that no remaining backup uses.
-    /// Throws without deleting anything if any manifest is unreadable.
+    /// Deletes the backups that `BackupExpiry` selects, and then the files that no remaining backup uses.
+    /// Throws without deleting anything if any manifest is unreadable, or if the new backup has lost a file.
     @discardableResult
     func prune(toNewest count: Int) async throws -> Remainder {
         let all: [SavedBackup] = try await readableBackups()
-        let saved: SavedBackup? = all.first { $0.name == newBackup?.name }
-        if let newBackup, saved == nil {
-            // Without the new backup, nothing shows which of the others are safe to delete.
-            throw OperatorFailure.ended(
-                "no backups were deleted: the new backup \(newBackup.name) disappeared from \(folder.path)")
+        let stored: [String: StoredFile] = try await store.list(PartitionArchive.directory)
+        let newest: SavedBackup = try newestBackup(among: all, stored: stored)
+        let inherited: Set<String> = inheritedNames(among: all, by: newest.manifest)
+        let foreign: [SavedBackup] = all.filter { !isOwn($0, inherited: inherited) }
+        let candidates: [BackupExpiry.Candidate] = all.compactMap { backup in
+            let isEarlier: Bool = newBackup?.earlierNames.contains(backup.name) ?? true
+            guard isEarlier, backup.name != newest.name, isOwn(backup, inherited: inherited) else {
+                return nil
+            }
+            return BackupExpiry.Candidate(
+                backup: backup, isComplete: backup.isComplete(among: stored),
+                isTakenOver: inherited.contains(backup.name) || predecessors.contains(backup.manifest.writer))
         }
-        let current: SavedBackup? = saved ?? all.last { $0.manifest.writer == writer }
-        var inherited: Set<String> = []
-        if let current {
-            inherited = Set(lineages.flatMap { $0.inheritedBackups(among: all, by: current.manifest) })
-        }
-        let owners: Set<String> = Set([writer] + predecessors)
-        func isOwn(_ backup: SavedBackup) -> Bool {
-            owners.contains(backup.manifest.writer) || inherited.contains(backup.name)
-        }
-        let skipped: [SavedBackup] = all.filter { !isOwn($0) }
-        let history: History = history(of: all.filter(isOwn), endingWith: saved)
-        let expired: [SavedBackup] = history.ordered.dropLast(count)
-        let expiredNames: Set<String> = Set(expired.map(\.name))
-        let remaining: [SavedBackup] = all.filter { !expiredNames.contains($0.name) }
+        let expiry = BackupExpiry(of: candidates, before: newest, keeping: count)
         // Delete manifests first, so that an interruption cannot leave a backup with missing files.
-        for backup in expired {
+        for backup in expiry.expired {
             try await store.delete(BackupFolder.manifestFile(of: backup.name))
         }
         try await store.sync(BackupFolder.root)
+        let expiredNames: Set<String> = Set(expiry.expired.map(\.name))
+        let unused: [String: StoredFile] = Self.files(
+            among: stored, unusedBy: all.filter { !expiredNames.contains($0.name) })
+        let released: Set<String> = Set(expiry.expired.flatMap(\.manifest.files))
+        let isShared: Bool = Self.hasTimeline(foreign)
+        let deletable: [String: StoredFile] = unused.filter { name, file in
+            let isAbandoned: Bool = Self.isPastGracePeriod(file) || filesWithoutGrace[name] == file
+            return released.contains(name) || (isAbandoned && !isShared)
+        }
+        try await delete(deletable)
+
         var remainder = Remainder()
-        remainder.unorderedBackups = history.unordered
+        remainder.divergentBackups = expiry.divergentNames
         let inheritedWriters: [String] = all.filter { inherited.contains($0.name) }.map(\.manifest.writer)
-        remainder.inheritedWriters = Set(inheritedWriters).subtracting(skipped.map(\.manifest.writer))
+        remainder.inheritedWriters = Set(inheritedWriters).subtracting(foreign.map(\.manifest.writer))
             .sorted()
-        remainder.unlistedFileCount = try await deleteParts(
-            released: Set(expired.flatMap(\.manifest.files)),
-            except: Set(remaining.flatMap(\.manifest.files)),
-            isShared: skipped.contains { $0.manifest.timeline != nil })
-        if let current { remainder.endedWriters = await writers(of: skipped, endedBefore: current) }
+        remainder.unlistedFileCount = unused.count - deletable.count
+        remainder.endedWriters = await writers(of: foreign, endedBefore: newest)
         return remainder
     }
 
-    private struct History {
-        /// The backups that can expire, oldest first.
-        var ordered: [SavedBackup]
-        var unordered: [String] = []
+    /// Deletes the files that failed backups left over a day ago, so that they cannot fail the next backup by
+    /// filling the disk. Call it while the nodes are locked. `planned` describes the backup that follows.
+    ///
+    /// Does nothing if another timeline shares the folder. Throws if any manifest is unreadable.
+    func deleteAbandonedFiles(before planned: BackupManifest) async throws {
+        let stored: [String: StoredFile] = try await store.list(PartitionArchive.directory)
+        let all: [SavedBackup] = try await readableBackups()
+        let inherited: Set<String> = inheritedNames(among: all, by: planned)
+        guard !Self.hasTimeline(all.filter { !isOwn($0, inherited: inherited) }) else { return }
+        try await delete(Self.files(among: stored, unusedBy: all).filter { Self.isPastGracePeriod($0.value) })
     }
 
-    /// Orders the own backups up to `saved`. A wrong clock can date an earlier backup after `saved`, so the
-    /// log positions decide the place of such a backup.
-    private func history(of own: [SavedBackup], endingWith saved: SavedBackup?) -> History {
-        guard let saved, let newBackup else { return History(ordered: own) }
-        let earlier: [SavedBackup] = own.filter { newBackup.earlierNames.contains($0.name) }
-        var history = History(ordered: earlier.filter { $0.name < saved.name } + [saved])
-        for backup in earlier where backup.name > saved.name {
-            let successor: Int? = history.ordered.firstIndex { backup.manifest.canPrecede($0.manifest) }
-            if let successor, backup.manifest.canPrecede(saved.manifest) {
-                history.ordered.insert(backup, at: successor)
-            } else {
-                history.unordered.append(backup.name)
-            }
+    private func newestBackup(
+        among all: [SavedBackup], stored: [String: StoredFile]
+    ) throws(OperatorFailure) -> SavedBackup {
+        let name: String? = newBackup?.name ?? all.last { $0.manifest.writer == writer }?.name
+        guard let newest = all.first(where: { $0.name == name }), newest.isComplete(among: stored) else {
+            // Without the new backup, nothing shows which of the others are safe to delete.
+            throw .ended("no backups were deleted: files of the new backup disappeared from \(folder.path)")
         }
-        return history
+        return newest
+    }
+
+    private func inheritedNames(among all: [SavedBackup], by current: BackupManifest) -> Set<String> {
+        Set(lineages.flatMap { $0.inheritedBackups(among: all, by: current) })
+    }
+
+    private func isOwn(_ backup: SavedBackup, inherited: Set<String>) -> Bool {
+        backup.manifest.writer == writer || predecessors.contains(backup.manifest.writer)
+            || inherited.contains(backup.name)
+    }
+
+    private static func hasTimeline(_ backups: [SavedBackup]) -> Bool {
+        backups.contains { $0.manifest.timeline != nil }
     }
 
     private func readableBackups() async throws(OperatorFailure) -> [SavedBackup] {
@@ -150,25 +181,23 @@ package struct BackupRetention: Sendable {
         return ended
     }
 
-    /// Deletes the `released` files of expired backups, unless they are still `used`. Other unused files may
-    /// belong to a running backup, so they are deleted only after a grace period, and never if `isShared`.
-    /// - Returns: The number of unused files that remain.
-    private func deleteParts(
-        released: Set<String>, except used: Set<String>, isShared: Bool
-    ) async throws -> Int {
-        let unused: [String: StoredFile] = try await store.list(PartitionArchive.directory).filter {
-            !used.contains($0.key) && Self.isBackupFile($0.key)
-        }
-        let deletable: [String: StoredFile] = unused.filter { name, file in
-            let ageSeconds: TimeInterval = -file.modifiedAt.timeIntervalSinceNow
-            let isAbandoned: Bool =
-                ageSeconds > PartitionArchive.unlistedFileGraceSeconds || filesWithoutGrace[name] == file
-            return released.contains(name) || (isAbandoned && !isShared)
-        }
-        _ = try await Array(deletable.keys).mapConcurrently {
+    /// Returns the files that Apus created, and that none of the backups lists.
+    private static func files(
+        among stored: [String: StoredFile], unusedBy backups: [SavedBackup]
+    ) -> [String: StoredFile] {
+        let used: Set<String> = Set(backups.flatMap(\.manifest.files))
+        return stored.filter { !used.contains($0.key) && isBackupFile($0.key) }
+    }
+
+    /// Whether an unlisted file is too old to belong to a running backup.
+    private static func isPastGracePeriod(_ file: StoredFile) -> Bool {
+        -file.modifiedAt.timeIntervalSinceNow > PartitionArchive.unlistedFileGraceSeconds
+    }
+
+    private func delete(_ files: [String: StoredFile]) async throws {
+        _ = try await Array(files.keys).mapConcurrently {
             try await store.delete(folder.archive.path(of: $0))
         }
-        return unused.count - deletable.count
     }
 
     /// Deletes temporary files that interrupted backups left behind, unless another deployment shares the
@@ -190,7 +219,7 @@ package struct BackupRetention: Sendable {
 
     /// Whether Apus created this file. Files of other applications in a shared bucket must never be deleted.
     private static func isBackupFile(_ name: String) -> Bool {
-        name.wholeMatch(of: /\d+-[0-9a-f-]+\.(db|index|pages)(\.new)?|apus-[0-9A-F-]+\.new/) != nil
+        name.wholeMatch(of: /\d+-[0-9a-f-]+\.(db|index|pages)(\.new)?|apus-[0-9A-F-]+\.new(-wal)?/) != nil
             || name.wholeMatch(of: /[0-9T-]+Z\.[0-9A-F-]+\.claim/) != nil
     }
 }

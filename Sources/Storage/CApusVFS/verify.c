@@ -1,6 +1,7 @@
 #include "verify.h"
 #include "checksum.h"
 #include "reads.h"
+#include "unnamed.h"
 #include <pthread.h>
 #include <sqlite3.h>
 #include <stdlib.h>
@@ -328,11 +329,14 @@ static sqlite3_vfs *below(void) { return sqlite3_vfs_find(NULL); }
 static int vfs_open(sqlite3_vfs *self, const char *path, sqlite3_file *file, int flags, int *flags_out) {
     (void)self;
     sqlite3_vfs *vfs = below();
-    *of(file) = (verified_file){.real = calloc(1, (size_t)vfs->szOsFile)};
+    bool is_unnamed = apus_is_unnamed(path);
+    int real_bytes = is_unnamed ? apus_unnamed_file_bytes : vfs->szOsFile;
+    *of(file) = (verified_file){.real = calloc(1, (size_t)real_bytes)};
     if (!real(file)) return SQLITE_NOMEM;
     if (flags & SQLITE_OPEN_MAIN_DB) of(file)->database = of(file);
     if (flags & SQLITE_OPEN_WAL) of(file)->database = of(sqlite3_database_file_object(path));
-    int code = vfs->xOpen(vfs, path, real(file), flags, flags_out);
+    int code = is_unnamed ? apus_unnamed_open(path, real(file), flags, flags_out)
+                          : vfs->xOpen(vfs, path, real(file), flags, flags_out);
     if (code == SQLITE_OK) {
         file->pMethods = &methods;
         return code;
@@ -345,6 +349,7 @@ static int vfs_open(sqlite3_vfs *self, const char *path, sqlite3_file *file, int
 
 static int vfs_delete(sqlite3_vfs *self, const char *path, int syncs_directory) {
     (void)self;
+    if (apus_is_unnamed(path)) return SQLITE_OK;
     sqlite3_vfs *vfs = below();
     return vfs->xDelete(vfs, path, syncs_directory);
 }

@@ -129,6 +129,83 @@ final class CompleteWorkTests {
         }
     }
 
+    @Test("D312: a reverted directory keeps the backup of its lost changes until the operator deletes it")
+    func revertedDirectoryKeepsNewerBackup() async throws {
+        try await withNode { try await create("ward/a") }
+        try FileManager.default.copyItem(atPath: directory + "/data", toPath: directory + "/snapshot")
+        try await withNode { () async throws in
+            for number in 0..<20 { try await create("ward/\(number)") }
+            #expect(try await backUp(keeping: 1))
+        }
+        let newer: String = try await folder.backupName(at: nil)
+        try await withNode("snapshot") { () async throws in
+            #expect(try await !backUp(keeping: 1))
+            #expect(try await folder.backupNames().first == newer)
+            try await folder.store.delete(newer + ".json")
+            #expect(try await backUp(keeping: 1))
+            #expect(try await folder.backupNames().count == 1)
+        }
+    }
+
+    @Test(
+        "A job with --keep removes abandoned files before it copies, unless they may be in use",
+        arguments: ["alone", "predecessor", "no --keep", "shared", "unreadable"])
+    func abandonedFilesAreRemovedFirst(situation: String) async throws {
+        try await withNode { () async throws in
+            try await create("ward/a")
+            #expect(try await backUp(keeping: 1))
+            var manifest: BackupManifest = try await folder.manifest(folder.backupName(at: nil))
+            let listed: [String] = manifest.files
+            manifest.timeline = manifest.cluster + ".other"
+            let other: String = "2001-01-01T00-00-00Z.json"
+            if situation == "unreadable" { try await folder.store.write([0], to: other) }
+            if ["shared", "predecessor"].contains(situation) {
+                try await folder.store.write(Array(JSONEncoder().encode(manifest)), to: other)
+            }
+            for name in ["1-aa.pages", "1-bb.pages"] {
+                try await folder.store.write([0], to: "parts/" + name)
+            }
+            for name in listed + ["1-aa.pages"] {
+                try FileManager.default.setAttributes(
+                    [.modificationDate: Date() - 90_000], ofItemAtPath: "\(folder.path)/parts/\(name)")
+            }
+            // A directory in the place of a file fails the copy, as a full disk does.
+            let blocked: String = "\(folder.path)/parts/\(listed[0])"
+            try FileManager.default.removeItem(atPath: blocked)
+            try FileManager.default.createDirectory(atPath: blocked, withIntermediateDirectories: false)
+            var command: [String] = ["backup", "create", "--to", folder.path, "--full"]
+            if situation != "no --keep" { command += ["--keep", "1"] }
+            if situation == "predecessor" { command += ["--predecessor", manifest.writer] }
+            #expect(try await !succeeds(command))
+
+            let files: Set<String> = Set(try await folder.store.list("parts").keys)
+            #expect(files.isSuperset(of: listed + ["1-bb.pages"]))
+            #expect(files.contains("1-aa.pages") != ["alone", "predecessor"].contains(situation))
+        }
+    }
+
+    @Test("The JSON of the backup commands has the documented members")
+    func backupReportsAreStable() async throws {
+        func members(of report: some Encodable) throws -> Set<String> {
+            let object = try JSONSerialization.jsonObject(with: Data(Payload(encoding: report).bytes))
+            return Set(try #require(object as? [String: Any]).keys)
+        }
+        try await withNode { () async throws in
+            try await create("ward/a")
+            let backup: BackupRun.Outcome = try await BackupRun(from: connection, to: folder, rate: nil).run()
+            let point: RestorePoint = try await folder.restorePoint(at: nil, of: nil)
+            let identity: Set<String> = ["name", "cluster", "timeline", "partitions"]
+            let listed: Set<String> = identity.union(["unavailablePartitions", "bytes"])
+            #expect(try members(of: CreatedBackupReport(backup)) == listed.union(["copiedBytes"]))
+            #expect(try members(of: BackupListReport()) == ["backups", "continuous", "unreadable"])
+            #expect(try members(of: BackupListReport.OnDemand(name: point.name, point.manifest)) == listed)
+            let verified = VerifiedBackupReport(point, partitionCount: 1, point.report)
+            #expect(try members(of: verified) == identity.union(["damagedFiles", "warnings"]))
+            try await BackupCommand.List.parse([folder.path, "--json"]).run()
+            try await BackupCommand.Verify.parse([folder.path, "--json"]).run()
+        }
+    }
+
     @Test("A404: erasing a busy tenant fails or leaves no marker, also after an interrupted backup")
     func busyTenantIsErased() async throws {
         try await withNode { () async throws in

@@ -162,7 +162,8 @@ private final class ShippingNode {
     func restoredVersion(at second: UInt64) async throws -> Int {
         var point = try await folder.restorePoint(at: Timeline.formattedTime(second * 1_000_000), of: nil)
         point.acceptsDataLoss = true
-        let file = try #require(try await point.load(into: directory).files[PartitionID(0)])
+        let files = try await point.load(into: directory, isAnonymous: false).files
+        let file = try #require(files[PartitionID(0)])
         defer { withExtendedLifetime(file) {} }
         // The last byte of `user_version` in SQLite's file header.
         return Int(try Data(contentsOf: URL(filePath: file.path))[63])

@@ -139,7 +139,7 @@ struct RecoveryRepairTests {
             try await Task.sleep(for: .milliseconds(500))
             await node.backup?.flush(within: .seconds(60))
             point = try await folder.restorePoint(at: nil, of: nil)
-            files = try await point?.load(into: directory).files ?? [:]
+            files = try await point?.load(into: directory, isAnonymous: false).files ?? [:]
         } while try count(.call, { _ in true }) < keys.count || count(.outbox, { $0.id.last != 0 }) > 0
         await client.close()
         await node.simulateCrash()

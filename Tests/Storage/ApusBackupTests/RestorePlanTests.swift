@@ -2,6 +2,7 @@ import ApusBase
 import ApusStorage
 import ApusTransport
 import Foundation
+import Synchronization
 import Testing
 
 @testable import ApusBackup
@@ -71,6 +72,40 @@ struct RestorePlanTests {
         let error = #expect(throws: StoreError.self) { _ = try PartitionStore.open(single) }
         #expect("\(error as Any)".contains("has only share 3 of 3"))
         #expect(throws: StoreError.self) { _ = try RecoverySources([data]) { _ in nil } }
+    }
+
+    @Test("A share names a missing key, and does not report lost data")
+    func shareNamesMissingKey() async throws {
+        let (history, point) = try await backedUp()
+        let data: String = history.directory + "/share"
+        let plan: RestorePlan = try await point.plan(shareCount: 2, withHold: false, scratch: data).plan
+        let share: RestoreShare = try #require(plan.share(1))
+        let encrypted = MemoryBackupStore()
+        func withKey(_ byte: UInt8) throws -> EncryptedStore {
+            let file: String = history.directory + "/key"
+            try StoreFile.replace(file, with: Array(repeating: byte, count: 32))
+            return try EncryptedStore(encrypted, keyFile: file)
+        }
+        let store: EncryptedStore = try withKey(1)
+        for (name, file) in history.folder.files.withLock({ $0 }) {
+            try await store.write(file.bytes, to: name)
+        }
+        for mistake in [encrypted, try withKey(2)] as [any BackupStore] {
+            let error = await #expect(throws: OperatorFailure.self) {
+                try await plan.stage(share, from: BackupFolder(store: mistake), into: data)
+            }
+            #expect("\(error as Any)".contains("are encrypted"))
+        }
+        try await plan.stage(share, from: BackupFolder(store: store), into: data)
+    }
+
+    @Test("A node explains a directory in which only a plan was written")
+    func plannedDirectoryNamesShares() async throws {
+        let (history, point) = try await backedUp()
+        let data: String = history.directory + "/share"
+        _ = try await point.plan(shareCount: 2, withHold: false, scratch: data)
+        let error = #expect(throws: StoreError.self) { try StagedBackup(directory: data).origin() }
+        #expect("\(error as Any)".contains("--share"))
     }
 
     @Test("R24: a share is not staged if the backup has lost planned records")

@@ -24,7 +24,8 @@ struct RestoredEraTests {
     }
 
     private func writeStore(at path: String, number: UInt64, isAcknowledged: Bool) throws {
-        try StoreFile.replace(path, with: StagedBackup.emptyStateStore(scratch: path))
+        try StoreFile.replace(
+            path, with: StagedBackup.emptyStateStore(scratchDirectory: NSTemporaryDirectory()))
         var body = ByteWriter(version: 1, capacity: 12)
         body.varint(isAcknowledged ? number : .max)
         let connection = try Connection(verifying: path)

@@ -49,9 +49,10 @@ final class SharedFolderTests {
     private func backUp(
         _ deployment: Deployment, keeping count: Int? = nil, predecessors: [String] = []
     ) async throws -> BackupRun.Outcome {
-        let run = try await BackupRun(from: deployment.connection, to: folder, rate: nil)
+        let policy = count.map { BackupRetention.Policy(count: $0, predecessors: predecessors) }
+        let run = try await BackupRun(from: deployment.connection, to: folder, rate: nil, keeping: policy)
         let outcome = try await run.run()
-        try await run.finish(outcome, keeping: count, predecessors: predecessors)
+        try await run.finish(outcome)
         return outcome
     }
 
@@ -178,7 +179,8 @@ final class SharedFolderTests {
         let timelines: [String?] = [nil, "c.1", "c.12"]
         var expected: [String: [String]] = [:]
         for day in 10..<28 {
-            let position = UInt64.random(in: 0..<4, using: &random)
+            // Consecutive backups share a file.
+            let position = UInt64(day / 3)
             let part = BackupManifest.Part(partition: 0, position: position, hash: "1", bytes: 1)
             let manifest = BackupManifest(
                 release: "", cluster: "c", partitions: 1, seed: "", parts: [part],

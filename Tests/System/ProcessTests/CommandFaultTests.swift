@@ -95,6 +95,9 @@ final class CommandFaultTests {
         // The cluster inherits the backup of the single node (D311).
         try await shell("apus backup create --to $SITE/backups --keep 1")
         try await shell("set -- $SITE/backups/*Z.json; test $# = 1")
+        // A closed output fails the command, but does not prevent the expiry (D312).
+        try await shell("if apus backup create --to $SITE/backups --keep 1 >&-; then exit 1; fi")
+        try await shell("set -- $SITE/backups/*Z.json; test $# = 1")
         return member
     }
 

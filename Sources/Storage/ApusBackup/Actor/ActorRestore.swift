@@ -56,7 +56,7 @@ package struct ActorRestore: Sendable {
         in point: RestorePoint, onLoad: (RestoreReport) -> Void = { _ in }
     ) async throws -> ActorImage {
         let partition = try await restorablePartition(in: point)
-        let outcome = try await point.load(only: partition, into: TemporaryFolder.path)
+        let outcome = try await point.load(only: partition, into: NSTemporaryDirectory())
         onLoad(outcome.report)
         backupFile = outcome.files[partition]
         return try restorableImage(in: backupFile, ofBackup: point.name)

@@ -110,10 +110,10 @@ final class BaseBackupRound: Sendable {
     private func erasedCopy(
         of partition: PartitionID, through committed: LogPosition
     ) async throws -> (copy: ErasedCopy, time: UInt64) {
-        let file = try ScratchFile(in: backup.directory)
+        let file = try ScratchFile(in: backup.directory, isAnonymous: true)
         let (part, time) = try await export(partition, through: committed, to: file)
         try file.verify(part)
-        return (copy: try ErasedCopy(of: file, part, in: backup.directory), time: time)
+        return (copy: try ErasedCopy(of: file, part), time: time)
     }
 
     /// Copies a partition's state store to `file`, once it has applied the records through `committed`.
@@ -140,7 +140,6 @@ final class BaseBackupRound: Sendable {
         if let disk = DiskSpace(of: backup.directory), disk.freeBytes < neededBytes {
             throw OperatorFailure.ended("the disk has no room for a copy of partition \(partition.rawValue)")
         }
-        file.makeAnonymous(bytes: header.byteCount)
         for index in 0..<header.chunkCount {
             try file.write(await reader.bytes(ofChunk: index), at: index * header.chunkBytes)
         }

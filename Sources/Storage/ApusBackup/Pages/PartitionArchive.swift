@@ -83,17 +83,14 @@ package struct PartitionArchive: Sendable {
 
     // MARK: Reassembling
 
-    /// Reassembles a state store in a local directory, and verifies it. Pass `isAnonymous` if you do not
-    /// need the file's path; see `ScratchFile.makeAnonymous`.
+    /// Reassembles a state store in a local directory, and verifies it. See `ScratchFile` for `isAnonymous`.
     package func load(
-        _ part: BackupManifest.Part, into directory: String, isAnonymous: Bool = false
+        _ part: BackupManifest.Part, into directory: String, isAnonymous: Bool = true
     ) async throws(OperatorFailure) -> ScratchFile {
-        let file = try ScratchFile(in: directory)
+        let file = try ScratchFile(in: directory, isAnonymous: isAnonymous)
         if part.isPacked {
-            if isAnonymous { file.makeAnonymous(bytes: part.bytes) }
             try await copyPages(of: part, to: file)
         } else {
-            // The file keeps its name: `makeAnonymous` needs the exact size, which format 1 can misstate.
             try await copyWholeFile(of: part, to: file)
         }
         try file.verify(part)

@@ -2,42 +2,41 @@ import ApusBase
 import ApusStorage
 import ApusTransport
 import Foundation
-import Synchronization
 
 /// A temporary local file for a copy of one partition's state store. The file is deleted on `deinit`.
 package final class ScratchFile: Sendable {
+    /// The path of the file. If the file is anonymous, only this process's readers of state stores can open
+    /// it.
     package let path: String
     private let descriptor: Int32
-    /// The connection for `verify` and `inspect`, which `makeAnonymous` opens before it unlinks the file.
-    private let connection: Mutex<Connection?> = Mutex(nil)
+    private let isAnonymous: Bool
 
-    package init(in directory: String) throws(OperatorFailure) {
-        path = Self.uniquePath(in: directory)
-        descriptor = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else { throw .ended("\(StoreFile.errnoError("creating", path))") }
-    }
-
-    /// Returns an unused path, with a name that `BackupFolder` recognizes as temporary.
-    static func uniquePath(in directory: String) -> String { "\(directory)/apus-\(UUID()).new" }
-
-    /// Unlinks the file, so that it is deleted even if the process is killed. Afterwards, `path` is invalid.
-    /// `bytes` is the final size of the file.
-    ///
-    /// A failure is harmless: the file keeps its name until `deinit`, and `verify` opens it by path.
-    package func makeAnonymous(bytes: Int) {
-        let isResized = ftruncate(descriptor, off_t(bytes)) == 0
-        guard isResized else { return }
-        connection.withLock { connection in
-            // Open the connection before unlinking, because SQLite needs a path. It reads the file size now
-            // and the pages later.
-            connection = try? Connection(unchanging: path, verifiesPages: true)
-            if connection != nil { unlink(path) }
+    /// Creates an empty file. An anonymous file disappears even if the process is killed, so prefer one
+    /// unless you move the file or another program reads it.
+    package init(in directory: String, isAnonymous: Bool) throws(OperatorFailure) {
+        self.isAnonymous = isAnonymous
+        guard isAnonymous else {
+            path = Self.uniquePath(in: directory)
+            descriptor = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+            guard descriptor >= 0 else { throw .ended("\(StoreFile.errnoError("creating", path))") }
+            return
         }
+        let file: UnnamedFile
+        do {
+            file = try UnnamedFile(in: directory)
+        } catch {
+            throw .ended("\(error)")
+        }
+        path = file.path
+        descriptor = file.descriptor
     }
+
+    /// Returns an unused path, with a name that `BackupRetention` recognizes as temporary.
+    static func uniquePath(in directory: String) -> String { "\(directory)/apus-\(UUID()).new" }
 
     deinit {
         close(descriptor)
-        unlink(path)
+        if !isAnonymous { unlink(path) }
     }
 
     package func write(_ bytes: [UInt8], at offset: Int) throws(OperatorFailure) {
@@ -61,17 +60,16 @@ package final class ScratchFile: Sendable {
         return bytes
     }
 
-    /// Returns a reader of this state store, which can outlive this object. Call it only once.
+    /// Returns a reader of this state store, which can outlive this object.
     package func makeReader() throws(StoreError) -> StateStoreCopy {
         defer { withExtendedLifetime(self) {} }
-        return try StateStoreCopy(path: path, opened: connection.withLock { $0.take() })
+        return try StateStoreCopy(path: path)
     }
 
     /// Calls `body` with a reader of the deleted data in this state store.
     func inspect<Value: Sendable>(_ body: (DeletedData) throws -> Value) throws -> Value {
-        try connection.withLock { connection in
-            try body(DeletedData(path: path, descriptor: descriptor, opened: connection))
-        }
+        defer { withExtendedLifetime(self) {} }
+        return try body(DeletedData(path: path, descriptor: descriptor))
     }
 
     /// Verifies the structure of the state store, and that it ends at the part's position in the hash chain.
@@ -79,13 +77,8 @@ package final class ScratchFile: Sendable {
         // A malformed hash becomes that of an empty log, so it is reported as a mismatch.
         let hash = UInt64(part.hash, radix: 16) ?? 0
         do throws(StoreError) {
-            try connection.withLock { (connection) throws(StoreError) in
-                // Discard the cached pages, because the file may have changed since the last read.
-                connection?.releaseMemory()
-                try StagedBackup.verifyStateStore(
-                    path, position: LogPosition(rawValue: part.position),
-                    hash: hash, opened: connection)
-            }
+            try StagedBackup.verifyStateStore(
+                path, position: LogPosition(rawValue: part.position), hash: hash)
         } catch {
             // The temporary path means nothing to the operator.
             throw .ended("\(error)".replacing(path, with: "the state store of partition \(part.partition)"))

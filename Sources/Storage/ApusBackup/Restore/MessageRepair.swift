@@ -122,7 +122,7 @@ package struct MessageRepair {
             let partition = PartitionID(number)
             let path = files[partition] ?? ScratchFile.uniquePath(in: scratch)
             if files[partition] == nil {
-                try StoreFile.replace(path, with: StagedBackup.emptyStateStore(scratch: path))
+                try StoreFile.replace(path, with: StagedBackup.emptyStateStore(scratchDirectory: scratch))
                 files[partition] = path
             }
             try RepairUndo.save(changes, of: partition, store: path)

@@ -17,7 +17,7 @@ package struct RestorePoint: Sendable {
     package var acceptsDataLoss: Bool = false
 
     /// The timeline of the deployment that wrote the backup, unless an earlier release omitted it.
-    var timeline: String? { continuousBackup?.catalog.timeline.name ?? manifest.timeline }
+    package var timeline: String? { continuousBackup?.catalog.timeline.name ?? manifest.timeline }
 
     /// The cluster, timeline and time that were chosen.
     package var summary: String {
@@ -37,16 +37,17 @@ package struct RestorePoint: Sendable {
     }
 
     /// Assembles the state store files in `directory` and verifies them. Loads all partitions unless
-    /// `partition` is given.
+    /// `partition` is given. See `ScratchFile` for `isAnonymous`.
     /// - Throws: `OperatorFailure` if the data is incomplete, unless `acceptsDataLoss` is set. Data that
     ///   is incomplete because it expired during the restore is always an error.
     package func load(
-        only partition: PartitionID? = nil, into directory: String
+        only partition: PartitionID? = nil, into directory: String, isAnonymous: Bool = true
     ) async throws -> TimelineRestore.Outcome {
         guard let (catalog, time) = continuousBackup else {
-            return try await loadSnapshot(only: partition, into: directory)
+            return try await loadSnapshot(only: partition, into: directory, isAnonymous: isAnonymous)
         }
-        let restore = TimelineRestore(catalog, at: time, into: directory)
+        var restore = TimelineRestore(catalog, at: time, into: directory)
+        restore.isAnonymous = isAnonymous
         let outcome = try await restore.run(only: partition.map { Int($0.rawValue) })
         return try await requireAccepted(outcome, of: catalog, at: time)
     }
@@ -63,7 +64,8 @@ package struct RestorePoint: Sendable {
         return try await requireAccepted(restore.run(), of: catalog, at: time)
     }
 
-    /// Assembles the state stores of some partitions in `directory`, each exactly up to its end.
+    /// Assembles the state stores of some partitions as named files in `directory`, each exactly up to its
+    /// end.
     func load(
         through ends: [Int: RestorePlan.End], into directory: String
     ) async throws -> [PartitionID: ScratchFile] {
@@ -71,10 +73,11 @@ package struct RestorePoint: Sendable {
         if let (catalog, time) = continuousBackup {
             var restore = TimelineRestore(catalog, at: time, into: directory)
             restore.goal = .storesThrough(ends)
+            restore.isAnonymous = false
             outcome = try await restore.run()
         } else {
             outcome = try await load(
-                manifest.parts.filter { ends[Int($0.partition)] != nil }, into: directory)
+                manifest.parts.filter { ends[Int($0.partition)] != nil }, into: directory, isAnonymous: false)
         }
         let differing: [Int] = ends.keys.filter { outcome.ends[$0] != ends[$0] }.sorted()
         guard differing.isEmpty else {
@@ -115,20 +118,20 @@ package struct RestorePoint: Sendable {
 
     /// Performs `load` for a snapshot backup, whose manifest shows any shortfall before the download.
     private func loadSnapshot(
-        only partition: PartitionID?, into directory: String
+        only partition: PartitionID?, into directory: String, isAnonymous: Bool
     ) async throws -> TimelineRestore.Outcome {
         let report = try requireAccepted(snapshotReport(for: partition))
         let parts = manifest.parts.filter { partition == nil || $0.partition == partition?.rawValue }
-        var outcome = try await load(parts, into: directory)
+        var outcome = try await load(parts, into: directory, isAnonymous: isAnonymous)
         outcome.report = report
         return outcome
     }
 
     private func load(
-        _ parts: [BackupManifest.Part], into directory: String
+        _ parts: [BackupManifest.Part], into directory: String, isAnonymous: Bool
     ) async throws -> TimelineRestore.Outcome {
         let files = try await parts.mapConcurrently { part in
-            let file = try await folder.archive.load(part, into: directory)
+            let file = try await folder.archive.load(part, into: directory, isAnonymous: isAnonymous)
             return (PartitionID(rawValue: part.partition), file)
         }
         return TimelineRestore.Outcome(
@@ -150,7 +153,7 @@ package struct RestorePoint: Sendable {
             let report = try requireAccepted(snapshotReport(for: nil))
             return (partitionCount: manifest.parts.count, report: report)
         }
-        var outcome = try await load(into: TemporaryFolder.path)
+        var outcome = try await load(into: NSTemporaryDirectory())
         let unreported = try await catalog.missingFiles().subtracting(outcome.report.damagedFiles)
         if let example = unreported.min() {
             outcome.report.warnings.append(
@@ -162,7 +165,7 @@ package struct RestorePoint: Sendable {
     /// Loads each state store, which verifies it, and discards it at once to limit disk usage.
     private func verifySnapshotFiles() async throws {
         _ = try await manifest.parts.mapConcurrently { part in
-            _ = try await folder.archive.load(part, into: TemporaryFolder.path, isAnonymous: true)
+            _ = try await folder.archive.load(part, into: NSTemporaryDirectory())
         }
     }
 
@@ -185,7 +188,7 @@ package struct RestorePoint: Sendable {
         let staged = StagedBackup(directory: dataDirectory)
         let tokens = try manifest.accessTable()
         return try await staged.withDownloadDirectory { directory in
-            var outcome = try await load(into: directory)
+            var outcome = try await load(into: directory, isAnonymous: false)
             // The outcome's scratch files delete themselves when they are released.
             defer { withExtendedLifetime(outcome) {} }
             var paths = outcome.files.mapValues(\.path)

@@ -50,6 +50,8 @@ package struct TimelineRestore: Sendable {
     private let time: UInt64
     private let directory: String
     var goal: Goal = .stores
+    /// Whether the state stores have no names; see `ScratchFile`.
+    var isAnonymous: Bool = true
     private var timeline: Timeline { catalog.timeline }
     private var keepsStores: Bool {
         switch goal {
@@ -154,7 +156,7 @@ package struct TimelineRestore: Sendable {
             guard let part = base.part else { return loaded }
             let file: ScratchFile
             do {
-                file = try await timeline.archive.load(part, into: directory)
+                file = try await timeline.archive.load(part, into: directory, isAnonymous: isAnonymous)
             } catch {
                 guard let path = try await timeline.damagedFile(of: part) else { throw error }
                 loaded.damagedFiles.append(path)
@@ -274,10 +276,10 @@ package struct TimelineRestore: Sendable {
             outcome.ends[partition] = RestorePlan.End(position: last.position.rawValue, hash: last.hash)
         }
         guard keepsStores, !records.isEmpty else { return }
-        let empty = try StagedBackup.emptyStateStore(scratch: ScratchFile.uniquePath(in: directory))
+        let empty = try StagedBackup.emptyStateStore(scratchDirectory: directory)
         let changed = try await Array(records).mapConcurrently { [files = outcome.files] number, records in
             let partition = PartitionID(number)
-            let file = try files[partition] ?? ScratchFile(in: directory)
+            let file = try files[partition] ?? ScratchFile(in: directory, isAnonymous: isAnonymous)
             if files[partition] == nil { try file.write(empty, at: 0) }
             try StagedBackup.replay(records, into: file.path, version: version)
             return (partition, file)

@@ -11,11 +11,13 @@ package final class BackupRun: Sendable {
     private static let leaseRenewalInterval: Duration = .seconds(1)
     private static let keepAliveInterval: Duration = .seconds(20)
 
-    let folder: BackupFolder
+    package let folder: BackupFolder
     /// The read limit in bytes per second, or `nil` for no limit.
     let bytesPerSecondMax: Double?
     /// Whether every page is stored again, even if the previous backup has it.
     let isFull: Bool
+    /// The backups to keep, or `nil` to keep all.
+    private let policy: BackupRetention.Policy?
     let nodes: [any NodeClient]
     /// Identifies this backup's leases on the nodes, as a JSON string.
     private let session: [UInt8] = Array("\"\(UUID())\"".utf8)
@@ -34,6 +36,15 @@ package final class BackupRun: Sendable {
         var sources: [Source]
         var chunkBytes: Int
         var unavailablePartitions: [UInt32]
+
+        var lineages: [BackupLineage] { members.compactMap(\.lineage) }
+
+        /// Describes the snapshot's logs. It lists no files yet.
+        var manifest: BackupManifest {
+            BackupManifest(
+                release: Release.version, cluster: description.cluster, partitions: description.partitions,
+                seed: description.seed, parts: sources.map(\.part), timeline: description.timeline)
+        }
     }
 
     private typealias Step = BackupAPI.Step
@@ -56,7 +67,7 @@ package final class BackupRun: Sendable {
         package var partitionCount: Int
         /// The places in which the nodes keep earlier data.
         package var otherCopies: [String]
-        var unavailablePartitions: [UInt32]
+        package var unavailablePartitions: [UInt32]
         var lineages: [BackupLineage]
         /// The partition files from before this backup.
         var earlierFiles: [String: StoredFile]
@@ -65,11 +76,13 @@ package final class BackupRun: Sendable {
     }
 
     package init(
-        from node: some NodeClient, to folder: BackupFolder, rate: Double?, isFull: Bool = false
+        from node: some NodeClient, to folder: BackupFolder, rate: Double?, isFull: Bool = false,
+        keeping policy: BackupRetention.Policy? = nil
     ) async throws {
         self.folder = folder
         self.bytesPerSecondMax = rate
         self.isFull = isFull
+        self.policy = policy
         nodes = try await node.members()
         let cluster = try await node.fetch(ClusterAPI.describe.request())
         settings = cluster.replicationFactor.map {
@@ -101,10 +114,14 @@ package final class BackupRun: Sendable {
             // abort a backup that stays idle for too long.
             let keepAlive = repeatRequest(BackupAPI.resumeDelivery, to: nodes, every: Self.keepAliveInterval)
             defer { keepAlive.cancel() }
+            let retention: BackupRetention = retention(
+                of: snapshot.manifest.writer, lineages: snapshot.lineages)
+            // The backup may succeed without the space, and `finish` reports an unreadable manifest.
+            if policy != nil { try? await retention.deleteAbandonedFiles(before: snapshot.manifest) }
             let outcome = try await copy(snapshot, existing: existing)
             let countsAsBackup = !isTemporary && unavailableCount == 0
             await releaseLocks(with: countsAsBackup ? BackupAPI.complete : BackupAPI.end)
-            await BackupRetention(in: folder, of: outcome.writer).deleteTemporaryFiles(among: existing)
+            await retention.deleteTemporaryFiles(among: existing)
             return outcome
         } catch {
             await releaseLocks()
@@ -112,13 +129,9 @@ package final class BackupRun: Sendable {
         }
     }
 
-    /// Throws if the backup is partial. Otherwise, deletes all but the newest `count` backups of the
-    /// deployment, including those that it has inherited and those of its `predecessors`. A nil `count` keeps
-    /// all backups.
+    /// Throws if the backup is partial. Otherwise, deletes the deployment's expired backups.
     @discardableResult
-    package func finish(
-        _ outcome: Outcome, keeping count: Int?, predecessors: [String] = []
-    ) async throws -> BackupRetention.Remainder {
+    package func finish(_ outcome: Outcome) async throws -> BackupRetention.Remainder {
         guard outcome.unavailablePartitions.isEmpty else {
             let numbers = outcome.unavailablePartitions.map { "\($0)" }.joined(separator: ", ")
             throw OperatorFailure.ended(
@@ -127,15 +140,20 @@ package final class BackupRun: Sendable {
                 see `apus cluster partitions --troubled`
                 """)
         }
-        guard let count else { return BackupRetention.Remainder() }
-        var retention = BackupRetention(in: folder, of: outcome.writer)
+        guard let policy else { return BackupRetention.Remainder() }
+        var retention: BackupRetention = retention(of: outcome.writer, lineages: outcome.lineages)
         retention.newBackup = .init(name: outcome.name, earlierNames: Set(outcome.earlierBackups))
-        retention.predecessors = predecessors
-        retention.lineages = outcome.lineages
         // A full backup ends an erasure, so the files of interrupted backups must not outlive it. If one of
         // them belongs to a running backup after all, that backup fails instead of being saved without it.
         if isFull { retention.filesWithoutGrace = outcome.earlierFiles }
-        return try await retention.prune(toNewest: count)
+        return try await retention.prune(toNewest: policy.count)
+    }
+
+    private func retention(of writer: String, lineages: [BackupLineage]) -> BackupRetention {
+        var retention = BackupRetention(in: folder, of: writer)
+        retention.predecessors = policy?.predecessors ?? []
+        retention.lineages = lineages
+        return retention
     }
 
     /// Requests a step of this backup from a node.
@@ -295,8 +313,7 @@ package final class BackupRun: Sendable {
                 if isReusable { return (part: base, written: 0) }
             }
             let copy = try ErasedCopy(
-                of: await download(source, chunkBytes: snapshot.chunkBytes, since: start), source.part,
-                in: folder.store.scratchDirectory)
+                of: await download(source, chunkBytes: snapshot.chunkBytes, since: start), source.part)
             return try await folder.archive.save(copy.part, from: copy.file, after: base, existing: existing)
         }
         try await requireLocks()
@@ -304,11 +321,10 @@ package final class BackupRun: Sendable {
         let earlier = snapshot.unavailablePartitions.compactMap { previousParts[$0] }.filter {
             own != nil && $0.isStored(in: existing)
         }
-        var manifest = BackupManifest(
-            release: Release.version, cluster: origin.cluster, partitions: origin.partitions,
-            seed: origin.seed,
-            parts: saved.map(\.part) + earlier, accessTokens: tokens, settings: settings,
-            timeline: origin.timeline)
+        var manifest: BackupManifest = snapshot.manifest
+        manifest.parts = saved.map(\.part) + earlier
+        manifest.accessTokens = tokens
+        manifest.settings = settings
         if let own { manifest.firstBackup = try await folder.firstBackupName(before: own) }
         if !snapshot.unavailablePartitions.isEmpty {
             manifest.format = BackupManifest.partialFormat
@@ -321,7 +337,7 @@ package final class BackupRun: Sendable {
             bytes: saved.reduce(0) { $0 + $1.part.bytes }, copiedBytes: saved.reduce(0) { $0 + $1.written },
             partitionCount: saved.count, otherCopies: snapshot.members.flatMap { $0.otherCopies ?? [] },
             unavailablePartitions: snapshot.unavailablePartitions,
-            lineages: snapshot.members.compactMap(\.lineage), earlierFiles: existing,
+            lineages: snapshot.lineages, earlierFiles: existing,
             earlierBackups: earlierBackups)
     }
 
@@ -343,8 +359,7 @@ package final class BackupRun: Sendable {
     private func download(
         _ source: Source, chunkBytes: Int, since start: ContinuousClock.Instant
     ) async throws -> ScratchFile {
-        let file = try ScratchFile(in: folder.store.scratchDirectory)
-        file.makeAnonymous(bytes: source.part.bytes)
+        let file = try ScratchFile(in: folder.store.scratchDirectory, isAnonymous: true)
         var offset = 0
         let chunkCount = (source.part.bytes - 1) / chunkBytes + 1
         for chunk in 0..<chunkCount {

@@ -1,4 +1,3 @@
-import ApusStorage
 import ApusTransport
 import Foundation
 
@@ -43,7 +42,7 @@ package protocol BackupStore: Sendable {
 }
 
 extension BackupStore {
-    package var scratchDirectory: String { TemporaryFolder.path }
+    package var scratchDirectory: String { NSTemporaryDirectory() }
     package var encryption: BackupEncryption { .plaintext }
     package var rawFiles: any BackupStore { self }
     /// The default is small, because object storage charges for each request.

@@ -17,8 +17,8 @@ package struct DeletedData {
     private let descriptor: Int32
 
     /// Opens a verified copy. `descriptor` is open for reading and writing.
-    package init(path: String, descriptor: Int32, opened: Connection?) throws(StoreError) {
-        file = try StateFile(path: path, what: path, isImmutable: true, opened: opened)
+    package init(path: String, descriptor: Int32) throws(StoreError) {
+        file = try StateFile(path: path, what: path, isImmutable: true)
         self.descriptor = descriptor
     }
 

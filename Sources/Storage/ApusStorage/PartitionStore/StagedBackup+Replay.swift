@@ -1,9 +1,17 @@
 import ApusBase
 
 extension StagedBackup {
-    /// Returns the file contents of an empty state store. `scratch` is an unused path for a temporary file.
-    package static func emptyStateStore(scratch: String) throws(StoreError) -> [UInt8] {
-        try StateFile.template(scratch: scratch)
+    /// Returns the file contents of an empty state store. It uses an unnamed file in `scratchDirectory`.
+    package static func emptyStateStore(scratchDirectory: String) throws(StoreError) -> [UInt8] {
+        let file = try UnnamedFile(in: scratchDirectory)
+        defer { StoreFile.close(file.descriptor) }
+        do {
+            let connection = try Connection(verifying: file.path)
+            try StateFile.createTables(on: connection, hasChecksums: false)
+            return try connection.readFile(0..<connection.fileBytes())
+        } catch {
+            throw StoreError(error, what: "an empty state store", path: scratchDirectory)
+        }
     }
 
     /// Applies the next records to a downloaded state store. The file is not synced until it is staged.

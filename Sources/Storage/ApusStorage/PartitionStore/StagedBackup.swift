@@ -39,12 +39,11 @@ package struct StagedBackup {
     package init(directory: String) { dataDirectory = directory }
 
     /// Verifies that a file is an intact state store whose last record has the given position and hash.
-    /// Writes no files. If the file has already been unlinked, pass an unused `Connection(unchanging:)` to it
-    /// as `opened`.
+    /// Writes no files.
     package static func verifyStateStore(
-        _ path: String, position: LogPosition, hash: UInt64, opened: Connection? = nil
+        _ path: String, position: LogPosition, hash: UInt64
     ) throws(StoreError) {
-        let file = try StateFile(path: path, what: path, isImmutable: true, opened: opened)
+        let file = try StateFile(path: path, what: path, isImmutable: true)
         try file.checkIntegrity()
         guard file.appliedEnd.position == position, file.appliedEnd.hash == hash else {
             throw .damaged(what: path, detail: "its log position does not match the backup's manifest")
@@ -185,8 +184,9 @@ package struct StagedBackup {
         guard !isUnfinished else {
             throw .configuration(
                 """
-                the restore or salvage into \(dataDirectory) has not finished: run that command again, with \
-                --accept-data-loss if you accept the losses that it lists
+                the restore or salvage into \(dataDirectory) has not finished: if you have only written a \
+                plan there, restore one of its shares with --plan and --share; otherwise run that command \
+                again, which explains how to continue
                 """
             )
         }

@@ -1,8 +1,8 @@
 import Foundation
 import Synchronization
 
-/// The folder for temporary files that contain actor data. `apus` replaces it with a folder that it removes
-/// however the command ends.
+/// The folder for temporary files that contain actor data and need a name. `apus` replaces it with a folder
+/// that a second process removes after a crash. Prefer an `UnnamedFile`, which needs no such process.
 package enum TemporaryFolder {
     private static let provider: Mutex<@Sendable () -> String> = Mutex({ NSTemporaryDirectory() })
 

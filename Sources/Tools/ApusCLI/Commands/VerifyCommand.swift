@@ -69,7 +69,7 @@ struct VerifyCommand: NodeCommand {
         if point.continuousBackup != nil {
             // Nothing is restored, so check the data that exists, and print what is missing.
             point.acceptsDataLoss = true
-            let outcome = try await point.load(into: scratch)
+            let outcome = try await point.load(into: scratch, isAnonymous: false)
             outcome.report.print()
             isIncomplete = !outcome.report.shortfalls.isEmpty
             try await check(Array(outcome.files.values), with: program)
@@ -79,7 +79,7 @@ struct VerifyCommand: NodeCommand {
         var batch = [ScratchFile]()
         var bytes = 0
         for (number, part) in zip(1..., manifest.parts) {
-            batch.append(try await folder.archive.load(part, into: scratch))
+            batch.append(try await folder.archive.load(part, into: scratch, isAnonymous: false))
             bytes += part.bytes
             let isFull = batch.count == Self.partitionsPerBatch || bytes >= Self.bytesPerBatch
             guard isFull || number == manifest.parts.count else { continue }

@@ -7,7 +7,8 @@ final class ImportSource {
     private static let signature = Array("SQLite format 3\0".utf8)
     private static let headerBytes = 100
 
-    private let workspace = TemporaryFolder.path + "apus-import-\(UUID().uuidString)"
+    /// The folder for converted files, once one is needed.
+    private var workspace: String?
     private let name: String
     /// The file to upload: the original, or a temporary database if the original had to be converted.
     private var path: String
@@ -38,7 +39,9 @@ final class ImportSource {
         } catch { throw .ended("cannot read \(name): \(error.fileReason)") }
     }
 
-    deinit { try? FileManager.default.removeItem(atPath: workspace) }
+    deinit {
+        if let workspace { try? FileManager.default.removeItem(atPath: workspace) }
+    }
 
     func read(_ count: Int, at offset: Int) throws(OperatorFailure) -> Data {
         var bytes: Data
@@ -77,9 +80,11 @@ final class ImportSource {
     private var hasLog: Bool { hasSidecarFile("-wal") || hasSidecarFile("-journal") }
 
     private func temporaryPath(_ name: String) throws -> String {
+        let folder: String = workspace ?? TemporaryFolder.path + "apus-import-\(UUID().uuidString)"
+        workspace = folder
         try FileManager.default.createDirectory(
-            atPath: workspace, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
-        return workspace + "/" + name
+            atPath: folder, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        return folder + "/" + name
     }
 
     private func loadScript() throws {

@@ -84,13 +84,9 @@ struct BackupActorSource: ActorSource {
     private func forEachReplayedStateStore(
         _ body: (StateStoreCopy) async throws -> Void
     ) async throws -> [String] {
-        let scratch: String = TemporaryFolder.path + "apus-read-\(UUID())"
-        try FileManager.default.createDirectory(
-            atPath: scratch, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
-        defer { try? FileManager.default.removeItem(atPath: scratch) }
         var lenient: RestorePoint = point
         lenient.acceptsDataLoss = true
-        let outcome: TimelineRestore.Outcome = try await lenient.load(into: scratch)
+        let outcome: TimelineRestore.Outcome = try await lenient.load(into: NSTemporaryDirectory())
         // The scratch files delete themselves when they are released.
         defer { withExtendedLifetime(outcome) {} }
         for note in outcome.report.notes { Console.printError("warning: \(note)") }
@@ -103,7 +99,7 @@ struct BackupActorSource: ActorSource {
     ) async throws -> [Result<StateStoreCopy, OperatorFailure>] {
         try await parts.mapConcurrently { [archive = folder.archive] part in
             do {
-                let file = try await archive.load(part, into: TemporaryFolder.path, isAnonymous: true)
+                let file = try await archive.load(part, into: NSTemporaryDirectory())
                 return .success(try file.makeReader())
             } catch {
                 return .failure(.ended("partition \(part.partition) is omitted: \(error)"))

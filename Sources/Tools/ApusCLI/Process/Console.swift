@@ -20,10 +20,18 @@ package enum Console {
 
     /// Writes to standard output without adding a line break.
     static func write(_ text: String) {
-        guard let errorNumber = writeAll(text, to: STDOUT_FILENO) else { return }
+        if !attemptWrite(text) { CommandProcess.exit(EXIT_FAILURE) }
+    }
+
+    /// Prints a line of a command that repeats its work until it is stopped. Only a closed pipe ends it.
+    static func printWhileRunning(_ text: String) { _ = attemptWrite(text + "\n") }
+
+    /// Writes to standard output. Reports a failure, and returns whether the text was written.
+    private static func attemptWrite(_ text: String) -> Bool {
+        guard let errorNumber = writeAll(text, to: STDOUT_FILENO) else { return true }
         if errorNumber == EPIPE { CommandProcess.exit(closedPipeExitCode) }
         printError("apus: cannot write to standard output: \(String(cString: strerror(errorNumber)))")
-        CommandProcess.exit(EXIT_FAILURE)
+        return false
     }
 
     package static func printError(_ text: String) { writeError(text + "\n") }

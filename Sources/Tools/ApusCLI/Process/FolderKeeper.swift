@@ -7,15 +7,16 @@ struct FolderKeeper {
     /// The suffix of a path whose removal has begun.
     static let removalSuffix: String = ".removed"
     private static let flag: String = "--remove-temporary-folder-after-input"
+    private static let stopTimeout: Duration = .seconds(2)
 
     private let input: Pipe = Pipe()
+    private let process: Process = Process()
 
     /// Starts the process. Returns nil if that fails, in which case only the command removes the folder.
     init?(of folder: String) {
         // The program of `apus verify` must not keep the pipe open.
         _ = fcntl(input.fileHandleForWriting.fileDescriptor, F_SETFD, FD_CLOEXEC)
         guard let program = Bundle.main.executableURL else { return nil }
-        let process = Process()
         process.executableURL = program
         process.arguments = [Self.flag, folder]
         process.standardInput = input
@@ -26,6 +27,15 @@ struct FolderKeeper {
         } catch {
             return nil
         }
+    }
+
+    /// Ends the keeper, and waits until it is reaped. As an orphan, it would remain a zombie in a container
+    /// whose first process is a node.
+    func stop() {
+        guard process.isRunning else { return }
+        kill(process.processIdentifier, SIGKILL)
+        let deadline: ContinuousClock.Instant = .now + Self.stopTimeout
+        while process.isRunning, ContinuousClock.now < deadline { usleep(1_000) }
     }
 
     /// Does the keeper's work and exits, if this process was started as one.

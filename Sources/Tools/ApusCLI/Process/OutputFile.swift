@@ -11,7 +11,7 @@ struct OutputFile {
     private enum Stage {
         case destination
         case sameFolder(ReplacementFile)
-        case temporaryFolder(ReplacementFile)
+        case unnamedFile(FileHandle)
     }
 
     private let path: String
@@ -26,7 +26,8 @@ struct OutputFile {
         stage = try Self.stage(for: path, isPrivate: isPrivate)
         switch stage {
         case .destination: handle = try Self.openForWriting(path, flags: O_TRUNC)
-        case .sameFolder(let file), .temporaryFolder(let file): handle = file.handle
+        case .sameFolder(let file): handle = file.handle
+        case .unnamedFile(let file): handle = file
         }
     }
 
@@ -38,7 +39,10 @@ struct OutputFile {
         }
         // In a container with a read-only root, a mounted file can be the only writable one.
         guard access(NSTemporaryDirectory(), W_OK) == 0 else { return .destination }
-        return .temporaryFolder(try ReplacementFile(path: TemporaryFolder.path + "output", isPrivate: true))
+        do {
+            let file = try UnnamedFile(in: NSTemporaryDirectory())
+            return .unnamedFile(FileHandle(fileDescriptor: file.descriptor, closeOnDealloc: true))
+        } catch { throw .ended("cannot write \(path): \(error)") }
     }
 
     /// Writes a whole file.
@@ -58,18 +62,18 @@ struct OutputFile {
         switch stage {
         case .destination: break
         case .sameFolder(let file) where isPrivate: try file.finish()
-        case .sameFolder(let file): if try !file.finishIfReplaceable() { try overwrite(with: file) }
-        case .temporaryFolder(let file): try overwrite(with: file)
+        case .sameFolder(let file): if try !file.finishIfReplaceable() { try overwriteDestination() }
+        case .unnamedFile: try overwriteDestination()
         }
     }
 
     /// Copies the complete output into the destination. It appends the part beyond the earlier end first, so
     /// that a full disk leaves the earlier content intact.
-    private func overwrite(with file: ReplacementFile) throws(OperatorFailure) {
+    private func overwriteDestination() throws(OperatorFailure) {
         let destination: FileHandle = try Self.openForWriting(path)
         try TemporaryPaths.withoutInterruption { () throws(OperatorFailure) in
             do {
-                let size: UInt64 = try file.handle.seekToEnd()
+                let size: UInt64 = try handle.seekToEnd()
                 let overlap: UInt64 = min(size, try destination.seekToEnd())
                 do {
                     try copy(overlap..<size, to: destination)

@@ -5,7 +5,8 @@ import Synchronization
 /// Removes a command's unfinished files and its temporary folder, however the process ends (A403).
 ///
 /// The process removes them itself when it exits, and after a signal that it can catch. After SIGKILL or a
-/// crash, its `FolderKeeper` removes the temporary folder.
+/// crash, its `FolderKeeper` removes the temporary folder, unless a whole container was killed. Neither the
+/// folder nor the keeper exists until a file needs a name.
 enum TemporaryPaths {
     private struct State {
         /// Whether a command-line tool owns the process. A test that runs a command keeps its own signals.
@@ -25,7 +26,11 @@ enum TemporaryPaths {
 
     /// Makes the process responsible for the temporary files of all modules.
     static func activate() {
-        state.withLock { $0.ownsProcess = true }
+        state.withLock { state in
+            state.ownsProcess = true
+            // The first process of a container ignores each signal for which it has no handler.
+            if getpid() == 1 { watchSignalsOnce(&state) }
+        }
         TemporaryFolder.use { makeFolder() }
     }
 
@@ -33,9 +38,7 @@ enum TemporaryPaths {
     static func add(_ path: String) {
         state.withLock { state in
             state.paths.insert(path)
-            guard state.ownsProcess, !state.watchesSignals else { return }
-            state.watchesSignals = true
-            watchSignals()
+            watchSignalsOnce(&state)
         }
     }
 
@@ -44,7 +47,10 @@ enum TemporaryPaths {
 
     /// Runs `body`, and delays the end of the process by a watched signal until it returns.
     static func withoutInterruption(_ body: () throws(OperatorFailure) -> Void) throws(OperatorFailure) {
-        try state.withLock { _ throws(OperatorFailure) in try body() }
+        try state.withLock { state throws(OperatorFailure) in
+            watchSignalsOnce(&state)
+            try body()
+        }
     }
 
     /// Removes all registered paths, and calls `end`. Other threads cannot register or release any meanwhile.
@@ -56,6 +62,7 @@ enum TemporaryPaths {
                 let isMoved: Bool = rename(path, moved) == 0
                 try? FileManager.default.removeItem(atPath: isMoved ? moved : path)
             }
+            state.keeper?.stop()
             end()
         }
     }
@@ -69,6 +76,12 @@ enum TemporaryPaths {
             // Without the folder, the caller's own write fails and reports the cause.
             return exists ? folder + "/" : NSTemporaryDirectory()
         }
+    }
+
+    private static func watchSignalsOnce(_ state: inout State) {
+        guard state.ownsProcess, !state.watchesSignals else { return }
+        state.watchesSignals = true
+        watchSignals()
     }
 
     private static func watchSignals() {

@@ -62,18 +62,7 @@ final class StateFile {
     static func template(scratch: String, hasChecksums: Bool = false) throws(StoreError) -> [UInt8] {
         try StoreFile.remove(scratch)
         do {
-            let connection = try Connection(path: scratch, create: true)
-            // The template needs no sync, because each copy of it is synced.
-            try connection.pragma("synchronous=OFF")
-            try connection.pragma("page_size=4096")
-            if hasChecksums { try connection.reserveChecksums() }
-            // Enable incremental vacuum so that the file can shrink. This must be set before any table is
-            // created.
-            try connection.pragma("auto_vacuum=INCREMENTAL")
-            try connection.execute(schema)
-            if hasChecksums { try connection.execute(checksumSchema) }
-            try connection.pragma("user_version=\(firstVersion)")
-            try connection.pragma("journal_mode=WAL")
+            try createTables(on: Connection(path: scratch, create: true), hasChecksums: hasChecksums)
         } catch {
             throw StoreError(error, what: "the state store template", path: scratch)
         }
@@ -82,6 +71,21 @@ final class StateFile {
             throw .io(operation: "reading", path: scratch, reason: "the file no longer exists")
         }
         return sealing(bytes)
+    }
+
+    /// Turns an empty file into an empty state store.
+    static func createTables(on connection: Connection, hasChecksums: Bool) throws(SQLiteError) {
+        // The template needs no sync, because each copy of it is synced.
+        try connection.pragma("synchronous=OFF")
+        try connection.pragma("page_size=4096")
+        if hasChecksums { try connection.reserveChecksums() }
+        // Enable incremental vacuum so that the file can shrink. This must be set before any table is
+        // created.
+        try connection.pragma("auto_vacuum=INCREMENTAL")
+        try connection.execute(schema)
+        if hasChecksums { try connection.execute(checksumSchema) }
+        try connection.pragma("user_version=\(firstVersion)")
+        try connection.pragma("journal_mode=WAL")
     }
 
     /// Returns the template with its format version raised, so that a new file needs no transaction to set
@@ -94,18 +98,14 @@ final class StateFile {
     }
 
     /// Opens an existing file. `what` names the file in error messages. Set `isImmutable` to open a backup or
-    /// snapshot file read-only, and pass `opened` to reuse an existing connection.
-    init(
-        path: String, what: String, isImmutable: Bool = false, opened: Connection? = nil,
-        ledger: PageLedger? = nil
-    ) throws(StoreError) {
+    /// snapshot file read-only.
+    init(path: String, what: String, isImmutable: Bool = false, ledger: PageLedger? = nil) throws(StoreError)
+    {
         self.path = path
         self.errorSubject = what
         usesLedger = ledger != nil
         do {
-            if let opened {
-                connection = opened
-            } else if isImmutable {
+            if isImmutable {
                 connection = try Connection(unchanging: path, verifiesPages: true)
                 connection.attach(ledger)
             } else {

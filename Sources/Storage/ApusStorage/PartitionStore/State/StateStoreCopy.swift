@@ -5,9 +5,8 @@ import Synchronization
 package final class StateStoreCopy: Sendable {
     private let file: Mutex<StateFile>
 
-    /// Opens the file at `path`, or takes over a connection to it.
-    package init(path: String, opened: sending Connection? = nil) throws(StoreError) {
-        file = Mutex(try StateFile(path: path, what: path, isImmutable: true, opened: opened))
+    package init(path: String) throws(StoreError) {
+        file = Mutex(try StateFile(path: path, what: path, isImmutable: true))
     }
 
     /// The last applied record.
