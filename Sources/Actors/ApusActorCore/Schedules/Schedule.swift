@@ -6,7 +6,7 @@ import ApusBase
 public enum MissedTimes: UInt8, Codable, Sendable, CaseIterable {
     /// Fires once, for the most recent missed time.
     case once = 1
-    /// Fires for every missed time.
+    /// Fires for every missed time. Unless overlaps are allowed, each firing waits for the previous one.
     case all
     /// Skips missed times. A firing that is at most one minute late still runs.
     case none

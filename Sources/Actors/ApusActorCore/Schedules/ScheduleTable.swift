@@ -26,8 +26,8 @@ package struct ScheduleTable: Sendable {
     /// The running and recent firings, ordered by number.
     package private(set) var firings: [Firing] = []
     package private(set) var statuses: ScheduleStatuses = ScheduleStatuses()
-    /// The firings that this activation has started and not yet ended.
-    private var activeFirings: Set<UInt64> = []
+    /// When this activation began its attempt of each firing that has not ended, by the firing's number.
+    private var attemptStarts: [UInt64: Timestamp] = [:]
 
     /// The invocations that the deployed code cannot run, each with a message that explains why.
     private var blockedInvocations: [Invocation: String] = [:]
@@ -128,7 +128,7 @@ package struct ScheduleTable: Sendable {
             switch begin(schedule, at: now, includingWorkID: includingWorkID) {
             case .pass(let passed): changes += passed
             case .fire(let firing, let advanced):
-                activeFirings.remove(firing.number)
+                attemptStarts[firing.number] = nil
                 changes += advanced + markStarted(firing)
             }
         }
@@ -156,9 +156,14 @@ package struct ScheduleTable: Sendable {
     }
 
     /// The oldest firing that has no recorded outcome and is not running in this activation. It must be run
-    /// again.
+    /// again, unless it waits for another firing of its schedule.
     private var firstInterruptedFiring: Firing? {
-        firings.first { isRunnable($0) && !activeFirings.contains($0.number) }
+        firings.first { isRunnable($0) && attemptStarts[$0.number] == nil && !waitsForAttempt($0) }
+    }
+
+    private func waitsForAttempt(_ firing: Firing) -> Bool {
+        guard let schedule = self[firing.schedule], schedule.overlap != .allow else { return false }
+        return unfinishedFirings(of: schedule.name).contains { attemptStarts[$0.number] != nil }
     }
 
     private func firstDue(at now: Timestamp) -> Schedule? {
@@ -180,11 +185,30 @@ package struct ScheduleTable: Sendable {
 
     /// Returns whether the schedule is enabled, and does not wait for its previous firing.
     private func mayFire(_ schedule: Schedule) -> Bool {
-        isEnabled(schedule) && !(schedule.overlap == .queue && isRunning(schedule.name))
+        isEnabled(schedule) && !waitsForPreviousFiring(schedule)
     }
 
-    private func isRunning(_ schedule: String) -> Bool {
-        firings.contains { isRunnable($0) && $0.schedule.utf8.elementsEqual(schedule.utf8) }
+    /// Returns whether the schedule's next time stays due until its unfinished firings have ended.
+    ///
+    /// With `missed: .all`, a time that was due before the running attempt began was missed, and did not
+    /// overlap that attempt. Later times wait behind it, because the schedule does not advance meanwhile.
+    private func waitsForPreviousFiring(_ schedule: Schedule) -> Bool {
+        switch schedule.overlap {
+        case .allow: return false
+        case .queue: return isRunning(schedule.name)
+        case .skip:
+            guard schedule.missedPolicy == .all else { return false }
+            return unfinishedFirings(of: schedule.name).contains { firing in
+                guard let start = attemptStarts[firing.number] else { return true }
+                return schedule.nextDueTime <= start
+            }
+        }
+    }
+
+    private func isRunning(_ schedule: String) -> Bool { !unfinishedFirings(of: schedule).isEmpty }
+
+    private func unfinishedFirings(of schedule: String) -> [Firing] {
+        firings.filter { isRunnable($0) && $0.schedule.utf8.elementsEqual(schedule.utf8) }
     }
 
     /// The result of processing a due time.
@@ -201,7 +225,7 @@ package struct ScheduleTable: Sendable {
         let due = firstDue(at: now)
         if let open = firstInterruptedFiring, open.dueTime <= due?.nextDueTime ?? now {
             // Repeat a firing whose outcome was not recorded.
-            activeFirings.insert(open.number)
+            attemptStarts[open.number] = now
             return .fire(open, [])
         }
         guard let schedule = due else { return nil }
@@ -222,12 +246,12 @@ package struct ScheduleTable: Sendable {
         let firing = Firing(
             number: (firings.last?.number ?? 0) + 1, schedule: schedule.name, action: schedule.action,
             input: schedule.input, dueTime: time, startedAt: now, keyIncludesWorkID: includingWorkID)
-        if schedule.overlap == .skip, isRunning(schedule.name) {
+        if schedule.overlap == .skip, isRunning(schedule.name), !waitsForPreviousFiring(schedule) {
             changes += storeFiring(firing, as: .skipped, at: now)
             return .pass(changes)
         }
         firings.append(firing)
-        activeFirings.insert(firing.number)
+        attemptStarts[firing.number] = now
         return .fire(firing, changes)
     }
 
@@ -247,13 +271,13 @@ package struct ScheduleTable: Sendable {
 
     /// Records the outcome of a firing.
     package mutating func end(_ firing: Firing, _ outcome: Firing.Outcome, at now: Timestamp) -> [Change] {
-        activeFirings.remove(firing.number)
+        attemptStarts[firing.number] = nil
         firings.removeAll { $0.number == firing.number }
         return storeFiring(firing, as: outcome, at: now)
     }
 
     /// Marks a firing as interrupted, so that this activation or a later one restarts it.
-    package mutating func interrupt(_ firing: Firing) { activeFirings.remove(firing.number) }
+    package mutating func interrupt(_ firing: Firing) { attemptStarts[firing.number] = nil }
 
     private mutating func storeFiring(
         _ firing: Firing, as outcome: Firing.Outcome, at now: Timestamp
@@ -361,7 +385,7 @@ package struct ScheduleTable: Sendable {
     /// Returns a schedule's unfinished firings that this activation is not running.
     package func interruptedFirings(of name: String) -> [Firing] {
         firings.filter {
-            $0.outcome == .running && !activeFirings.contains($0.number)
+            $0.outcome == .running && attemptStarts[$0.number] == nil
                 && $0.schedule.utf8.elementsEqual(name.utf8)
         }
     }
