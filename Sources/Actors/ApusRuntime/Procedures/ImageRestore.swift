@@ -24,7 +24,7 @@ struct ImageRestore: ActorProcedure {
             .halfRestored, "\(address) is only partly restored; run `apus actors restore` again")
     }
 
-    private func requireParked() throws(ActorError) {
+    func requireParked() throws(ActorError) {
         guard run.record.parking != nil, !actor.lifecycle.isCommandOnly else {
             throw .notRestorable("\(address) is not parked")
         }
@@ -33,7 +33,6 @@ struct ImageRestore: ActorProcedure {
     /// Returns chunk `number` of the parked actor's image in Base64. The image excludes the database, which
     /// is exported separately.
     func readImage(_ number: UInt64) throws -> String {
-        try requireParked()
         try rejectIfPartlyRestored()
         var cursor = parts.imageCursor ?? ImageCursor()
         if cursor.chunkNumber > number { cursor = ImageCursor() }

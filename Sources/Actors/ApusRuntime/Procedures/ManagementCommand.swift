@@ -49,7 +49,7 @@ struct ManagementCommand {
         do {
             try actor.admission.require(.runs, for: "the \(steering.name) command")
             try checkOptions()
-            if !steering.isPreview { actor.parts.retention.markUsedByCommand(actor) }
+            if steering.renewsRetention { actor.parts.retention.markUsedByCommand(actor) }
             if !hasBegun, let statusViolation {
                 replyUnchanged(statusViolation)
                 return
@@ -152,9 +152,10 @@ struct ManagementCommand {
         case .keep: return try result { try setRetentionExempt(true) }
         case .unkeep: return try result { try setRetentionExempt(false) }
         case .readImage(let piece):
-            if !deferUntilApplied() {
-                return .unchanged(detail: try ImageRestore(actor: actor).readImage(piece))
-            }
+            // Reject the command before it waits, so that it cannot delay the requests to a released actor.
+            let restore = ImageRestore(actor: actor)
+            try restore.requireParked()
+            if !deferUntilApplied() { return .unchanged(detail: try restore.readImage(piece)) }
         case .restore(let piece, let source):
             try ImageRestore(actor: actor).restore(piece, from: source, request, confirm: recordCommand)
         case .cancelSchedule(let name): return schedule(name).cancel()
@@ -344,6 +345,13 @@ extension Steering {
     /// Describes the command with its author and its reason, as in "paused by ada: maintenance".
     func describe(_ action: String) -> String {
         "\(action) by \(by.isEmpty ? "an operator" : by)" + (reason.isEmpty ? "" : ": \(storedReason)")
+    }
+
+    /// Whether the command counts as a use of the actor. `readImage` waits until all records are applied, so
+    /// it must not write one.
+    fileprivate var renewsRetention: Bool {
+        if case .readImage = actorCommand { return false }
+        return !isPreview
     }
 
     static let reasonBytesMax: Int = 4_096
