@@ -9,6 +9,7 @@ tests:
       - { series: 'apus_partitions_without_owner{job="apus", instance="a:7420"}', values: 0x60 }
       - { series: 'apus_backlog_bytes{job="apus", instance="a:7420"}', values: 1000000x60 }
       - { series: 'apus_actors_unreadable{job="apus", instance="a:7420"}', values: 0x60 }
+      - { series: 'apus_actors_failing_wake{job="apus", instance="a:7420"}', values: 0x60 }
       - { series: 'apus_runs_stalled{job="apus", instance="a:7420"}', values: 0x60 }
       - { series: 'apus_actors_quarantined_total{job="apus", instance="a:7420"}', values: 5x60 }
       - { series: 'apus_step_attempts_total{job="apus", instance="a:7420"}', values: 0+100x60 }
@@ -25,6 +26,7 @@ tests:
       - { eval_time: 50m, alertname: ApusPartitionsWithoutOwner }
       - { eval_time: 50m, alertname: ApusBacklog }
       - { eval_time: 50m, alertname: ApusActorsUnreadable }
+      - { eval_time: 50m, alertname: ApusWakeHooksFail }
       - { eval_time: 50m, alertname: ApusRunsStalled }
       - { eval_time: 50m, alertname: ApusActorsQuarantined }
       - { eval_time: 50m, alertname: ApusStepsFail }
@@ -42,6 +44,7 @@ tests:
       - { series: 'apus_partitions_without_owner{job="apus", instance="c:7420"}', values: 7x60 }
       - { series: 'apus_backlog_bytes{job="apus", instance="b:7420"}', values: 300000000x60 }
       - { series: 'apus_actors_unreadable{job="apus", instance="b:7420"}', values: 3x60 }
+      - { series: 'apus_actors_failing_wake{job="apus", instance="b:7420"}', values: 2x60 }
       - { series: 'apus_runs_stalled{job="apus", instance="b:7420"}', values: 4x60 }
       - { series: 'apus_actors_quarantined_total{job="apus", instance="b:7420"}', values: 0+1x60 }
       - { series: 'apus_step_attempts_total{job="apus", instance="b:7420"}', values: 0+100x60 }
@@ -80,7 +83,12 @@ tests:
         alertname: ApusActorsUnreadable
         exp_alerts:
           - exp_labels: { job: apus, instance: "b:7420", severity: page }
-            exp_annotations: { summary: "the program at b:7420 cannot decode the state of 3 actors" }
+            exp_annotations: { summary: "the program at b:7420 cannot decode or migrate the data of 3 actors" }
+      - eval_time: 10m
+        alertname: ApusWakeHooksFail
+        exp_alerts:
+          - exp_labels: { job: apus, instance: "b:7420", severity: page }
+            exp_annotations: { summary: "onWake has thrown an error for 2 actors at b:7420" }
       - eval_time: 10m
         alertname: ApusRunsStalled
         exp_alerts:

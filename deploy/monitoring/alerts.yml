@@ -86,7 +86,13 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "the program at {{ $labels.instance }} cannot decode the state of {{ $value }} actors"
+          summary: "the program at {{ $labels.instance }} cannot decode or migrate the data of {{ $value }} actors"
+      - alert: ApusWakeHooksFail
+        expr: apus_actors_failing_wake > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "onWake has thrown an error for {{ $value }} actors at {{ $labels.instance }}"
       - alert: ApusRunsFailed
         expr: increase(apus_runs_ended_total{status="failed"}[1h]) > 0
         labels: { severity: ticket }

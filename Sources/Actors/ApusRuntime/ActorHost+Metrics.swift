@@ -47,7 +47,7 @@ extension ActorHost {
         var live = [String: Int]()
         var timers = 0
         var stalled = 0
-        var unreadable = 0
+        var failures: [LoadFailure] = []
         var connections = 0
         for shard in shards {
             let own = await shard.executor.run {
@@ -55,15 +55,15 @@ extension ActorHost {
                 for actor in shard.liveActors.values { kinds[actor.address.kind.name, default: 0] += 1 }
                 let actors = shard.partitions.values.map(\.actors)
                 let stalled = actors.reduce(0) { $0 + $1.stalledRuns.union($1.incompatibleActors.keys).count }
-                let unreadable = actors.reduce(0) { $0 + $1.unreadableActors.count }
+                let failures: [LoadFailure] = actors.flatMap(\.unreadableActors.values)
                 let connections = shard.partitions.values.reduce(0) { $0 + $1.connections.connectionCount }
-                return (shard.counters, kinds, shard.partitions.timerCount, stalled, unreadable, connections)
+                return (shard.counters, kinds, shard.partitions.timerCount, stalled, failures, connections)
             }
             total.shards.append(own.0)
             live.merge(own.1, uniquingKeysWith: +)
             timers += own.2
             stalled += own.3
-            unreadable += own.4
+            failures += own.4
             connections += own.5
         }
         var metrics = kinds.map { kind in
@@ -71,6 +71,7 @@ extension ActorHost {
                 "apus_actors_in_memory", .gauge, "Actors in memory, by kind.", Double(live[kind] ?? 0),
                 labels: ["kind": kind])
         }
+        let failingWake: Int = failures.count(where: \.isOfWakeHook)
         let gauges: [(String, String, Int)] = [
             ("apus_actor_connections", "Open connections to the actors that this node owns.", connections),
             ("apus_timers_pending", "Actors that have a pending timer.", timers),
@@ -78,7 +79,14 @@ extension ActorHost {
                 "apus_runs_stalled", "Runs that have stalled or been quarantined since the node started.",
                 stalled
             ),
-            ("apus_actors_unreadable", "Actors whose stored state this program cannot decode.", unreadable),
+            (
+                "apus_actors_failing_wake", "Actors that are parked because onWake threw an error.",
+                failingWake
+            ),
+            (
+                "apus_actors_unreadable", "Actors whose stored data this program cannot decode or migrate.",
+                failures.count - failingWake
+            ),
             (
                 "apus_backlog_bytes", "Bytes of durable records not yet applied to the state store.",
                 store.backlogBytes

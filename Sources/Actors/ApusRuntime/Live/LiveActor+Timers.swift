@@ -27,6 +27,7 @@ extension LiveActor {
         deadline = min(deadline, slot.queue.nextTimeout)
         if waiterCount > 0 { deadline = min(deadline, parts.queues.nextExpiry(self)) }
         if parts.queues.hasFailedRead { deadline = 0 }
+        if let retry = wakeRetry.hibernationTime { deadline = min(deadline, retry.rawValue) }
         if !commit.isEmpty, run.isWaiting { next = min(next, run.progressDeadline) }
         next = min(next, partition.clock.wallTime(of: deadline))
         guard armedDeadline.map({ next < $0 }) ?? true else { return }
@@ -56,7 +57,9 @@ extension LiveActor {
         // The scheduled action may have destroyed the actor.
         guard lifecycle.isActive else { return }
         let isIdle = shard.reading.wall.rawValue >= lastActivity &+ idleMicros
-        if isIdle, canHibernate,
+        if let retry = wakeRetry.hibernationTime, retry <= now {
+            deactivation.hibernate(mustLeave: true)
+        } else if isIdle, canHibernate,
             run.isStopped || !shard.liveActors.nonHibernatingKinds.contains(address.kind.name)
         {
             deactivation.hibernate()

@@ -103,6 +103,7 @@ final class LiveActor: @unchecked Sendable {
 
     var activation: Activation { Activation(actor: self) }
     var deactivation: Deactivation { Deactivation(actor: self) }
+    var wakeRetry: WakeRetry { WakeRetry(actor: self) }
     var faults: CodeFaults { CodeFaults(actor: self) }
 
     // MARK: Status

@@ -127,6 +127,8 @@ struct Activation: ActorProcedure {
 
     /// Loads a stored actor, and wakes it once its migrations have succeeded or failed.
     func load(_ stored: StoredActor) throws {
+        // Read this first, because a successful migration clears the previous activation's failure.
+        let backoff: WakeRetry.Backoff? = actor.wakeRetry.backoff
         let hasStagedChange = try parts.database.pages.stagingMarker() != nil
         if !shard.store.formatVersion.supports(.versionedStorage) {
             actor.commit.storedFeature = try storedFeature(stored)
@@ -134,7 +136,7 @@ struct Activation: ActorProcedure {
         loadInstance(stored)
         if !run.status.hasEnded { try run.loadHistory() }
         try parts.restore(actor)
-        guard !actor.isParked else { return wake() }
+        guard !actor.isParked else { return wake(after: backoff) }
         let isUpdated = stored.state.map { $0 != actor.instance.encodedState } ?? false
         if isUpdated { actor.addToCommit([.set(.state, actor.instance.encodedState)]) }
         parts.attributes.refresh(actor, hasNewState: isUpdated)
@@ -146,7 +148,7 @@ struct Activation: ActorProcedure {
                 shard.counters.wakes += 1
                 actor.addToCommit(checksums)
             }
-            wake()
+            wake(after: backoff)
         }
     }
 
@@ -240,7 +242,8 @@ struct Activation: ActorProcedure {
     // MARK: Waking
 
     /// Calls `onWake`, and then starts the run.
-    private func wake() {
+    /// - Parameter backoff: The backoff of the previous activation, if its hook has thrown.
+    private func wake(after backoff: WakeRetry.Backoff?) {
         guard !actor.isParked else {
             actor.replayCheck?.finish(actor.parking?.reason ?? actor.lifecycle.rejection?.message)
             if partition.actors.unreadableActors[actor.id] != nil { actor.recordWake() }
@@ -250,7 +253,7 @@ struct Activation: ActorProcedure {
         run.wake(hasStalledHere: partition.actors.stalledRuns.contains(actor.id)) {
             if !actor.isParked { parts.schedules.applyTimeZoneChanges(actor) }
             if let failure = performWakeHook() {
-                park(afterWakeHookThrew: failure)
+                park(afterWakeHookThrew: failure, after: backoff)
                 return
             }
             actor.compatibility.reviewPendingWork()
@@ -291,10 +294,11 @@ struct Activation: ActorProcedure {
     }
 
     /// Disables user code until an operator releases the actor or it is activated again.
-    private func park(afterWakeHookThrew failure: FailureRecord) {
+    private func park(afterWakeHookThrew failure: FailureRecord, after previous: WakeRetry.Backoff?) {
         // The epoch can end while the hook runs.
         guard actor.lifecycle.isActive else { return }
-        markUnreadable(.failedWakeHook, Self.wakeHookReason(failure))
+        markUnreadable(
+            .failedWakeHook(actor.wakeRetry.backoff(after: previous)), Self.wakeHookReason(failure))
         installParkedInstance(.wakeHookFailed, state: actor.instance.encodedState)
         run.close()
         actor.recordWake()
@@ -319,7 +323,8 @@ struct Activation: ActorProcedure {
             }
         } catch {
             let reason: String = Self.wakeHookReason(actor.turns.failureRecord(of: error))
-            markUnreadable(.failedWakeHook, reason)
+            let retry: WakeRetry = actor.wakeRetry
+            markUnreadable(.failedWakeHook(retry.backoff(after: retry.backoff)), reason)
             throw ActorError(.actorParked, reason)
         }
         partition.actors.unreadableActors[actor.id] = nil

@@ -350,7 +350,7 @@ struct Deactivation: ActorProcedure {
         }
         if lifecycle.departure?.reloads == true { return WakeTime.atOnce.storedValue }
         guard run.record.status != .destroyed else { return wake.storedValue }
-        guard !actor.isParked else { return nil }
+        guard !actor.isParked else { return actor.wakeRetry.wakeTime }
         let hasStalledHere = partition.actors.stalledRuns.contains(actor.id)
         if run.record.status == .stalled, !parts.schedules.table.isEmpty, hasStalledHere {
             return actor.nextScheduleTime?.rawValue

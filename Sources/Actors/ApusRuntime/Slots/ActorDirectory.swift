@@ -116,7 +116,11 @@ final class ActorDirectory {
             else {
                 return
             }
-            if stored.isTombstone { try wakeTombstone(stored) } else { _ = try activate(stored) }
+            if stored.isTombstone {
+                try wakeTombstone(stored)
+            } else {
+                try activate(stored).wakeRetry.hibernateIfParked()
+            }
         } catch let error as StoreError where error.isTransient {
             partition.retryRead(of: id, after: error)
         } catch {

@@ -1,5 +1,7 @@
 import Apus
 import ApusCLI
+import ApusProtocol
+import ApusRuntime
 import Foundation
 
 /// Failures that leave an actor parked or a rollback owed. `Causes` performs them.
@@ -33,6 +35,12 @@ enum LastingFailure: Codable {
             try await actor.deployment.crashAndRestart()
             let response = try await actor.post("actions/countAbove", "0")
             try verify(response.errorCode == "parked", "an error of onWake parks its actor", "\(response)")
+            var totals: [String: Double] = [:]
+            for host in actor.deployment.hosts {
+                for metric in await host.metrics() { totals[metric.name, default: 0] += metric.value }
+            }
+            let counts: [Double?] = [totals["apus_actors_failing_wake"], totals["apus_actors_unreadable"]]
+            try verify(counts == [1, 0], "a metric names the cause of a parking", "\(counts)")
             try await actor.deployment.advance(by: .seconds(2))
             try await actor.deployment.crashAndRestart()
             try await Self.repairWakeHook.perform(on: actor)
