@@ -139,7 +139,7 @@ extension ActorError {
     static let codeTrapped = ActorError(
         .codeTrapped,
         """
-        the actor's code trapped or blocked its thread, and its changes were discarded; see the node's \
-        log for details
+        the actor's code trapped or blocked its thread, and any unfinished turn was discarded; an \
+        asynchronous action keeps its earlier turns; see the node's log for details
         """)
 }

@@ -117,7 +117,8 @@ struct ManagementCommand {
             if !deferIfParked() { return try commands.restart(input: input?.bytes) }
         case .recover:
             try requireRunnableCode()
-            return try RecoveryCommands(commands: commands).recover(resume: resume)
+            let actions = RepeatedActions(kinds: actor.shard.kinds)
+            return try RecoveryCommands(commands: commands, actions: actions).recover(resume: resume)
         case .retry: return try commands.retryNow()
         case .failStep(let name): return try steps.fail(name)
         case .completeStep(let name, let result): return try steps.complete(name, with: result)

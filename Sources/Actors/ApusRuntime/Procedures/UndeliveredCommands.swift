@@ -56,7 +56,10 @@ struct UndeliveredCommands {
         guard let batch = try oldestBatch(of: numbers, deferUntilApplied) else { return nil }
         try actor.checkRoom(for: batch)
         let posted = post(batch)
-        let detail = "\(Self.subject(numbers.count)) sent again"
+        // The later batches are not read yet.
+        let mayRepeatTurns: Bool = batch.count < numbers.count || batch.contains(where: callsAsyncAction)
+        let warning: String = mayRepeatTurns ? Remedy.repeatedTurnsWarning : ""
+        let detail: String = "\(Self.subject(numbers.count)) sent again" + warning
         guard batch.count < numbers.count else {
             actor.record(RunChange(operations: posted.operations) + recordCommand(detail))
             return nil
@@ -72,6 +75,11 @@ struct UndeliveredCommands {
             resends.sendRemainder(of: resend)
         }
         return nil
+    }
+
+    private func callsAsyncAction(_ message: ActorMessage) -> Bool {
+        guard case .call(let action, _) = message.content else { return false }
+        return RepeatedActions(kinds: actor.shard.kinds).mayBeAsynchronous(action, of: message.target)
     }
 
     private func continueResend(

@@ -100,7 +100,8 @@ extension ReadAdvice: ActorReader {
         let kind = try actor.kind
         PlannedQueues(of: kind, format: actor.store.formatVersion, at: actor.now) { contents.mailbox }
             .attach(to: &run)
-        var advice: Output = try contents.reading { Self.advice(for: run) }
+        let actions = RepeatedActions(kinds: actor.partition.shard.kinds)
+        var advice: Output = try contents.reading { Self.advice(for: run, actions) }
         for index in advice.heldMessages.indices {
             advice.heldMessages[index].queue = kind.storedNames.queue(advice.heldMessages[index].queue)
         }
@@ -195,10 +196,11 @@ extension ReadAdvice: ActorReader {
         advice.awaitedChildren = recovery.recovery.flatMap { children(awaitedBy: $0, in: run).nonEmpty }
     }
 
-    private static func advice(for run: StoredRun) -> Output {
+    private static func advice(for run: StoredRun, _ actions: RepeatedActions) -> Output {
         var advice = Output()
         let recovery: RunPlan = run.plan(.recover(by: ""))
         advice.canRetryRollback = !recovery.awaited.isEmpty
+        advice.repeatsActionTurns = actions.areRepeated(by: recovery, in: run.history).nilIfFalse
         if run.record.closer != .parent {
             addRepetitions(of: run, given: recovery, to: &advice)
         } else if run.isContinuableChild, recovery.recovery != nil {

@@ -61,13 +61,19 @@ package struct ProblemExample: Sendable {
         case .fullQueue, .deadLetters: return [remedy("List the queues", "queues show")]
         case .undelivered:
             return [
-                remedy("Fix the cause, then resend the messages", "queues resend"),
+                remedy(
+                    "Fix the cause, then resend the messages" + Remedy.repeatedTurnsWarning, "queues resend"),
                 remedy("Or delete them", "queues discard"),
             ]
         case .setAsideValues: return [remedy("Read the values in $apusSetAside", "actors show")]
         case .failedAnswer: return [remedy("Read the error, then retry in the conversation", "runs show")]
         case .approval: return [remedy("Read the tool call, then decide in the conversation", "runs show")]
         }
+    }
+
+    private func recovery(_ purpose: String) -> Remedy {
+        let warning: String = advice?.repeatsActionTurns == true ? Remedy.repeatedTurnsWarning : ""
+        return remedy(purpose + warning, "runs recover")
     }
 
     private var restart: Remedy {
@@ -102,10 +108,10 @@ package struct ProblemExample: Sendable {
             return children + [remedy("Then continue its parent", "runs recover")] + restarts + closing
         }
         if advice.canContinue {
-            return [remedy("Fix the cause, then continue the run", "runs recover")] + restarts + closing
+            return [recovery("Fix the cause, then continue the run")] + restarts + closing
         }
         if advice.canRetryRollback {
-            let retry: Remedy = remedy("Fix the cause, then retry the failed rollbacks", "runs recover")
+            let retry: Remedy = recovery("Fix the cause, then retry the failed rollbacks")
             return [retry] + restarts + closing
         }
         var remedies: [Remedy] = [remedy("The run cannot be recovered; read its history", "runs show")]
@@ -201,7 +207,7 @@ package struct ProblemExample: Sendable {
                 remedy("Or delete it", "queues cancel", ["--queue": queue, "--message": "\(id)"]),
             ]
         case .rollback(let id, let operation, let canRetry):
-            let retry: Remedy = remedy("Fix the cause, then retry the rollback", "runs recover")
+            let retry: Remedy = recovery("Fix the cause, then retry the rollback")
             let settle: Remedy = Self.settlement(
                 ofRollback: id, of: operation, canRetry: canRetry, at: address)
             return canRetry ? [retry, settle] : [settle]

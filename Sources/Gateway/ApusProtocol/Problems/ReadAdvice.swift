@@ -11,6 +11,8 @@ package struct ReadAdvice: ReadOperation {
         package var canContinue: Bool = false
         /// Whether `recover` retries a failed rollback.
         package var canRetryRollback: Bool = false
+        /// Whether `recover` repeats a call that may be for an asynchronous action.
+        package var repeatsActionTurns: Bool?
         /// Whether `restart --rollback` is accepted.
         package var canRestart: Bool = false
         /// The operation to which a rolled-back run can be rewound, if that repeats less than a restart.

@@ -1,5 +1,9 @@
 /// A call of the `apus` tool that helps with a problem.
 package struct Remedy: Codable, Hashable, Sendable {
+    /// The clause for a command that repeats a failed call.
+    package static let repeatedTurnsWarning: String =
+        "; a called asynchronous action repeats the turns that it has already committed"
+
     package let purpose: String
     /// The arguments after `apus`.
     package let arguments: [String]

@@ -8,6 +8,8 @@ import Logging
 /// Continues a run that has failed or stalled, and retries the rollbacks that its actor owes.
 struct RecoveryCommands {
     let commands: RunCommands
+    /// Lets `recover` warn of the calls that it repeats.
+    var actions: RepeatedActions = RepeatedActions(kinds: [:])
 
     private var run: RunComponents { commands.run }
     private var request: RunCommands.Request { commands.request }
@@ -55,7 +57,7 @@ struct RecoveryCommands {
         }
         let clauses: [String] = releaseClauses + describe(plan)
         guard !clauses.isEmpty else { return try finishWithoutReopening(plan) }
-        let detail: String = clauses.joined(separator: "; ") + PlanText(plan).recoveryConsequences
+        let detail: String = clauses.joined(separator: "; ") + consequences(of: plan)
         // Like a restart, a retry must not interrupt a step that has only one attempt.
         let check = { if !plan.awaited.isEmpty { try commands.requireInterruptibleSteps() } }
         if isPreview { return commands.preview(detail, of: plan, check: check) }
@@ -77,7 +79,7 @@ struct RecoveryCommands {
     private func retryDeferredRollbacks(_ plan: RunPlan) -> RunCommandResult {
         let detail: String =
             "the rollback of \(PlanText.list(plan.awaited.map(\.operation))) \(will) be retried in the "
-            + "background" + PlanText(plan).recoveryConsequences
+            + "background" + consequences(of: plan)
         if isPreview { return .previewed(detail: detail, PlanText(plan).totals) }
         run.deferrals.retryNow()
         host.record(request.recordCommand(detail))
@@ -178,6 +180,11 @@ struct RecoveryCommands {
         let lineage: RunLineage = shared.core.record.lineage
         return text + steps.summary(runName: host.runName(lineage), lineage: lineage)
             + "; their next attempts use the same keys"
+    }
+
+    private func consequences(of plan: RunPlan) -> String {
+        let repeatsTurns: Bool = actions.areRepeated(by: plan, in: shared.core.history)
+        return PlanText(plan).recoveryConsequences + (repeatsTurns ? Remedy.repeatedTurnsWarning : "")
     }
 
     private var will: String { isPreview ? "would" : "will" }
