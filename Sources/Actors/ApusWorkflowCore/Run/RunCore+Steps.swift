@@ -86,13 +86,20 @@ extension RunCore {
         }
         if step.isSingleAttempt, step.countedAttempts > 0 { return failWithoutRetry(ticket, at: time) }
         // A crash cannot hide a single attempt, whose start is recorded, or interrupt a worker.
-        let mayHaveCrashed = !step.isSingleAttempt && !step.isRemote && history.crashCount(at: step.scope) > 0
+        let mayHaveCrashed = !step.isSingleAttempt && !step.isRemote && hasSignOfCrash(step)
         if mayHaveCrashed {
             recordCrash(ticket, at: time)
             let quarantine = quarantineIfCrashing(ticket, at: time)
             if let quarantine { return quarantine }
         }
         return arrangeStart(ticket, defers: isPostponed, at: time)
+    }
+
+    /// Whether the process may have exited during an attempt of a step that is not running.
+    private func hasSignOfCrash(_ step: StepProgress) -> Bool {
+        // A response that arrives before the replay resets the crash count, but not the recorded start.
+        if case .step(.started, _, _, _)? = history.recordedOperation(at: step.node) { return true }
+        return history.crashCount(at: step.scope) > 0
     }
 
     /// Returns the next action for a queued step that has obtained its limit slot and node capacity.

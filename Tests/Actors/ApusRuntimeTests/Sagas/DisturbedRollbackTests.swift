@@ -105,6 +105,23 @@ struct DisturbedRollbackTests {
         }
     }
 
+    @Test("W164: a step that was running at a crash is reversed if a call wins the race during the replay")
+    func runningStepKeepsItsRollback() throws {
+        let script: Sale.Script = { workflow, provider in
+            let card = Branch<Sale, Int>("card") { try await $0.use("card", of: provider, retry: .default) }
+            let voucher = Branch<Sale, Int>("voucher") { branch in
+                try await branch.call("redeem", \Sales.sale, "ledger") { $0.add(100) }
+                return 100
+            }
+            _ = try await workflow.race("either", card, voucher)
+        }
+        try crashAfterEachRecord(["card": .hangs], script) { shop, moment in
+            let status: String? = try shop.status()
+            #expect(status == "completed", moment)
+            #expect(shop.provider.open.isEmpty, moment)
+        }
+    }
+
     @Test("W280: the refund of a lost branch with an inner scope continues", arguments: InnerScope.allCases)
     func lostBranchIsRefunded(scope: InnerScope) throws {
         let script: Sale.Script = { workflow, provider in
