@@ -23,6 +23,7 @@ struct RunComponents {
     var compensations: CompensationTable { CompensationTable(host, shared) }
     var ledger: RollbackLedger { RollbackLedger(host, shared) }
     var deferrals: RollbackDeferrals { RollbackDeferrals(host, shared) }
+    var destruction: RunDestruction { RunDestruction(host, shared) }
     var plans: RunPlans { RunPlans(host, shared) }
     var awaitedRuns: AwaitedRuns { AwaitedRuns(host, shared) }
     var cancellations: ChildCancellations { ChildCancellations(host, shared) }
@@ -35,7 +36,7 @@ struct RunComponents {
     var rollbacks: RollbackRunner { RollbackRunner(steps: steps) }
     var deferredRetries: DeferredRetries { DeferredRetries(steps: steps) }
     var sleeps: RunSleeps { RunSleeps(recorder: recorder, waits: waits) }
-    var leftovers: LeftoverMessages { LeftoverMessages(recorder: recorder) }
+    var leftovers: LeftoverMessages { LeftoverMessages(recorder: recorder, destruction: destruction) }
     var scopes: ScopeRunner { ScopeRunner(shared: shared, recorder: recorder, taken: taken, sleeps: sleeps) }
     var calls: RunCalls {
         RunCalls(

@@ -36,7 +36,7 @@ struct RunSettlement {
             run.steps.permits.redeliver(under: fork)
         }
         run.conditions.settle()
-        RunDestruction(run.host, shared).settle()
+        run.destruction.settle()
         if shared.offers.hasArrival { run.offers.offer() }
         run.catchUp.continueIfReady()
         if run.host.isAwake { run.host.armTimer() }

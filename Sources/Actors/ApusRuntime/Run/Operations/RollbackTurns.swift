@@ -135,7 +135,7 @@ struct RollbackTurns {
 
     private func runTurn(_ name: String, _ body: (Timestamp) throws -> TurnEffects) {
         let now = host.now
-        let rule: DestructionRule = recorder.destruction.rule(isRollback: true)
+        let rule: DestructionRule = RunDestruction(host, shared).rule(isRollback: true)
         do {
             let (_, turn) = try host.turns.perform(
                 .turn("\(name) (rollback)"), in: recorder.traces.trace(at: node), mayExceedOutboxLimit: true
@@ -143,7 +143,7 @@ struct RollbackTurns {
             let status = RollbackStatus(calls.state(after: turn, at: node))
             calls.record(turn, with: addAttempt(status), at: node, then: proceed)
         } catch is DestructionPostponed {
-            recorder.destruction.wait(
+            RunDestruction(host, shared).wait(
                 before: name, isRollback: true, in: scope, resuming: call, retry: proceed)
         } catch is RunClosed {
             // The recorded result is undecodable, which stalls the run.

@@ -10,6 +10,7 @@ struct RunTurns {
     let taken: TakenMessages
     let outbox: OutboxGate
     let compensations: CompensationTable
+    let destruction: RunDestruction
     let audit: ConditionAudit?
 
     private var host: any RunHost { recorder.host }
@@ -43,7 +44,7 @@ struct RunTurns {
                 try taken.checkCompletion(of: message, in: request.scope)
             }
             let now = host.now
-            let rule: DestructionRule = recorder.destruction.rule(isRollback: false)
+            let rule: DestructionRule = destruction.rule(isRollback: false)
             (value, turn) = try host.turns.perform(
                 .turn(request.name), in: recorder.traces.trace(at: node), mayExceedOutboxLimit: true
             ) {
@@ -72,7 +73,7 @@ struct RunTurns {
     private func executeAfterRollbacks(
         _ request: TurnRequest, at node: WorkflowCore.Node, resuming call: OpenOperation<OperationResult>
     ) {
-        recorder.destruction.wait(before: request.name, in: request.scope, resuming: call) {
+        destruction.wait(before: request.name, in: request.scope, resuming: call) {
             do {
                 try execute(request, at: node, resuming: call)
             } catch {

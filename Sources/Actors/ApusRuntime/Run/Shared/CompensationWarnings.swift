@@ -18,7 +18,6 @@ struct CompensationWarnings {
     }
 
     private var history: WorkflowCore { shared.core.history }
-    private var recorder: RunRecorder { RunRecorder(host, shared) }
 
     // MARK: The error of a deadline's body
 
@@ -42,7 +41,7 @@ struct CompensationWarnings {
                 shared.warnings.failedDeadlines.append((deadline, execution))
                 continue
             }
-            recorder.warnOnce(
+            host.warnOnce(
                 about: "caught error of a deadline",
                 """
                 the run continues after the body of deadline "\(history.path(of: deadline))" has thrown, and \
@@ -69,7 +68,7 @@ struct CompensationWarnings {
         }
         guard let found else { return }
         let operation: HistoryPath = Rollbacks(in: history).reference(to: found.rollback).operation
-        recorder.warnOnce(
+        host.warnOnce(
             about: "checkpoint in a deadline",
             """
             "\(operation)" is rolled back although checkpoint "\(history.path(of: found.checkpoint))" \
@@ -84,7 +83,7 @@ struct CompensationWarnings {
             guard case .held(let path, _) = planned.place, let next = history.node(at: path),
                 let checkpoint = Checkpoints(in: history).last(after: next)
             else { continue }
-            recorder.warnOnce(
+            host.warnOnce(
                 about: "message before a checkpoint",
                 """
                 a cancelled branch returns the message of "\(path)" to its queue, although checkpoint \

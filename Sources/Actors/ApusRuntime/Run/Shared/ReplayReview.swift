@@ -156,7 +156,7 @@ struct ReplayReview {
     }
 
     /// Reports how the replay has ended, and completes the check of the actor.
-    /// - Parameter unregistered: The pending and deferred compensations for which the replay has found no code.
+    /// - Parameter unregistered: The pending and deferred compensations whose code the replay lacks.
     func finish(with result: Result<[UInt8], any Error>, unregistered: [Node]) {
         if history.endOfReplay != nil { check.markOperationReached() }
         // The replay of a rollback only registers compensations, and stops at the failure.

@@ -63,7 +63,7 @@ struct RunHooks {
             }
         }
         let now = host.now
-        let rule: DestructionRule = recorder.destruction.ruleForHooks
+        let rule: DestructionRule = RunDestruction(host, shared).ruleForHooks
         let turn = host.turns.performHook(name, in: recorder.traces.trace(at: .root), failed: failed) {
             let effects: TurnEffects = try rule.apply { try hook(now) }
             if effects.destroysActor, !mayDestroyActor { throw DestructionDuringRestart() }

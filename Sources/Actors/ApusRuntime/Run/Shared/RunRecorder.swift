@@ -22,7 +22,6 @@ struct RunRecorder {
     private var scheduler: RunScheduler { RunScheduler(host, shared) }
     var traces: RunTraces { RunTraces(host, shared) }
     var generatedValues: GeneratedValueCheck { GeneratedValueCheck(recorder: self, shared: shared) }
-    var destruction: RunDestruction { RunDestruction(host, shared) }
     var warnings: CompensationWarnings { CompensationWarnings(host, shared) }
     var rejections: RejectedOperations { RejectedOperations(host, shared) }
     /// The review of this replay by a deploy check. It is nil in normal execution.
@@ -96,14 +95,7 @@ struct RunRecorder {
             "the history records a timeout at \"\(path)\", but the code waits there without a timeout")
     }
 
-    /// Logs a probable mistake in the workflow, once for each kind and subject.
-    func warnOnce(about subject: String, _ message: String) {
-        let isFirst: Bool = host.kind.stateCoding.markReported(
-            path: "\(subject) in \(host.address.kind.name)")
-        if isFirst {
-            host.logger.log(level: host.settings.workflowWarningLevel, "\(host.address): \(message)")
-        }
-    }
+    func warnOnce(about subject: String, _ message: String) { host.warnOnce(about: subject, message) }
 
     func explain(_ divergence: Divergence) -> String {
         divergence.message(isCodeUnchanged: host.isCodeUnchanged)

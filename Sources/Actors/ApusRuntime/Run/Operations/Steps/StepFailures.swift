@@ -210,7 +210,7 @@ struct StepFailures {
         guard let entry = steps.end(step, as: pending) else { return }
         let operations: [TurnOperation] = [TurnOperation(entry)] + compensations.add(step, result: result)
         let request: StepRequest = step.request
-        recorder.destruction.wait(before: request.name, in: request.scope, resuming: step.call) {
+        RunDestruction(host, shared).wait(before: request.name, in: request.scope, resuming: step.call) {
             guard let continuation = step.call.takeContinuation() else { return }
             steps.replayOrOpen(request, at: step.node, recorded: entry.operation, resuming: continuation)
         }

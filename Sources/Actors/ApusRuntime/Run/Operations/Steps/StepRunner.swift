@@ -441,7 +441,7 @@ struct StepRunner {
             // Leave room in the record for the step's entry, with a margin.
             let reservedBytes = 2 * bytes.count
             let now = host.now
-            let rule: DestructionRule = recorder.destruction.rule(isRollback: step.request.isRollback)
+            let rule = RunDestruction(host, shared).rule(isRollback: step.request.isRollback)
             do {
                 turn = try host.streams.withCommitTurn(step.streamWriter) {
                     try host.turns.perform(
