@@ -53,7 +53,8 @@ final class RestartableHost: MonitoredHosts {
         self.clock = clock
         self.settings = settings
         self.logger = logger
-        let store = MemoryStore(crashAfter: crashPlan?.recordsBeforeCrash)
+        let store = MemoryStore(
+            crashAfter: crashPlan?.recordsBeforeCrash ?? ForcedDisturbance.recordsBeforeCrash)
         let host = Self.makeHost(definitions, store, clock, settings, logger, faults, incarnation: 0)
         state = Mutex(
             State(instance: HostInstance(number: 0, store: store, host: host), definitions: definitions))
@@ -95,6 +96,7 @@ final class RestartableHost: MonitoredHosts {
             let old = state.instance
             guard old.number >= 0, number == nil || number == old.number else { return nil }
             if old.store.hasReachedCrashPoint { crashPlan?.markReached() }
+            if crashPlan == nil { ForcedDisturbance.reportRestart(from: old.store) }
             old.host.abandon()
             faults.begin(incarnation: old.number + 1)
             state.definitions = program ?? state.definitions

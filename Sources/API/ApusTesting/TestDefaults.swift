@@ -32,7 +32,7 @@ extension HostSettings {
     static var forTests: HostSettings {
         var settings = HostSettings(shards: 1, stepStopTimeout: .zero)
         settings.observerThrottleInterval = .zero
-        settings.replayAudit = ReplayAuditSink.report
+        settings.replayAudit = ReplayAuditSink.report ?? ForcedDisturbance.makeReplayAudit()
         settings.isFirstProgram = true
         settings.workflowWarningLevel = .error
         // Paging saves no memory with an in-memory store.

@@ -28,14 +28,19 @@ package final class HarnessNode<R: Registry>: Sendable {
     private let recoveredSteps = Mutex<[Int: Set<String>]>([:])
     private let sequence = Atomic<UInt64>(0)
     private let didInjectCrash = Atomic<Bool>(false)
+    private let isCrashForced: Bool
     private let session = SessionID(high: 7, low: 7)
     private let addresses = Mutex<Set<ActorAddress>>([])
 
-    init(_ registry: R, log: EffectLog, way: WorkflowHarness<R>.Mode, stepStopTimeout: Duration) throws {
+    init(
+        _ registry: R, log: EffectLog, way: WorkflowHarness<R>.Mode, stepStopTimeout: Duration,
+        allowsForcedCrash: Bool
+    ) throws {
         let kinds = try RegistryReader.kinds(of: registry)
         self.kinds = Mutex(kinds)
         effects = log
-        var crashAfter: Int?
+        isCrashForced = allowsForcedCrash && ForcedDisturbance.recordsBeforeCrash != nil
+        var crashAfter: Int? = isCrashForced ? ForcedDisturbance.recordsBeforeCrash : nil
         var idle: Duration = .seconds(1_000_000_000)
         switch way {
         case .live: break
@@ -44,6 +49,7 @@ package final class HarnessNode<R: Registry>: Sendable {
         }
         var settings = HostSettings(shards: 1, idleOverride: idle, stepStopTimeout: stepStopTimeout)
         settings.observerThrottleInterval = .zero
+        if case .live = way { settings.replayAudit = ForcedDisturbance.makeReplayAudit() }
         // Keep only the first waiting step in memory, so that short queues exercise paging.
         settings.residentWaitersMax = 1
         // Page every mailbox in one mode, so that the comparison of the modes covers paging too (W170).
@@ -57,6 +63,17 @@ package final class HarnessNode<R: Registry>: Sendable {
             HostInstance(
                 number: 0, store: store, host: Self.host(kinds, store, clock, settings)))
         clock.onAdvance { [weak self] in self?.current.host.clockDidAdvance() }
+        restartAfterForcedCrash()
+    }
+
+    /// A script that expects no crash can wait for a step without a request that would restart the node.
+    private func restartAfterForcedCrash() {
+        guard isCrashForced else { return }
+        let instance: HostInstance = current
+        instance.store.onCrash { [weak self] in
+            // Restart in a new task, because this thread belongs to the host that has crashed.
+            Task.detached { self?.crash(incarnation: instance.number) }
+        }
     }
 
     private static func host(
@@ -95,6 +112,7 @@ package final class HarnessNode<R: Registry>: Sendable {
             if let number, number != instance.number { return nil }
             let ended = instance.store
             if ended.hasReachedCrashPoint { didInjectCrash.store(true, ordering: .relaxed) }
+            if isCrashForced { ForcedDisturbance.reportRestart(from: ended) }
             instance.host.abandon()
             let store = replacement ?? instance.store.reopened()
             effects.advanceIncarnation()
@@ -105,7 +123,9 @@ package final class HarnessNode<R: Registry>: Sendable {
                 number: instance.number + 1, store: store, host: Self.host(kinds, store, clock, settings))
             return ended
         }
-        ended?.crash()
+        guard let ended else { return }
+        ended.crash()
+        restartAfterForcedCrash()
     }
 
     /// Stops the node gracefully and restarts it.

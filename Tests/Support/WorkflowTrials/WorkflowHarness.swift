@@ -47,7 +47,7 @@ package struct WorkflowHarness<R: Registry>: Sendable {
     package func run<Observation: Equatable & Sendable>(
         _ script: @Sendable (HarnessNode<R>) async throws -> Observation
     ) async throws -> (observation: Observation, effects: [EffectLog.Entry]) {
-        let (expected, effects, _) = try await run(.live, script)
+        let (expected, effects, _) = try await run(.live, allowsForcedCrash: false, script)
         for way in [Mode.hibernatedAtEveryWait] { try await compare(way, expected, script) }
         var records = 0
         while try await compare(.crashedAfter(records: records), expected, script) {
@@ -65,7 +65,7 @@ package struct WorkflowHarness<R: Registry>: Sendable {
     private func compare<Observation: Equatable & Sendable>(
         _ way: Mode, _ expected: Observation, _ script: @Sendable (HarnessNode<R>) async throws -> Observation
     ) async throws -> Bool {
-        let (observed, _, crashed) = try await run(way, script)
+        let (observed, _, crashed) = try await run(way, allowsForcedCrash: false, script)
         guard observed == expected else {
             throw Failure(description: "\(way): observed \(observed), live it was \(expected)")
         }
@@ -73,11 +73,15 @@ package struct WorkflowHarness<R: Registry>: Sendable {
     }
 
     /// Runs the script in one mode.
+    /// - Parameter allowsForcedCrash: False if the script is already tested with every crash.
     package func run<Observation: Equatable & Sendable>(
-        _ way: Mode, _ script: @Sendable (HarnessNode<R>) async throws -> Observation
+        _ way: Mode, allowsForcedCrash: Bool = true,
+        _ script: @Sendable (HarnessNode<R>) async throws -> Observation
     ) async throws -> (observation: Observation, effects: [EffectLog.Entry], crashed: Bool) {
         let log = EffectLog()
-        let node = try HarnessNode(makeRegistry(log), log: log, way: way, stepStopTimeout: stepStopTimeout)
+        let node = try HarnessNode(
+            makeRegistry(log), log: log, way: way, stepStopTimeout: stepStopTimeout,
+            allowsForcedCrash: allowsForcedCrash)
         do {
             let observation = try await script(node)
             let crashed = node.hasInjectedCrash

@@ -27,7 +27,7 @@ final class SteppedNode {
     }
 
     private(set) var clock: ManualClock
-    private(set) var store = MemoryStore()
+    private(set) var store = MemoryStore(crashAfter: ForcedDisturbance.recordsBeforeCrash)
     private(set) var roundCount = 0
     /// Called before each round.
     var beforeRound: (SteppedNode) throws -> Void = { _ in }
@@ -44,6 +44,7 @@ final class SteppedNode {
         let kinds = try RegistryReader.kinds(of: registry)
         var settings = HostSettings(shards: 2)
         settings.steppedSeed = 1
+        settings.replayAudit = ForcedDisturbance.makeReplayAudit()
         configure(&settings)
         let logger = Logger(label: "stepped") { [lines] _ in Handler(lines: lines) }
         clock = ManualClock()
@@ -59,7 +60,9 @@ final class SteppedNode {
 
     /// Crashes now, and again after `records` more records.
     func restart(crashingAfter records: Int? = nil) {
-        let reopened = store.reopened(crashAfter: records)
+        ForcedDisturbance.reportRestart(from: store)
+        let keepsForcedCrash: Bool = records == nil && ForcedDisturbance.recordsBeforeCrash != nil
+        let reopened = keepsForcedCrash ? store.reopened() : store.reopened(crashAfter: records)
         store.crash()
         host.crashAndTearDown()
         store = reopened
