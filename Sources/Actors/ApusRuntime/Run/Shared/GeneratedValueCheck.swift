@@ -17,10 +17,11 @@ struct GeneratedValueCheck {
         fileprivate var movedCallCounts: [HistoryPath: UInt64] = [:]
     }
 
-    let recorder: RunRecorder
+    let host: any RunHost
     let shared: SharedRunState
+    /// Stalls the run.
+    let stall: (Divergence) -> RunClosed
 
-    private var host: any RunHost { recorder.host }
     private var history: WorkflowCore { shared.core.history }
 
     /// Compares or notes the values before an operation that the code has just visited.
@@ -75,7 +76,7 @@ struct GeneratedValueCheck {
         let path: HistoryPath = history.path(of: node)
         let divergence = Divergence(
             path: path, reason: .generatedValues(recorded: recorded, asked: counter.values))
-        guard shared.core.record.edition == nil else { throw recorder.stall(divergence) }
+        guard shared.core.record.edition == nil else { throw stall(divergence) }
         if counter.hasMovedCalls(before: recorded), recorded.count > movedCallCount(in: scope) {
             // The code has already received wrong values, so only another execution can correct them.
             shared.generatedValues.movedCallCounts[history.path(of: scope)] = recorded.count

@@ -21,7 +21,7 @@ struct RunRecorder {
 
     private var scheduler: RunScheduler { RunScheduler(host, shared) }
     var traces: RunTraces { RunTraces(host, shared) }
-    var generatedValues: GeneratedValueCheck { GeneratedValueCheck(recorder: self, shared: shared) }
+    var generatedValues: GeneratedValueCheck { GeneratedValueCheck(host: host, shared: shared, stall: stall) }
     var warnings: CompensationWarnings { CompensationWarnings(host, shared) }
     var rejections: RejectedOperations { RejectedOperations(host, shared) }
     /// The review of this replay by a deploy check. It is nil in normal execution.
