@@ -190,9 +190,10 @@ struct RetentionTests {
         try await node.client.job("outliveChild").send(1, to: \.signals)
         try await node.settle()
         let error = await #expect(throws: ActorError.self) {
-            try await node.client.job("child").steer(.recover)
+            try await node.client.job("child").steer(.restart())
         }
         #expect(error?.message.contains("only the parent") == true)
+        #expect(try await node.client.job("child").steer(.recover).changed)
     }
 
     @Test("A query restarts the period", arguments: [false, true])
