@@ -133,6 +133,11 @@ package struct ValueCounter: Sendable {
         calls.count == recorded.count && calls.signature == recorded.signature && lastPosition != calls.count
     }
 
+    /// Whether the calls so far may be some of the recorded ones, although they have received other positions.
+    package func mayHaveMovedCalls(before recorded: GeneratedValues) -> Bool {
+        calls.count <= recorded.count && values.count != recorded.count && lastPosition != calls.count
+    }
+
     /// Continues after an operation whose values differ from the recorded ones. The next recorded value
     /// keeps its position. If none follows, a new value repeats neither a recorded nor an added one.
     /// - Parameter scopeValues: All recorded values of the scope.

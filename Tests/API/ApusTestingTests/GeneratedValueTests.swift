@@ -170,6 +170,23 @@ struct GeneratedValueTests {
         }
     }
 
+    @Test("W8: without an edition, a call that moves below a sleep keeps the input of its step")
+    func movedCallKeepsStepInput() async throws {
+        func reminder(isMoved: Bool) -> Body {
+            { workflow in
+                let early: String = workflow.draw(isMoved ? 0 : 1)
+                try await workflow.sleep("delay", for: .zero)
+                let ticket: String = early + workflow.draw(isMoved ? 1 : 0)
+                try await workflow.step("send", input: ticket) { (_: String) -> Void in }
+                try await workflow.pause()
+            }
+        }
+        let node = try await start(reminder(isMoved: false), edition: nil)
+        let changed = Lotteries(edition: nil, lottery: Lottery(body: reminder(isMoved: true)))
+        #expect(try await node.check("lottery/a", with: changed).map(\.isUndecided) == [true])
+        #expect(try await deploy(reminder(isMoved: true), on: node).run?.status == "completed")
+    }
+
     @Test("W8: without an edition, later values continue from their recorded positions", arguments: [1, 3])
     func laterValuesKeepTheirPositions(count: Int) async throws {
         let (before, after) = try await values([2, 0, 1], then: [count, 0, 1])

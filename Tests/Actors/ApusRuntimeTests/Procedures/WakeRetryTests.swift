@@ -80,7 +80,7 @@ struct WakeRetryTests {
     }
 
     @Test(
-        "Due work continues by itself when the hook succeeds, and the retries back off",
+        "Due work continues automatically when the hook succeeds, and the retries back off",
         arguments: ["timer", "schedule", "message", "response", "call"], [false, true])
     func dueWorkContinues(key: String, restarts: Bool) throws {
         let node: SteppedNode = try brokenNode(key)

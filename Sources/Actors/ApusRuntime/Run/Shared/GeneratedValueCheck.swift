@@ -47,6 +47,15 @@ struct GeneratedValueCheck {
         if !isSkipped { try reach(name, in: scope) }
     }
 
+    /// Replays a run without an edition if moved calls may explain the changed input of a step.
+    func replayIfCallsMoved(before step: Node, in scope: Node) throws(RunClosed) {
+        guard shared.core.record.edition == nil,
+            let recorded = history.generatedValues.values(at: .start, of: step)
+        else { return }
+        let counter: ValueCounter = shared.valueCounters.counter(of: scope)
+        if counter.mayHaveMovedCalls(before: recorded) { try replayCountingInOrder(counter, in: scope) }
+    }
+
     /// Ends the values before a removed operation, as its visit would.
     func passRemoved(_ name: String, in scope: Node) {
         guard history.node(named: name, in: scope) != nil else { return }
@@ -77,12 +86,7 @@ struct GeneratedValueCheck {
         let divergence = Divergence(
             path: path, reason: .generatedValues(recorded: recorded, asked: counter.values))
         guard shared.core.record.edition == nil else { throw stall(divergence) }
-        if counter.hasMovedCalls(before: recorded), recorded.count > movedCallCount(in: scope) {
-            // The code has already received wrong values, so only another execution can correct them.
-            shared.generatedValues.movedCallCounts[history.path(of: scope)] = recorded.count
-            host.execution.replay()
-            throw RunClosed()
-        }
+        if counter.hasMovedCalls(before: recorded) { try replayCountingInOrder(counter, in: scope) }
         shared.valueCounters.resume(after: recorded, in: scope, of: history)
         if let check = host.replayCheck {
             let reason: String = "\(divergence.mismatch), so the run may continue with other values"
@@ -90,6 +94,15 @@ struct GeneratedValueCheck {
         } else {
             host.kind.oldRules.report(.movedValue, detail: "\(host.address): \(divergence.mismatch)")
         }
+    }
+
+    /// Replays the run, unless it has already counted these calls in order. The code has received wrong
+    /// values, so only another execution can correct them.
+    private func replayCountingInOrder(_ counter: ValueCounter, in scope: Node) throws(RunClosed) {
+        guard counter.calls.count > movedCallCount(in: scope) else { return }
+        shared.generatedValues.movedCallCounts[history.path(of: scope)] = counter.calls.count
+        host.execution.replay()
+        throw RunClosed()
     }
 
     private func movedCallCount(in scope: Node) -> UInt64 {
