@@ -33,7 +33,7 @@ package struct ProblemExample: Sendable {
 
     package var isParked: Bool { status == .parked || status == .quarantined }
 
-    /// Adapts the remedies to a child that the run has closed, and whose failure `recover` would receive again.
+    /// Adapts the remedies to a closed child, whose failure `recover` would receive again.
     /// - Parameter childAdvice: Nil if the child could not be read.
     package mutating func addClosedChild(_ child: ReadAdvice.AwaitedChild, childAdvice: ReadAdvice.Output?) {
         let canContinue: Bool =

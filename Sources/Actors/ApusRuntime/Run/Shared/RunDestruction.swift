@@ -67,6 +67,7 @@ struct RunDestruction {
 
     /// Resumes the turns that need not wait any longer. Each runs in a later job, because it is user code.
     func settle() {
+        guard !shared.destruction.waiting.isEmpty else { return }
         for (ticket, isRollback) in exchange(&shared.destruction.waiting, with: [])
         where shared.core.waits[ticket] != nil {
             if rule(isRollback: isRollback) == .postponed {

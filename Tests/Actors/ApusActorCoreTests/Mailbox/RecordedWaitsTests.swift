@@ -1,0 +1,45 @@
+import ApusActorCore
+import Testing
+
+@Suite("The identifiers and outcomes of recorded waits")
+struct RecordedWaitsTests {
+    private func recorded(_ waits: [(ActionWaitID, wasMet: Bool, turn: String)]) -> RecordedWaits {
+        var recorded = RecordedWaits()
+        for (id, wasMet, turn) in waits {
+            recorded.add([ActionTurn.Wait(name: id.encoded, wasMet: wasMet)], of: .given(turn))
+        }
+        return recorded
+    }
+
+    @Test("Identifiers keep their stored bytes")
+    func identifiersHaveGoldenBytes() {
+        let golden: [(ActionWaitID, [UInt8])] = [
+            (.ordinal(5), [0, 5]), (.named("a"), [1, 97]),
+            (.located(5, location: 7), [2, 5, 7, 0, 0, 0, 0, 0, 0, 0]), (.committing(turn: 5), [3, 5]),
+        ]
+        for (id, bytes) in golden { #expect(id.encoded == bytes && ActionWaitID(encoded: bytes) == id) }
+        #expect(ActionWaitID(encoded: [4, 5]) == nil && ActionWaitID(encoded: [2, 5]) == nil)
+    }
+
+    @Test("A program that adds the edition keeps its outcomes, and one without it ignores those of 0.10")
+    func locationMattersOnlyWithoutEdition() {
+        let waits = recorded([(.located(1, location: 7), true, "a"), (.ordinal(2), true, "b")])
+        #expect(waits.outcome(of: .ordinal(1)) { _ in false } == true)
+        #expect(waits.outcome(of: .located(2, location: 7)) { _ in false } == nil)
+    }
+
+    @Test("If two attempts have recorded one position, only the outcome of an unreached turn applies")
+    func passedTurnSelectsTheOutcome() {
+        let waits = recorded([(.ordinal(1), true, "reserve"), (.ordinal(1), false, "release")])
+        #expect(waits.outcome(of: .ordinal(1)) { $0 == .given("reserve") } == false)
+        #expect(waits.outcome(of: .ordinal(1)) { _ in false } == nil)
+    }
+
+    @Test("A committing wait keeps a timeout that 0.10 has recorded by its position")
+    func earlierTimeoutIsKept() {
+        let waits = recorded([(.ordinal(1), false, "a"), (.located(2, location: 7), false, "a")])
+        #expect(waits.hasTimeout(at: 1) { _ in false })
+        #expect(!waits.hasTimeout(at: 1) { _ in true })
+        #expect(!waits.hasTimeout(at: 2) { _ in false })
+    }
+}
