@@ -133,7 +133,7 @@ package struct ValueCounter: Sendable {
         calls.count == recorded.count && calls.signature == recorded.signature && lastPosition != calls.count
     }
 
-    /// Whether the calls so far may be some of the recorded ones, although they have received other positions.
+    /// Whether the calls so far may be some of the recorded ones, but have received other positions.
     package func mayHaveMovedCalls(before recorded: GeneratedValues) -> Bool {
         calls.count <= recorded.count && values.count != recorded.count && lastPosition != calls.count
     }
