@@ -119,6 +119,7 @@ func tests(_ name: String, in subject: String, _ dependencies: [Target.Dependenc
 let package = Package(
     name: "apus",
     platforms: [.macOS(.v26), .iOS(.v18)],
+    // Prefix each target that a product needs with `Apus`, because a dependent package cannot reuse its name.
     products: [
         .library(name: "Apus", targets: ["Apus"]),
         .library(name: "ApusNode", targets: ["ApusNode"]),
@@ -131,15 +132,15 @@ let package = Package(
         .executable(name: "apus", targets: ["ApusCommand"]),
         .executable(name: "apus-load", targets: ["ApusLoad"]),
         .executable(name: "demo", targets: ["ApusDemo"]),
-        .executable(name: "example-node", targets: ["ExampleNode"]),
-        .executable(name: "chat-node", targets: ["ChatNode"]),
-        .executable(name: "help-desk", targets: ["HelpDeskNode"]),
-        .executable(name: "shop-node", targets: ["ShopNode"]),
-        .executable(name: "mock-services", targets: ["MockServicesCommand"]),
-        .executable(name: "scripted-model", targets: ["ScriptedModelServer"]),
+        .executable(name: "example-node", targets: ["ApusExampleNode"]),
+        .executable(name: "chat-node", targets: ["ApusChatNode"]),
+        .executable(name: "help-desk", targets: ["ApusHelpDeskNode"]),
+        .executable(name: "shop-node", targets: ["ApusShopNode"]),
+        .executable(name: "mock-services", targets: ["ApusMockServicesCommand"]),
+        .executable(name: "scripted-model", targets: ["ApusScriptedModelServer"]),
         // The former names of example-node and mock-services
-        .executable(name: "announced", targets: ["ExampleNode"]),
-        .executable(name: "outside-world", targets: ["MockServicesCommand"]),
+        .executable(name: "announced", targets: ["ApusExampleNode"]),
+        .executable(name: "outside-world", targets: ["ApusMockServicesCommand"]),
     ],
     traits: [
         .trait(name: "TLS", description: "HTTPS and secure WebSockets in ApusClient and on the client port"),
@@ -338,16 +339,17 @@ let package = Package(
 
         // Examples
         .target(
-            name: "ExampleActors", dependencies: ["Apus", "ApusAgents", "ApusBase", "ApusHTTP"],
+            name: "ApusExampleActors", dependencies: ["Apus", "ApusAgents", "ApusBase", "ApusHTTP"],
             path: "Examples/Actors"),
-        example("ExampleNode", in: "ExampleNode", ["ApusNode", "ExampleActors"]),
-        example("ChatNode", in: "Chat/Node", ["ApusAgents", "ApusNode", "ExampleActors"]),
+        example("ApusExampleNode", in: "ExampleNode", ["ApusNode", "ApusExampleActors"]),
+        example("ApusChatNode", in: "Chat/Node", ["ApusAgents", "ApusNode", "ApusExampleActors"]),
         example(
-            "HelpDeskNode", in: "HelpDesk/Backend", ["ApusAgents", "ApusHTTP", "ApusNode", "ExampleActors"]),
-        example("ShopNode", in: "Shop", ["ApusHTTP", "ApusNode"]),
-        example("MockServicesCommand", in: "MockServices", ["OutsideWorldServer", argumentParser]),
+            "ApusHelpDeskNode", in: "HelpDesk/Backend",
+            ["ApusAgents", "ApusHTTP", "ApusNode", "ApusExampleActors"]),
+        example("ApusShopNode", in: "Shop", ["ApusHTTP", "ApusNode"]),
+        example("ApusMockServicesCommand", in: "MockServices", ["ApusOutsideWorldServer", argumentParser]),
         .testTarget(
-            name: "ExampleTests", dependencies: ["ApusTesting", "ChatNode", "ExampleActors"],
+            name: "ExampleTests", dependencies: ["ApusTesting", "ApusChatNode", "ApusExampleActors"],
             path: "Examples/Tests"),
 
         // The demo of `make run`, which must not depend on a slow library, and its mock services
@@ -355,34 +357,38 @@ let package = Package(
             name: "ApusDemo",
             dependencies: [
                 "Apus", "ApusBase", "ApusClusterCore", "ApusGateway", "ApusProtocol", "ApusServer",
-                "ApusTransport", "OutsideWorldServer", logging, nioHTTP1,
+                "ApusTransport", "ApusOutsideWorldServer", logging, nioHTTP1,
             ], path: "Examples/Demo", swiftSettings: settings),
         .target(
-            name: "OutsideWorldServer", dependencies: ["ApusBase", nioCore, nioHTTP1, nioPosix],
+            name: "ApusOutsideWorldServer", dependencies: ["ApusBase", nioCore, nioHTTP1, nioPosix],
             path: "Examples/OutsideWorldServer", swiftSettings: settings),
 
         // Test support: mock services, fault injection, the simulator and nodes for tests
         .target(name: "CFaultyDisk", dependencies: ["CApusSQLite"], path: "Tests/Support/CFaultyDisk"),
         .target(name: "CTestParallelism", path: "Tests/Support/CTestParallelism"),
         .target(
-            name: "StubServer", dependencies: [nioCore, nioHTTP1, nioPosix], path: "Tests/Support/StubServer",
-            swiftSettings: settings),
+            name: "ApusStubServer", dependencies: [nioCore, nioHTTP1, nioPosix],
+            path: "Tests/Support/StubServer", swiftSettings: settings),
         support("TestTiers", ["CTestParallelism"], tiered, isForPrograms: false),
         support("FaultyDisk", ["ApusStorage", "CFaultyDisk"]),
         support("RogueActors", ["Apus"], optimized),
         support(
             "Simulator", ["ApusClusterCore", "ApusGateway", "ApusRuntime", "ApusTransport", "FaultyDisk"]),
-        support("TestSupport", ["ApusProtocol", "CApusOpenSSL", "StubServer", nioCore, nioPosix, tracing]),
+        support(
+            "TestSupport", ["ApusProtocol", "CApusOpenSSL", "ApusStubServer", nioCore, nioPosix, tracing]),
         support("WorkflowTrials", ["ApusRuntime", "ApusTesting", "TestSupport"], isForPrograms: false),
-        tool("ScriptedModelServer", ["ApusModels", "StubServer", argumentParser]),
+        .executableTarget(
+            name: "ApusScriptedModelServer", dependencies: ["ApusModels", "ApusStubServer", argumentParser],
+            path: "Tests/Support/ScriptedModelServer", swiftSettings: settings),
 
         // The tests of each module
-        tests("ApusAgents", in: "API", ["ApusTesting", "ScriptedModelServer", "TestSupport"]),
+        tests("ApusAgents", in: "API", ["ApusTesting", "ApusScriptedModelServer", "TestSupport"]),
         tests("ApusClient", in: "API", ["ApusGateway", "ApusTesting", "TestSupport"]),
         tests(
-            "ApusHTTP", in: "API", ["ApusNode", "ExampleActors", "OutsideWorldServer", "WorkflowTrials"]),
+            "ApusHTTP", in: "API",
+            ["ApusNode", "ApusExampleActors", "ApusOutsideWorldServer", "WorkflowTrials"]),
         tests("ApusNode", in: "API", ["ApusAgents", "ApusCLI", "ApusHTTP", "ApusTesting", "TestSupport"]),
-        tests("ApusProviders", in: "API", ["ScriptedModelServer", "TestSupport"]),
+        tests("ApusProviders", in: "API", ["ApusScriptedModelServer", "TestSupport"]),
         tests("ApusTesting", in: "API"),
         tests("ApusActorCore", in: "Actors"),
         tests("ApusRuntime", in: "Actors", ["RogueActors", "WorkflowTrials"]),
@@ -400,10 +406,12 @@ let package = Package(
         tests("ApusCLI", in: "Tools"),
         tests(
             "ApusLoad", in: "Tools",
-            ["ApusServer", "ExampleActors", "OutsideWorldServer", "TestSupport"]),
+            ["ApusServer", "ApusExampleActors", "ApusOutsideWorldServer", "TestSupport"]),
 
         // A short simulation, and a real cluster that loses a node
-        tests("Smoke", in: "System", ["ApusCommand", "ApusLoad", "ExampleNode", "Simulator", "TestSupport"]),
+        tests(
+            "Smoke", in: "System",
+            ["ApusCommand", "ApusLoad", "ApusExampleNode", "Simulator", "TestSupport"]),
     ],
     swiftLanguageModes: [.v6]
 )
@@ -434,9 +442,9 @@ if includesSystemTier {
         tests(
             "Process", in: "System",
             [
-                "ApusCLI", "ApusCommand", "ApusDemo", "ApusHTTP", "ApusLoad", "ChatNode", "ExampleNode",
-                "FaultProxy", "Linearizability", "MockServicesCommand", "RogueNode", "ScriptedModelServer",
-                "ShopNode", "TestSupport", "AppBackend", "ScenarioWorker",
+                "ApusCLI", "ApusCommand", "ApusDemo", "ApusHTTP", "ApusLoad", "ApusChatNode",
+                "ApusExampleNode", "ApusMockServicesCommand", "ApusScriptedModelServer", "ApusShopNode",
+                "FaultProxy", "Linearizability", "RogueNode", "TestSupport", "AppBackend", "ScenarioWorker",
             ]),
         tests(
             "Product", in: "System",

@@ -1,8 +1,8 @@
 import ApusClusterCore
+import ApusOutsideWorldServer
 import ApusServer
 import Foundation
 import Logging
-import OutsideWorldServer
 
 /// The servers of the demo. They are subcommands, so that `make run` links only one program.
 enum ServerRole {

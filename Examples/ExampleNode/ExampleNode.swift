@@ -1,5 +1,5 @@
+import ApusExampleActors
 import ApusNode
-import ExampleActors
 
 /// Serves the kinds of `ExampleRegistry`, and those of the load tests.
 @main

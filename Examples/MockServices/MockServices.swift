@@ -1,7 +1,7 @@
+import ApusOutsideWorldServer
 import ArgumentParser
 import Dispatch
 import Foundation
-import OutsideWorldServer
 
 /// Runs the mock services that the examples call.
 @main

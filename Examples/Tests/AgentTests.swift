@@ -3,7 +3,7 @@ import ApusClient
 import ApusTesting
 import Testing
 
-@testable import ExampleActors
+@testable import ApusExampleActors
 
 @Test(.crashingAfterEachRecord) func agentStoresEachMessageOnce() async throws {
     let node = try await TestNode(FakeServices().actors)

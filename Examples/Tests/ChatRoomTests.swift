@@ -3,7 +3,7 @@ import ApusClient
 import ApusTesting
 import Testing
 
-@testable import ChatNode
+@testable import ApusChatNode
 
 private struct Rooms: Registry { let room = ChatRoom() }
 

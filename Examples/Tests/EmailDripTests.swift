@@ -3,7 +3,7 @@ import ApusClient
 import ApusTesting
 import Testing
 
-@testable import ExampleActors
+@testable import ApusExampleActors
 
 @Test func emailsFollowAfterThreeAndTenDays() async throws {
     let node = try await TestNode(FakeServices().actors)

@@ -1,6 +1,6 @@
 import Synchronization
 
-@testable import ExampleActors
+@testable import ApusExampleActors
 
 /// Records the calls of the example actors and responds immediately.
 final class FakeServices: Sendable {

@@ -4,7 +4,7 @@ import ApusTesting
 import Foundation
 import Testing
 
-@testable import ExampleActors
+@testable import ApusExampleActors
 
 /// Stands in for the model: the vector points along one axis for cats, and along another for other texts.
 private func embed(_ text: String) -> Data {

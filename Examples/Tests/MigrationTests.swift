@@ -3,7 +3,7 @@ import ApusClient
 import ApusTesting
 import Testing
 
-@testable import ExampleActors
+@testable import ApusExampleActors
 
 @Test func migrationWaitsForItsSlowestBranch() async throws {
     let services = FakeServices()

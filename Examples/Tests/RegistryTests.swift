@@ -1,4 +1,4 @@
-import ExampleActors
+import ApusExampleActors
 import Testing
 
 @Test("The example node serves every example")

@@ -3,7 +3,7 @@ import ApusClient
 import ApusTesting
 import Testing
 
-@testable import ExampleActors
+@testable import ApusExampleActors
 
 private struct Billing: Registry { let subscription = Subscription(secret: "whsec_test") }
 

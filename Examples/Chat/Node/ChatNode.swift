@@ -1,6 +1,6 @@
 import ApusAgents
+import ApusExampleActors
 import ApusNode
-import ExampleActors
 import Foundation
 
 struct Chats: Registry {

@@ -2,7 +2,7 @@
 import ApusAgents
 import ApusClient
 import ApusTesting
-import ScriptedModelServer
+import ApusScriptedModelServer
 import TestTiers
 import Testing
 

@@ -3,7 +3,7 @@ import ApusAgents
 import ApusBase
 import ApusClient
 import ApusTesting
-import ScriptedModelServer
+import ApusScriptedModelServer
 import TestTiers
 import Testing
 

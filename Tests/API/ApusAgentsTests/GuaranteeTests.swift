@@ -4,7 +4,7 @@ import ApusBase
 import ApusClient
 import ApusProtocol
 import ApusRuntime
-import ScriptedModelServer
+import ApusScriptedModelServer
 import Synchronization
 import TestTiers
 import Testing

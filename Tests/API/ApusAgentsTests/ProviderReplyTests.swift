@@ -3,7 +3,7 @@ import ApusBase
 import ApusClient
 import ApusHTTP
 import ApusRuntime
-import ScriptedModelServer
+import ApusScriptedModelServer
 import Synchronization
 import TestTiers
 import Testing

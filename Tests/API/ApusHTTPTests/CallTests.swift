@@ -1,7 +1,7 @@
 import Apus
 import ApusHTTP
+import ApusOutsideWorldServer
 import ApusWorkflowCore
-import OutsideWorldServer
 import Testing
 
 @Suite("HTTP calls", .timeLimit(.minutes(1)))

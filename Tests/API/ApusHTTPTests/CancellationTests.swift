@@ -1,10 +1,10 @@
 import Apus
 import ApusBase
 import ApusHTTP
+import ApusOutsideWorldServer
 import ApusProtocol
 import ApusRuntime
 import Logging
-import OutsideWorldServer
 import Synchronization
 import TestTiers
 import Testing

@@ -3,7 +3,7 @@ import Foundation
 import Testing
 import WorkflowTrials
 
-@testable import ExampleActors
+@testable import ApusExampleActors
 
 /// The example agent as it was before actors had databases.
 private struct LegacyRegistry: Registry { let agent = EarlierAgent() }

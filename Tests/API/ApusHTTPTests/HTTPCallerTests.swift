@@ -1,8 +1,8 @@
+import ApusStubServer
 import ApusTransport
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import StubServer
 import TestSupport
 import Testing
 

@@ -1,7 +1,7 @@
 #if SYSTEM_TIER
 #if os(Linux)
 import Foundation
-import StubServer
+import ApusStubServer
 import TestSupport
 import TestTiers
 import Testing

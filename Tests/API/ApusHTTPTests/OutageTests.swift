@@ -3,12 +3,12 @@ import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
-import OutsideWorldServer
+import ApusOutsideWorldServer
 import TestTiers
 import Testing
 import WorkflowTrials
 
-@testable import ExampleActors
+@testable import ApusExampleActors
 
 /// W12: runs recover from a one-hour service outage without operator action.
 @Suite("The examples during a service outage", .timeLimit(.minutes(2)))

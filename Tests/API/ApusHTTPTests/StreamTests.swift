@@ -1,7 +1,7 @@
 import Apus
 import ApusBase
 import ApusHTTP
-import StubServer
+import ApusStubServer
 import TestSupport
 import Testing
 

@@ -1,7 +1,7 @@
 import Apus
 import ApusHTTP
+import ApusStubServer
 import ApusWorkflowCore
-import StubServer
 import Synchronization
 import Testing
 

@@ -1,6 +1,6 @@
 import Apus
+import ApusStubServer
 import Foundation
-import StubServer
 import Synchronization
 import TestSupport
 import Testing

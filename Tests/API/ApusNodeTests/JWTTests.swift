@@ -9,7 +9,7 @@ import ApusProtocol
 import ApusServer
 import Foundation
 import Logging
-import StubServer
+import ApusStubServer
 import Synchronization
 import TestSupport
 import TestTiers

@@ -3,7 +3,7 @@ import Apus
 import ApusClient
 import ApusHTTP
 import ApusTesting
-import StubServer
+import ApusStubServer
 import Synchronization
 import TestSupport
 import TestTiers

@@ -1,8 +1,8 @@
 import ApusBase
 import ApusProviders
+import ApusScriptedModelServer
+import ApusStubServer
 import Foundation
-import ScriptedModelServer
-import StubServer
 import Synchronization
 import TestSupport
 import TestTiers

@@ -1,7 +1,7 @@
 import Apus
+import ApusScriptedModelServer
+import ApusStubServer
 import ApusWorkflowCore
-import ScriptedModelServer
-import StubServer
 import TestSupport
 import Testing
 

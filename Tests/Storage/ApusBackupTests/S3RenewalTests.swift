@@ -2,7 +2,7 @@
 import ApusTransport
 import ArgumentParser
 import Foundation
-import StubServer
+import ApusStubServer
 import Synchronization
 import TestSupport
 import Testing

@@ -3,7 +3,7 @@ import ApusHTTP
 import ApusTransport
 import ArgumentParser
 import Foundation
-import StubServer
+import ApusStubServer
 import Synchronization
 import TestSupport
 import Testing

@@ -1,5 +1,5 @@
 import ApusModels
-import StubServer
+import ApusStubServer
 
 /// The Anthropic messages API. A signed thinking block precedes all tool calls.
 struct AnthropicDialect: ModelDialect {

@@ -1,5 +1,5 @@
 import ApusModels
-import StubServer
+import ApusStubServer
 
 /// The server side of one provider's protocol. It shares no code with the client side that it tests.
 protocol ModelDialect: Sendable {

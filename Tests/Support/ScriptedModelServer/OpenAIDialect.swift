@@ -1,5 +1,5 @@
 import ApusModels
-import StubServer
+import ApusStubServer
 
 /// OpenAI chat completions, with Gemini's thought signatures on tool calls.
 struct OpenAIDialect: ModelDialect {

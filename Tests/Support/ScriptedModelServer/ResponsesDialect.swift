@@ -1,5 +1,5 @@
 import ApusModels
-import StubServer
+import ApusStubServer
 
 /// The stateless form of the OpenAI Responses API, with encrypted reasoning before tool calls.
 struct ResponsesDialect: ModelDialect {

@@ -1,6 +1,6 @@
 import ApusModels
+import ApusStubServer
 import Foundation
-import StubServer
 import Synchronization
 
 /// A mock language model server for the OpenAI Chat Completions, OpenAI Responses and Anthropic Messages

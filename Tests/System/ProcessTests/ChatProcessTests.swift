@@ -2,8 +2,8 @@ import ApusBase
 import ApusHTTP
 import ApusModels
 import ApusProtocol
+import ApusScriptedModelServer
 import NIOHTTP1
-import ScriptedModelServer
 import Testing
 
 extension ProcessTests {

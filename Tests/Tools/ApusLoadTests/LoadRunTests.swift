@@ -6,14 +6,14 @@ import ApusProtocol
 import ApusServer
 import Foundation
 import Logging
-import OutsideWorldServer
+import ApusOutsideWorldServer
 import Synchronization
 import TestSupport
 import TestTiers
 import Testing
 
 @testable import ApusLoad
-@testable import ExampleActors
+@testable import ApusExampleActors
 
 /// A counter service that can duplicate or lose an increment, or drop responses.
 private final class FaultyService: ActorService {

@@ -1,5 +1,5 @@
+import ApusOutsideWorldServer
 import Foundation
-import OutsideWorldServer
 import Testing
 
 #if canImport(FoundationNetworking)

@@ -1,5 +1,5 @@
 import ApusHTTP
-import StubServer
+import ApusStubServer
 import TestSupport
 
 /// A real HTTP server that streams server-sent events. It has no state, so all scripts share it.

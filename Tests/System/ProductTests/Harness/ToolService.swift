@@ -1,6 +1,6 @@
 import ApusAgents
+import ApusStubServer
 import Foundation
-import StubServer
 import Synchronization
 import TestSupport
 
