@@ -44,10 +44,10 @@ package enum ActionWaitID: Hashable, Sendable {
         }
     }
 
-    /// This identifier without its source location.
-    fileprivate var withoutLocation: ActionWaitID {
-        guard case .located(let position, _) = self else { return self }
-        return .ordinal(position)
+    /// This identifier without its source location. It is encoded, so that names are compared by their bytes.
+    fileprivate var key: [UInt8] {
+        guard case .located(let position, _) = self else { return encoded }
+        return ActionWaitID.ordinal(position).encoded
     }
 }
 
@@ -59,26 +59,28 @@ package struct RecordedWaits: Sendable {
         let wasMet: Bool
     }
 
-    /// The records by their identifiers without a source location. Several attempts can record one position.
-    private var records: [ActionWaitID: [Record]] = [:]
+    /// The records by the keys of their identifiers. Several attempts can record one position.
+    private var records: [[UInt8]: [Record]] = [:]
 
     package init() {}
 
     package mutating func add(_ waits: [ActionTurn.Wait], of turn: ActionTurn.Name) {
         for wait in waits {
             guard let id = ActionWaitID(encoded: wait.name) else { continue }
-            records[id.withoutLocation, default: []].append(Record(id: id, turn: turn, wasMet: wait.wasMet))
+            records[id.key, default: []].append(Record(id: id, turn: turn, wasMet: wait.wasMet))
         }
     }
 
     /// Whether an unnamed wait has recorded an outcome at a position.
-    package func hasOutcome(at position: UInt64) -> Bool { records[.ordinal(position)] != nil }
+    package func hasOutcome(at position: UInt64) -> Bool {
+        records[ActionWaitID.ordinal(position).key] != nil
+    }
 
     /// Returns whether a wait was met, or nil if the action must evaluate it.
     /// - Parameter isPassed: Whether the current attempt has reached a turn. An outcome that was recorded
     ///   with such a turn belongs to an earlier wait, which this attempt may have skipped.
     package func outcome(of id: ActionWaitID, isPassed: (ActionTurn.Name) -> Bool) -> Bool? {
-        let matches: [Record] = records[id.withoutLocation, default: []].filter { record in
+        let matches: [Record] = records[id.key, default: []].filter { record in
             switch id {
             case .named, .committing: true
             case .ordinal: !isPassed(record.turn)
@@ -93,6 +95,6 @@ package struct RecordedWaits: Sendable {
     /// a wait with `commit:`.
     package func hasTimeout(at position: UInt64, isPassed: (ActionTurn.Name) -> Bool) -> Bool {
         let id: ActionWaitID = .ordinal(position)
-        return records[id, default: []].contains { $0.id == id && !$0.wasMet && !isPassed($0.turn) }
+        return records[id.key, default: []].contains { $0.id == id && !$0.wasMet && !isPassed($0.turn) }
     }
 }

@@ -35,6 +35,13 @@ struct RecordedWaitsTests {
         #expect(waits.outcome(of: .ordinal(1)) { _ in false } == nil)
     }
 
+    @Test("Two spellings of a name identify two waits, as they identify two turns")
+    func namesAreComparedByBytes() {
+        let waits = recorded([(.named("caf\u{E9}"), true, "a")])
+        #expect(waits.outcome(of: .named("caf\u{E9}")) { _ in false } == true)
+        #expect(waits.outcome(of: .named("cafe\u{301}")) { _ in false } == nil)
+    }
+
     @Test("A committing wait keeps a timeout that 0.10 has recorded by its position")
     func earlierTimeoutIsKept() {
         let waits = recorded([(.ordinal(1), false, "a"), (.located(2, location: 7), false, "a")])
