@@ -22,8 +22,8 @@ package struct ProblemExample: Sendable {
     package var message: String?
     /// Nil if the advice was not read. A failed or parked run then has no remedy that changes it.
     package var advice: ReadAdvice.Output?
-    /// The closed children that must continue before the run can.
-    private var childrenToRecover: [ActorAddress] = []
+    /// The commands that continue the closed children, which must continue before the run can.
+    private var childRecoveries: [Remedy] = []
 
     package init(_ address: ActorAddress, status: RunStatus, subject: Subject? = nil) {
         self.address = address
@@ -39,7 +39,8 @@ package struct ProblemExample: Sendable {
         let canContinue: Bool =
             advice?.permitsChildRecovery == true && childAdvice?.canContinueIfPermitted == true
         if canContinue, let address = ActorAddress(path: child.address) {
-            childrenToRecover.append(address)
+            let purpose: String = "Fix the cause, then continue the failed child run"
+            childRecoveries.append(Self.recovery(purpose, at: address, advice: childAdvice))
         } else {
             advice?.excludeRecovery(awaiting: child)
         }
@@ -71,9 +72,13 @@ package struct ProblemExample: Sendable {
         }
     }
 
-    private func recovery(_ purpose: String) -> Remedy {
+    private func recovery(_ purpose: String) -> Remedy { Self.recovery(purpose, at: address, advice: advice) }
+
+    private static func recovery(
+        _ purpose: String, at address: ActorAddress, advice: ReadAdvice.Output?
+    ) -> Remedy {
         let warning: String = advice?.repeatsActionTurns == true ? Remedy.repeatedTurnsWarning : ""
-        return remedy(purpose + warning, "runs recover")
+        return remedy(purpose + warning, "runs recover", [:], at: address)
     }
 
     private var restart: Remedy {
@@ -100,12 +105,8 @@ package struct ProblemExample: Sendable {
         let restarts: [Remedy] = advice.canRestart ? [restart] : []
         let closing: [Remedy] =
             advice.canClose == true ? [remedy("Or close the problem, and keep the actor", "runs cancel")] : []
-        if advice.canContinue, !childrenToRecover.isEmpty {
-            let children: [Remedy] = childrenToRecover.map { child in
-                Self.remedy(
-                    "Fix the cause, then continue the failed child run", "runs recover", [:], at: child)
-            }
-            return children + [remedy("Then continue its parent", "runs recover")] + restarts + closing
+        if advice.canContinue, !childRecoveries.isEmpty {
+            return childRecoveries + [recovery("Then continue its parent")] + restarts + closing
         }
         if advice.canContinue {
             return [recovery("Fix the cause, then continue the run")] + restarts + closing

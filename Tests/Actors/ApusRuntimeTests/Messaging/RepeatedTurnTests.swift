@@ -85,6 +85,26 @@ struct RepeatedTurnTests {
         #expect(try node.json("state", "debits", of: "wallet/a") == "2")
     }
 
+    @Test(
+        "The advice to continue a child and its parent warns for each run that repeats turns",
+        arguments: [false, true], [false, true])
+    func recoveryOfFamilyWarns(childRepeats: Bool, parentRepeats: Bool) throws {
+        var parent = ReadAdvice.Output()
+        parent.canContinue = true
+        parent.permitsChildRecovery = true
+        parent.repeatsActionTurns = parentRepeats
+        var child = ReadAdvice.Output()
+        child.canContinueIfPermitted = true
+        child.repeatsActionTurns = childRepeats
+        var awaited = ReadAdvice.AwaitedChild()
+        awaited.address = "payout/child"
+        var example = ProblemExample(try #require(ActorAddress(path: "payout/parent")), status: .failed)
+        example.advice = parent
+        example.addClosedChild(awaited, childAdvice: child)
+        let warnings: [Bool] = example.remedies(for: .failed).map { $0.purpose.contains(Self.warning) }
+        #expect(warnings == [childRepeats, parentRepeats])
+    }
+
     @Test("The output of `resend` says so")
     func resendWarns() throws {
         let node: SteppedNode = try failedNode("oneWay")
