@@ -22,11 +22,16 @@ package struct ChildStart: Sendable {
 }
 
 extension HistoryOperation {
-    /// Whether this call starts a child run. Starts that release 0.8 or earlier recorded are not recognized.
-    package var startsChild: Bool {
-        guard case .call(let sent, _, _) = self else { return false }
-        return sent.request?.name == ChildStart.requestName
+    /// The address of the child run that this call starts. Starts that release 0.8 or earlier recorded are
+    /// not recognized.
+    package var startedChild: String? {
+        guard case .call(let sent, _, _) = self, sent.request?.name == ChildStart.requestName else {
+            return nil
+        }
+        return sent.target
     }
+
+    package var startsChild: Bool { startedChild != nil }
 }
 
 extension SentMessage.Request {

@@ -8,10 +8,7 @@ package struct StartedChildren {
 
     /// Returns the address of the child run that the operation at `node` starts.
     package func child(startedAt node: Node) -> String? {
-        guard let operation = history.recordedOperation(at: node), operation.startsChild,
-            case .call(let sent, _, _) = operation
-        else { return nil }
-        return sent.target
+        history.recordedOperation(at: node)?.startedChild
     }
 
     /// Returns the addresses of the child runs that some of these rollbacks reverse.

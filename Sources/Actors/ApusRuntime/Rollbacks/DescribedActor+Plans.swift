@@ -133,10 +133,8 @@ extension ReadAdvice: ActorReader {
             targets.insert(sent.target)
         }
         let starts: [(path: HistoryPath, child: String)] = run.history.entries.compactMap { entry in
-            guard entry.operation.startsChild, case .call(let sent, _, _) = entry.operation,
-                targets.contains(sent.target)
-            else { return nil }
-            return (entry.path, sent.target)
+            guard let child = entry.operation.startedChild, targets.contains(child) else { return nil }
+            return (entry.path, child)
         }
         guard let first = starts.first else { return [] }
         // One rewind must reach the starts of all children, which can be in different branches.

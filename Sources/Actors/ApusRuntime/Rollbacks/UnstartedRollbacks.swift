@@ -89,7 +89,7 @@ struct UnstartedRollbacks {
             guard let rollback = pairs[entry.path]?.rollback else { continue }
             pairs[entry.path]?.operation = entry
             affected.append(rollback)
-            if let child = entry.startedChild { starts[child, default: []].insert(entry.path) }
+            if let child = entry.operation.startedChild { starts[child, default: []].insert(entry.path) }
         }
         affected += updateWaitsForChildren(with: entries)
         guard !newMarks.isEmpty else { return affected }
@@ -119,7 +119,7 @@ struct UnstartedRollbacks {
     }
 
     private mutating func removePair(at path: HistoryPath) {
-        guard let child = pairs.removeValue(forKey: path)?.operation?.startedChild else { return }
+        guard let child = pairs.removeValue(forKey: path)?.operation?.operation.startedChild else { return }
         starts[child]?.remove(path)
         if starts[child]?.isEmpty == true { starts[child] = nil }
     }
@@ -142,11 +142,5 @@ extension HistoryEntry {
     fileprivate var answersChildRollback: Bool {
         guard case .call(let sent, _, .answered) = operation else { return false }
         return sent.request?.name == ChildCall.action
-    }
-
-    /// The address of the child run that this entry starts.
-    fileprivate var startedChild: String? {
-        guard operation.startsChild, case .call(let sent, _, _) = operation else { return nil }
-        return sent.target
     }
 }

@@ -122,15 +122,15 @@ package struct Rollbacks {
     /// Returns the state of the last call to the child run that a rollback reverses, such as `awaitRun`.
     /// Only the calls in the scope of the `start` count.
     func lastCallToChild(of node: Node) -> CallState? {
-        guard let start = history.parent(of: node), let operation = history.recordedOperation(at: start),
-            operation.startsChild, case .call(let child, _, _) = operation,
+        guard let start = history.parent(of: node),
+            let child = history.recordedOperation(at: start)?.startedChild,
             let scope = history.parent(of: start)
         else { return nil }
         var last: (sequence: UInt64, state: CallState)?
         for sibling in history.items[Int(scope.index)].children.values {
             guard let entry = history.items[Int(sibling)].entry,
                 case .call(let sent, _, let state) = entry.operation,
-                sent.target == child.target, entry.sequence > last?.sequence ?? 0
+                sent.target == child, entry.sequence > last?.sequence ?? 0
             else { continue }
             last = (entry.sequence, state)
         }

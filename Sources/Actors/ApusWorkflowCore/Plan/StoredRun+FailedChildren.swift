@@ -14,12 +14,7 @@ extension StoredRun {
     /// Whether the history has the start of a child. A restart or a rewind discards it, together with the
     /// rollbacks of the child's order.
     package func hasStarted(child address: String) -> Bool {
-        history.entries.contains { entry in
-            guard entry.operation.startsChild, case .call(let sent, _, _) = entry.operation else {
-                return false
-            }
-            return sent.target == address
-        }
+        history.entries.contains { $0.operation.startedChild == address }
     }
 
     private var hasBegunRollback: Bool {
