@@ -20,13 +20,24 @@ struct CountSteps: ParsableCommand {
         case replicatedWrite = "replicated-write"
         /// Sends the action over HTTP to the node that does not own the actor, with a bearer token.
         case forwardedWrite = "forwarded-write"
-        /// Prints the journal syncs of each sequential remote step. It runs without Valgrind.
+        /// Runs sequential remote steps on a single node, with a worker that connects over loopback.
         case remoteStep = "remote-step"
+        /// Prints the journal syncs of each sequential remote step. It runs without Valgrind.
+        case remoteStepSyncs = "remote-step-syncs"
     }
 
     struct TenSteps: DurableActor {
         func run(_ workflow: inout Workflow<Self>) async throws {
             for number in 0..<10 { try await workflow.step("step-\(number)") { number } }
+        }
+    }
+
+    struct TenJobs: DurableActor {
+        static let task: String = "count"
+
+        func run(_ workflow: inout Workflow<Self>) async throws {
+            let task: RemoteTask<Int, Int> = RemoteTask(Self.task)
+            for number in 0..<10 { _ = try await workflow.step("job-\(number)", on: task, input: number) }
         }
     }
 
@@ -42,6 +53,7 @@ struct CountSteps: ParsableCommand {
 
     struct Kinds: Registry {
         let tenSteps: TenSteps = TenSteps()
+        let tenJobs: TenJobs = TenJobs()
         let counter: Counter = Counter()
     }
 
@@ -69,7 +81,7 @@ struct CountSteps: ParsableCommand {
     }
 
     private func runOnNodes() async throws {
-        if workload == .remoteStep {
+        if workload == .remoteStepSyncs {
             let syncs: Double = try await RemoteStepSyncs.measure(steps: count, in: directory)
             FileHandle.standardOutput.write(Data("\(syncs)\n".utf8))
             return
@@ -83,6 +95,8 @@ struct CountSteps: ParsableCommand {
             // One request at a time, so that the size of a group commit does not depend on timing.
             if workload == .forwardedWrite {
                 try forward(requests, through: nodes)
+            } else if workload == .remoteStep {
+                try await performWithWorker(requests, on: nodes)
             } else {
                 for request in requests { _ = try await nodes.owner.perform(request) }
             }
@@ -96,6 +110,16 @@ struct CountSteps: ParsableCommand {
         let client = try ActionClient(
             port: nodes.clientPort, token: CountedNodes.token, action: "add", of: requests[0].target)
         for _ in requests { try client.call() }
+    }
+
+    /// Performs `requests`, and completes the jobs of each run that they create.
+    private func performWithWorker(_ requests: [ActorRequest], on nodes: CountedNodes) async throws {
+        var worker = try JobClient(port: nodes.clientPort, token: CountedNodes.token, task: TenJobs.task)
+        for request in requests {
+            _ = try await nodes.owner.perform(request)
+            guard case .getOrCreate = request.operation else { continue }
+            for _ in 0..<10 { try worker.performJob(of: request.target) }
+        }
     }
 
     private func runInMemory() throws {
@@ -121,8 +145,13 @@ struct CountSteps: ParsableCommand {
 
     /// Returns two lists of requests: one for the warm-up and one for the measured phase.
     private func phases(on ring: HashRing) throws -> [[ActorRequest]] {
-        let isStep = workload == .memoryStep || workload == .step
-        let kind = try ActorKind(isStep ? "tenSteps" : "counter")
+        let kindName: String =
+            switch workload {
+            case .memoryStep, .step: "tenSteps"
+            case .remoteStep, .remoteStepSyncs: "tenJobs"
+            case .action, .replicatedWrite, .forwardedWrite: "counter"
+            }
+        let kind = try ActorKind(kindName)
         var key = 0
         // Choose only keys in partition 0, so that the cost of creating a state store falls in the warm-up.
         func nextActor() throws -> ActorAddress {
@@ -132,7 +161,7 @@ struct CountSteps: ParsableCommand {
                 if ring.partition(of: address) == PartitionID(0) { return address }
             }
         }
-        guard isStep else {
+        if kindName == "counter" {
             let add = ActorRequest(target: try nextActor(), operation: .action("add", input: Payload("1")))
             return [100, count].map { Array(repeating: add, count: $0) }
         }
