@@ -11,7 +11,7 @@ from servers import error_reply, event_reply, json_reply
 
 import apus
 from apus._outgoing import Outgoing
-from apus._pool import PooledTransport
+from apus._pool import READ_BUFFER_BYTES, PooledTransport
 from apus.testing import FakeStep
 
 
@@ -118,6 +118,28 @@ def exchange(response):
 )
 def test_the_pool_reads_every_framing_of_a_response(response, connections):
     assert exchange(response) == ([b"Ab", b"Ab"], connections)
+
+
+def test_connections_that_share_a_read_buffer_receive_their_own_responses():
+    size = 3 * READ_BUFFER_BYTES
+
+    async def serve(reader, writer):
+        request = await reader.readuntil(b"\r\n\r\n")
+        letter = request.removeprefix(b"GET /")[:1]
+        writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (size, letter * size))
+        writer.close()
+        await writer.wait_closed()
+
+    async def main():
+        transport = PooledTransport(None)
+        async with await asyncio.start_server(serve, "127.0.0.1") as server:
+            url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+            requests = [Outgoing("GET", url, f"/{letter}", {}, None, seconds=120) for letter in "abcd"]
+            responses = await asyncio.gather(*map(transport.open, requests))
+            await transport.close()
+        return [(len(response.content), set(response.text)) for response in responses]
+
+    assert asyncio.run(main()) == [(size, {letter}) for letter in "abcd"]
 
 
 def test_the_pool_does_not_wait_for_the_end_of_an_unexpected_stream():

@@ -1,12 +1,14 @@
 """Workers against real nodes."""
 
 import asyncio
+import gc
 import os
 import signal
 import subprocess
 import sys
 import threading
 import uuid
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -18,6 +20,7 @@ from test_cluster import key_owned_by
 
 import apus
 from apus._address import Address
+from apus._lease import Lease
 from apus._routing import PartitionMap
 
 LEASE_SECONDS = 4
@@ -104,6 +107,27 @@ def progress(run, count):
     with run.stream("progress") as events:
         values = (event.value for event in events if event.type == "value")
         return [next(values) for _ in range(count)]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_finished_job_is_freed_without_the_garbage_collector(is_async, node, client, task):
+    references = []
+
+    def handler(job, input):
+        leases = [each for each in gc.get_objects() if isinstance(each, Lease) and task in str(each)]
+        references.extend(map(weakref.ref, [job if is_async else job._inner, *leases]))
+
+    async def async_handler(job, input):
+        handler(job, input)
+
+    gc.disable()
+    try:
+        with working(node.url, task, async_handler if is_async else handler):
+            begin(client, task).result()
+            assert len(references) == 2
+            wait_until(lambda: not any(reference() for reference in references))
+    finally:
+        gc.enable()
 
 
 def copy(job: apus.Job, order: Order):

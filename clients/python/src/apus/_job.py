@@ -113,7 +113,7 @@ class AsyncJob(_JobFacts, Generic[Progress]):
         super().__init__(assignment)
         self._call: Call = call
         self._stream: Location = ("x-streams", f"{self.kind}/{assignment.document.get('stream')}")
-        self.blobs: AsyncBlobTransfers = _JobBlobs(self._perform)
+        self.blobs: AsyncBlobTransfers = _JobBlobs(call)
 
     async def emit(self, value: Progress, *, checkpoint: object = None) -> None:
         """Appends a value to the step's progress stream. With a checkpoint, waits until both are stored."""
@@ -128,22 +128,14 @@ class AsyncJob(_JobFacts, Generic[Progress]):
         saved: bytes | None = None
         if checkpoint is not None:
             saved = _within(encode_checkpoint(checkpoint), CHECKPOINT_BYTES_MAX, "checkpoint")
-        await self._perform("report", {"value": value, "checkpoint": saved})
+        await _perform(self._call, "report", {"value": value, "checkpoint": saved})
 
     async def _as_declared(self, value: Encoded, location: Location) -> bytes:
         return value.as_declared(await self._schema(location)) if value.has_model_bytes else value.content
 
     async def _schema(self, location: Location) -> Schema:
-        schema: Schema = await self._perform("schema", {"location": location})
+        schema: Schema = await _perform(self._call, "schema", {"location": location})
         return schema
-
-    async def _perform(self, operation: str, members: dict[str, Any]) -> Any:
-        try:
-            return await self._call(operation, members)
-        except ApusError as error:
-            if is_lease_lost(error):
-                raise JobCancelled from None
-            raise
 
 
 class Job(_JobFacts, Generic[Progress]):
@@ -177,7 +169,7 @@ class _JobBlobs(AsyncBlobTransfers):
     _part_bytes_max: int = 4 << 20
 
     def __init__(self, call: Call) -> None:
-        self._perform: Call = call
+        self._job_call: Call = call
 
     async def _read_part(self, owner: Address | None, blob_id: str, offset: int) -> bytes:
         return bytes(await self._call(owner, "read", {"id": blob_id, "offset": offset}))
@@ -186,7 +178,16 @@ class _JobBlobs(AsyncBlobTransfers):
         self, owner: Address | None, operation: str, members: dict[str, Any], timeout: float | None = None
     ) -> Any:
         present = {name: value for name, value in members.items() if value is not None}
-        return await self._perform("blob", {"op": operation, **present})
+        return await _perform(self._job_call, "blob", {"op": operation, **present})
+
+
+async def _perform(call: Call, operation: str, members: dict[str, Any]) -> Any:
+    try:
+        return await call(operation, members)
+    except ApusError as error:
+        if is_lease_lost(error):
+            raise JobCancelled from None
+        raise
 
 
 class Handler:

@@ -60,9 +60,11 @@ class Lease:
         self._pipelines: Pipelines = pipelines
         self._task: str = task
         self._actor: Address = Address(offer["kind"], tuple(offer["key"]))
-        self._member: bytes = b'"lease":' + json.dumps(offer["lease"]).encode()
+        self._name: str = offer["lease"]
+        self._member: bytes = b'"lease":' + json.dumps(self._name).encode()
         self._has_token_function: bool = has_token_function
-        self._blobs: BlobRoutes = BlobRoutes(session, self._actor, offer["lease"], self._send_blob)
+        # Created on first use, because only the garbage collector can free its reference cycle.
+        self._blobs: BlobRoutes | None = None
         self._outcome: Outcome | None = None
         self._cancel_handler: Callable[[], object] = lambda: None
         self._changed: asyncio.Event = asyncio.Event()
@@ -116,7 +118,8 @@ class Lease:
             self._cancel_handler = runner(assignment, self._call, exited)
         await self._keep()
         self.has_ended = True
-        self._blobs.close()
+        if self._blobs:
+            self._blobs.close()
 
     async def _keep(self) -> None:
         """Renews the lease until the job has an outcome, and then reports the outcome."""
@@ -162,6 +165,7 @@ class Lease:
         if operation == "schema":
             return await self._schema(members["location"])
         if operation == "blob":
+            self._blobs = self._blobs or BlobRoutes(self._session, self._actor, self._name, self._send_blob)
             try:
                 return await self._blobs.perform(members)
             except asyncio.CancelledError:

@@ -1,7 +1,8 @@
 """Sends the small requests of all jobs over one WebSocket for each node, on the worker's own event loop.
 
-The requests of one iteration of the loop share a write, and each has its own reply. A job's requests are
-safe to repeat, so after any problem the caller uses HTTP, which has the rules for retries and failover.
+An idle connection sends a request at once. On a busy one, the requests of one iteration of the loop share a
+write. Each request has its own reply. A job's requests are safe to repeat, so after any problem the caller
+uses HTTP, which has the rules for retries and failover.
 """
 
 import asyncio
@@ -17,6 +18,7 @@ from ._codec.marked_dates import dates_as_text
 from ._errors import error_from
 from ._job import logger
 from ._outgoing import parse_node
+from ._pool import READ_BUFFER_BYTES
 from ._proxies import port_of
 from ._session import FIRST_ATTEMPT_SECONDS, SMALL_BODY_BYTES, Session
 from ._transport import Transport
@@ -84,7 +86,7 @@ class _PendingCall(NamedTuple):
     deadline: float
 
 
-class _Pipeline(asyncio.Protocol):
+class _Pipeline(asyncio.BufferedProtocol):
     """One connection. It opens in the background, so that no request waits for a handshake."""
 
     def __init__(self, url: str, token: str, http: Transport) -> None:
@@ -101,6 +103,7 @@ class _Pipeline(asyncio.Protocol):
             hello["token"] = token
         self._websocket: WebSocket = WebSocket(parse_node(url), greeting=json.dumps(hello))
         self._socket: asyncio.Transport | None = None
+        self._read_buffer: memoryview = memoryview(bytearray(READ_BUFFER_BYTES))
         self._last_id: int = 0
         # The oldest call is first.
         self._pending: dict[int, _PendingCall] = {}
@@ -119,7 +122,9 @@ class _Pipeline(asyncio.Protocol):
         self._websocket.send(f'{json.dumps(head)[:-1]},"input":{body.decode()}}}')
         call = _PendingCall(self._loop.create_future(), self._loop.time() + REPLY_SECONDS)
         self._pending[self._last_id] = call
-        if not self._is_write_scheduled:
+        if len(self._pending) == 1:
+            self._write()
+        elif not self._is_write_scheduled:
             self._is_write_scheduled = True
             self._loop.call_soon(self._write)
         if self._timer is None:
@@ -144,9 +149,12 @@ class _Pipeline(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self.close(exc or "the server has closed the connection")
 
-    def data_received(self, data: bytes) -> None:
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._read_buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
         try:
-            for message in self._websocket.receive(data):
+            for message in self._websocket.receive(self._read_buffer[:nbytes].tobytes()):
                 frame = parse(dates_as_text(message).encode())
                 if frame["type"] == "welcome":
                     self.is_ready = self._socket is not None

@@ -26,6 +26,8 @@ IDLE_CONNECTIONS_MAX: int = 256
 IDLE_SECONDS: float = 30
 # The extra time in which `httpx` reports a connect timeout, which proves that a request was not sent.
 CONNECT_REPORT_SECONDS: float = 0.05
+# Without a buffer, asyncio allocates this much for each read, which takes three more system calls with glibc.
+READ_BUFFER_BYTES: int = 256 << 10
 _NEEDED_HEADERS: tuple[bytes, ...] = (
     b"content-type",
     b"content-encoding",
@@ -148,6 +150,21 @@ class _Reader(asyncio.StreamReader):
         super().feed_data(data)
 
 
+class _BufferedReaderProtocol(asyncio.StreamReaderProtocol, asyncio.BufferedProtocol):
+    """The reader copies the data at once, so the connections of one event loop can share `buffer`."""
+
+    def __init__(self, reader: _Reader, buffer: memoryview) -> None:
+        super().__init__(reader)
+        self._reader: _Reader = reader
+        self._read_buffer: memoryview = buffer
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._read_buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self._reader.feed_data(self._read_buffer[:nbytes])
+
+
 @dataclass(eq=False)
 class _Connection:
     reader: _Reader
@@ -181,6 +198,7 @@ class _Server:
         self._idle: deque[_Connection] = deque()
         self._open: set[_Connection] = set()
         self._is_closed: bool = False
+        self._read_buffer: memoryview = memoryview(bytearray(READ_BUFFER_BYTES))
 
     async def exchange(self, request: Outgoing, retired_at: float) -> httpx.Response:
         message = request.encoded()
@@ -237,8 +255,9 @@ class _Server:
     async def _connect(self, url: httpx.URL) -> _Connection:
         loop = asyncio.get_running_loop()
         reader = _Reader()
-        transport, protocol = await loop.create_connection(
-            lambda: asyncio.StreamReaderProtocol(reader), url.raw_host.decode(), port_of(url), ssl=self._tls
+        protocol = _BufferedReaderProtocol(reader, self._read_buffer)
+        transport, _ = await loop.create_connection(
+            lambda: protocol, url.raw_host.decode(), port_of(url), ssl=self._tls
         )
         connection = _Connection(reader, asyncio.StreamWriter(transport, protocol, reader, loop))
         self._open.add(connection)

@@ -3,6 +3,7 @@
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any, Self
 from urllib.parse import urlsplit
 
@@ -29,6 +30,14 @@ def node_url(text: str) -> str:
     return url.geturl().rstrip("/")
 
 
+@lru_cache(maxsize=4096)
+def _hash(address: Address, seed: tuple[int, int]) -> int:
+    """SipHash is slow in Python, and each job sends at least two requests to its actor."""
+    parts = [text.encode() for text in (address.kind, *address.key)]
+    message = b"".join(len(part).to_bytes(2, "little") + part for part in parts)
+    return siphash(message, seed)
+
+
 @dataclass(frozen=True)
 class PartitionMap:
     """The response of `GET /cluster/map`."""
@@ -53,9 +62,7 @@ class PartitionMap:
         )
 
     def partition(self, address: Address) -> int:
-        parts = [text.encode() for text in (address.kind, *address.key)]
-        message = b"".join(len(part).to_bytes(2, "little") + part for part in parts)
-        return siphash(message, self.seed) * self.partitions >> 64
+        return _hash(address, self.seed) * self.partitions >> 64
 
     def owner_url(self, address: Address) -> str | None:
         return self.urls.get(self.owners.get(self.partition(address), 0))

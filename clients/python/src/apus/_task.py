@@ -4,15 +4,8 @@ import asyncio
 import math
 import random
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import (
-    AbstractAsyncContextManager,
-    AsyncExitStack,
-    aclosing,
-    asynccontextmanager,
-    contextmanager,
-    suppress,
-)
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, AsyncExitStack, aclosing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -22,10 +15,10 @@ from ._address import Address
 from ._codec import encode
 from ._errors import AccessError, ApusError, InvalidRequestError, error_from, unexpected_response
 from ._hosting import Watchdog
-from ._job import logger
+from ._job import Assignment, logger
 from ._lease import REJECTION_SECONDS, Lease, SuspectJob
 from ._pipeline import Pipelines
-from ._runners import Runner
+from ._runners import Processes, Runner
 from ._session import Request, Session, is_event_stream
 from ._slots import Slots
 from ._streams import server_events
@@ -63,8 +56,8 @@ class Capacity:
     slots: Slots
     # How many cancelled handlers may keep running without a slot.
     abandoned_max: int
-    # Provides the place in which one job runs.
-    reserve: Callable[[], AbstractAsyncContextManager[Runner]]
+    # Runs every job, or provides a process for each.
+    runner: Runner | Processes
 
 
 class Subscription:
@@ -181,49 +174,69 @@ class Subscription:
                 link.session, link.pipelines, self._task, event, has_token_function=link.has_token_function
             )
             job = asyncio.create_task(self._work(name, self._leases[name]))
-            for members in (self.jobs, self._unstarted):
-                members.add(job)
-                job.add_done_callback(members.discard)
+            self.jobs.add(job)
+            self._unstarted.add(job)
 
     async def _work(self, name: str, lease: Lease) -> None:
+        job = _current_task()
         try:
             await self._attempt(lease, declines_suspect=True)
         except SuspectJob:
             logger.warning("%s has lost several workers, so it runs apart from other such jobs", lease)
-            self._unstarted.add(_current_task())
+            self._unstarted.add(job)
             async with self._link.suspect_slot:
                 await self._attempt(lease, declines_suspect=False)
         finally:
+            self.jobs.discard(job)
+            self._unstarted.discard(job)
             if self._leases.get(name) is lease:
                 del self._leases[name]
 
     async def _attempt(self, lease: Lease, *, declines_suspect: bool) -> None:
-        async with self._slot(lease), AsyncExitStack() as stack:
+        await self._occupy_slot(lease)
+        try:
+            runner = self._capacity.runner
+            if isinstance(runner, Processes):
+                await self._run_in_process(lease, runner, declines_suspect=declines_suspect)
+            else:
+                await self._run(lease, runner, declines_suspect=declines_suspect)
+        finally:
+            self._free_slot()
+
+    async def _run_in_process(self, lease: Lease, processes: Processes, *, declines_suspect: bool) -> None:
+        async with AsyncExitStack() as stack:
             with self._listed_if_slow(lease, self._withheld):
-                runner = await stack.enter_async_context(self._capacity.reserve())
-            self._unstarted.discard(_current_task())
-            assignment = None if self._is_draining else await lease.start(declines_suspect=declines_suspect)
-            if assignment is None:
-                return
-            if self._link.watchdog and (timeout := assignment.document.get("timeoutMs")):
-                limit = max(timeout, assignment.document["leaseMs"]) / 1000
-                stack.enter_context(self._link.watchdog.watching(limit))
+                runner = await stack.enter_async_context(processes.reserve())
+            await self._run(lease, runner, declines_suspect=declines_suspect)
+
+    async def _run(self, lease: Lease, runner: Runner, *, declines_suspect: bool) -> None:
+        self._unstarted.discard(_current_task())
+        assignment = None if self._is_draining else await lease.start(declines_suspect=declines_suspect)
+        if assignment is None:
+            return
+        with self._watched(assignment):
             await lease.run(runner, assignment)
             if not lease.exited.is_set():
                 with self._listed_if_slow(lease, self._withheld):
                     await self._wait_or_abandon(lease)
 
-    @asynccontextmanager
-    async def _slot(self, lease: Lease) -> AsyncIterator[None]:
-        with self._listed_if_slow(lease, self._blocked):
-            await self._capacity.slots._free.acquire()
+    def _watched(self, assignment: Assignment) -> AbstractContextManager[None]:
+        timeout = assignment.document.get("timeoutMs")
+        if not self._link.watchdog or not timeout:
+            return nullcontext()
+        return self._link.watchdog.watching(max(timeout, assignment.document["leaseMs"]) / 1000)
+
+    async def _occupy_slot(self, lease: Lease) -> None:
+        free = self._capacity.slots._free
+        with self._listed_if_slow(lease, self._blocked) if free.locked() else nullcontext():
+            await free.acquire()
             self._occupied += 1
-        try:
-            yield
-        finally:
-            self._occupied -= 1
-            self._capacity.slots._free.release()
-            self._advertise()
+        self._advertise()
+
+    def _free_slot(self) -> None:
+        self._occupied -= 1
+        self._capacity.slots._free.release()
+        self._advertise()
 
     @contextmanager
     def _listed_if_slow(self, lease: Lease, members: set[Lease]) -> Iterator[None]:

@@ -9,7 +9,7 @@ import socket
 import ssl
 import threading
 from collections.abc import Callable, Coroutine, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
 
@@ -63,11 +63,11 @@ class _Task:
 
     def capacity(self, loop: asyncio.AbstractEventLoop) -> Capacity:
         if self.processes:
-            return Capacity(self.slots, 0, self.processes.reserve)
+            return Capacity(self.slots, 0, self.processes)
         runner = on_loop(self.handler, loop) if self.handler.is_async else in_thread(directly(self.handler))
         # An abandoned handler would still use the shared resource, or block the event loop.
         abandoned_max = 0 if self.is_shared or self.handler.is_async else self.slots.count
-        return Capacity(self.slots, abandoned_max, lambda: nullcontext(runner))
+        return Capacity(self.slots, abandoned_max, runner)
 
 
 class Worker:
