@@ -4,4 +4,4 @@ builder:
     # Keep this list equal to PUBLIC_MODULES in Scripts/variables.mk. The first module is the start page.
     - platform: linux
       documentation_targets:
-        [Apus, ApusNode, ApusClient, ApusHTTP, ApusTesting, ApusAgents, ApusModels, ApusProviders]
+        [Apus, ApusClient, ApusHTTP, ApusModels, ApusProviders, ApusAgents, ApusNode, ApusTesting]

@@ -211,15 +211,17 @@ bench-peers: deps ## Compare with DBOS, Temporal and etcd (needs micromamba, or 
 	Benchmarks/peers/compare "$(RELEASE)"
 
 ##@ Documentation
-.PHONY: docs site reference recording pictures guide
+.PHONY: build-libraries docs site reference recording pictures guide
 
-docs: deps ## Build the API reference in .build/docs
-	@mkdir -p .build
-	APUS_DOCS=1 $(SWIFT) package $(TEST_BUILD) --allow-writing-to-directory .build/docs generate-documentation \
-		$(addprefix --target ,$(PUBLIC_MODULES)) --enable-experimental-combined-documentation \
-		--warnings-as-errors --output-path .build/docs
+build-libraries: deps
+	@echo "Building the libraries."
+	@for module in $(PUBLIC_MODULES); do $(BUILD) --target $$module || exit 1; done
 
-site: ## Build the manual as a site with search in .build/site/html (options: REPOSITORY=URL, SITE=URL)
+docs: build-libraries ## Build the API reference in .build/docs
+	@./Scripts/install-missing python3
+	./Scripts/build-docs $(TEST_FOLDER)/debug $(PUBLIC_MODULES)
+
+site: docs ## Build the manual and the API reference as a site in .build/site/html (options: REPOSITORY=URL, SITE=URL)
 	@./Scripts/install-missing git python3 python3-venv
 	@./Scripts/build-site "$(REPOSITORY)" "$(SITE)"
 

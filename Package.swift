@@ -486,9 +486,3 @@ if !selectedTests.isEmpty {
     let required = requiredTargets(of: selectedTests, among: package.targets)
     package.targets.removeAll { $0.isTest && !required.contains($0.name) }
 }
-
-// Only `make docs` needs the plugin, so packages that depend on Apus do not fetch it.
-if Context.environment["APUS_DOCS"] != nil {
-    package.dependencies.append(
-        .package(url: "https://github.com/swiftlang/swift-docc-plugin", from: "1.5.0"))
-}

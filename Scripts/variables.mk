@@ -22,7 +22,8 @@ PORT =
 REPOSITORY = https://example.org/apus
 SITE = http://127.0.0.1:8000
 
-PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting ApusAgents ApusModels ApusProviders
+# Each module follows its dependencies, so that its API reference can link to theirs.
+PUBLIC_MODULES = Apus ApusClient ApusHTTP ApusModels ApusProviders ApusAgents ApusNode ApusTesting
 # The programs in Tests/Released must stay exactly as they were written for their releases.
 SWIFT_SOURCES = Package.swift Sources $(filter-out Tests/Released/,$(wildcard Tests/*/)) Examples Benchmarks/Sources Template
 # These scripts must also run on macOS, so they use only POSIX sh.
@@ -120,5 +121,5 @@ chaos = $(if $(chaos_$(SCENARIO)),,$(error SCENARIO must be mix or scale)) \
 
 # Package.swift declares the targets of the system tier only if this variable is 1.
 build test-system test-product test-upgrade test-inspector test-model reference pictures: export APUS_SYSTEM_TESTS = 1
-build-demo check programs test test-fast: export APUS_SYSTEM_TESTS = \
+build-demo build-libraries check programs test test-fast: export APUS_SYSTEM_TESTS = \
 	$(if $(or $(wildcard $(BOTH_TIERS)),$(IS_SYSTEM_MODULE)),1,0)

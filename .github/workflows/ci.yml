@@ -147,7 +147,7 @@ jobs:
       - run: sudo env "PATH=$PATH" make ${{ matrix.goal }}
 
   site:
-    name: make docs site
+    name: make site
     runs-on: ubuntu-24.04
     container: swift:6.3-bookworm
     timeout-minutes: 120
@@ -163,7 +163,6 @@ jobs:
         with:
           folder: .build-test
           saves: false
-      - run: make docs
       # Change SITE if the manual has its own domain.
       - run: |
           make site REPOSITORY="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" \
