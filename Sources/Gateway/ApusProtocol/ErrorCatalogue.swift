@@ -23,7 +23,7 @@ extension ActorError.Code {
     /// An asynchronous action exceeded `ActorOptions.actionTimeout`. Its completed turns remain committed.
     public static let actionTimedOut = Self(
         "actor.action_timed_out", 504, retry: .later,
-        "Retry with the same idempotency key, raise the timeout, or move the work into a run.")
+        "Raise the timeout, or move the work into a run. A new call repeats those turns.")
     /// The actor's code trapped or blocked its thread. The turn changed nothing, but an asynchronous action
     /// may have partly run.
     public static let codeTrapped = Self(

@@ -71,6 +71,13 @@ def test_a_timeout_names_the_idempotency_key(fake, actor):
     }
 
 
+def test_the_timeout_of_an_action_names_the_idempotency_key(fake, actor):
+    fake.replies = [error_reply("actor.action_timed_out", 504)]
+    with pytest.raises(apus.ApusError) as caught:
+        actor.call("increment", 1)
+    assert fake.headers("Idempotency-Key") == [caught.value.metadata["idempotency_key"]]
+
+
 def test_an_unlimited_wait_reports_a_node_that_was_never_reached():
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))

@@ -264,6 +264,8 @@ class Session:
                     self.types.request_failed()
                     self.router.node_failed(url, time.monotonic())
                 else:
+                    if (error.group, error.code) == ("actor", "action_timed_out") and request.idempotency_key:
+                        error.metadata["idempotency_key"] = request.idempotency_key
                     raise
             except (httpx.RequestError, _ProxyError) as error:
                 problem = error
