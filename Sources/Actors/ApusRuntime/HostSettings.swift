@@ -94,7 +94,7 @@ package struct HostSettings: Sendable {
     /// If set, each run is replayed before every new operation to detect nondeterminism. The closure receives
     /// a description of each difference found.
     package var replayAudit: (@Sendable (_ finding: String) -> Void)?
-    /// The level of a warning about a probable mistake in a workflow. Tests raise it to `.error`.
+    /// The level of a warning about a probable mistake in user code. Tests raise it to `.error`.
     package var workflowWarningLevel: Logger.Level = .warning
     /// Whether all stored data was written by the current code rather than an earlier deployment. Only tests
     /// set this.

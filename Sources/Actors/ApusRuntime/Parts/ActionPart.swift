@@ -139,6 +139,7 @@ final class ActionPart: ActorPart, ActionOwner {
         switch result {
         case .success(let output) where output.count <= RecordedValue.bytesMax:
             let reply = ActorReply.output(Payload(output))
+            warnOfBypassedTurns(of: action, host)
             host.didAcceptInput(of: action.requests[0])
             remove(action, cancelling: false, host)
             let memory = deduplication.storeOutcome(
@@ -164,6 +165,12 @@ final class ActionPart: ActorPart, ActionOwner {
                 host.replyToRead(request, with: .failure(reply))
             }
         }
+    }
+
+    func warnOfBypassedTurns(of action: RunningAction, _ host: any PartHost) {
+        let bypassed: [ActionTurn.Name] = recordedTurns.names(
+            of: action.identity, notIn: action.progress.turns)
+        ActionWarnings(action, host).retrySucceeded(bypassing: bypassed)
     }
 
     func fail(_ action: RunningAction, _ error: ActorError, _ host: any PartHost) {
@@ -235,6 +242,9 @@ final class ActionPart: ActorPart, ActionOwner {
         do {
             let id: ActionTurn.Name = try action.progress.turns.next(name, of: "turn")
             if let turn = recordedTurn(id, of: action) {
+                if name == nil, action.identity.map(recordedTurns.wasLoaded) == true {
+                    ActionWarnings(action, host).retryMatchedStoredUnnamedTurn()
+                }
                 host.whenCommitted { resume(.success(.recorded(turn.value))) }
                 return
             }

@@ -73,6 +73,17 @@ extension PartHost {
     func markUsedByAction() {}
     func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { increment(counter, by: 1) }
 
+    /// Logs a probable mistake in the actor's code.
+    func warn(_ message: String) {
+        logger.log(level: settings.workflowWarningLevel, "\(address): \(message)")
+    }
+
+    /// Logs a probable mistake in the actor's code, once for each kind and subject.
+    func warnOnce(about subject: String, _ message: @autoclosure () -> String) {
+        let isFirst: Bool = kind.stateCoding.markReported(path: "\(subject) in \(address.kind.name)")
+        if isFirst { warn(message()) }
+    }
+
     /// Writes operations that need not be atomic, starting a new record whenever the pending size limit is
     /// exceeded.
     func recordInBatches(_ operations: [TurnOperation]) {

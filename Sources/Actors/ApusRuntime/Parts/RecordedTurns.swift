@@ -8,6 +8,8 @@ import ApusStorage
 final class RecordedTurns {
     /// The turns by request ID and then by turn ID. Nil until an action with an identity starts.
     private var turns: [[UInt8]: [[UInt8]: ActionTurn]]?
+    /// The requests whose turns were read from storage, so that other code may have committed them.
+    private var loadedRequests: Set<[UInt8]> = []
 
     /// Loads the turns, and deletes those of requests that can no longer be retried.
     func load(_ host: any PartHost) throws {
@@ -23,6 +25,16 @@ final class RecordedTurns {
             }
         }
         turns = loaded
+        loadedRequests = Set(loaded.keys)
+    }
+
+    func wasLoaded(_ request: RequestIdentityID) -> Bool { loadedRequests.contains(request.encoded) }
+
+    /// Returns the names of a request's turns that its current attempt has not reached.
+    func names(of request: RequestIdentityID?, notIn reached: ActionProgress.Names) -> [ActionTurn.Name] {
+        guard let request, let stored = turns?[request.encoded] else { return [] }
+        let ids: [[UInt8]] = stored.keys.sorted { $0.lexicographicallyPrecedes($1) }
+        return ids.compactMap { try? ActionTurn.name(inID: $0) }.filter { !reached.contains($0) }
     }
 
     func turn(_ name: ActionTurn.Name, of request: RequestIdentityID) -> ActionTurn? {
@@ -64,6 +76,7 @@ final class RecordedTurns {
     /// Returns the operations that delete a request's turns.
     func delete(of request: RequestIdentityID?) -> [TurnOperation] {
         guard let request, turns?.removeValue(forKey: request.encoded) != nil else { return [] }
+        loadedRequests.remove(request.encoded)
         let range = ActionTurn.range(of: request)
         return [.deleteRange(.actionTurn, from: range.from, through: range.through)]
     }

@@ -130,6 +130,7 @@ final class StreamingPart: ActorPart, ActionOwner {
 
     func finish(_ action: RunningAction, _ result: Result<[UInt8], any Error>, _ host: any TurnHost) {
         guard !action.hasEnded else { return }
+        if case .success = result { actions.warnOfBypassedTurns(of: action, host) }
         let reply = result.map { ActorReply.output(Payload($0)) }
             .mapError { host.turns.publicError($0, of: action.subject) }
         end(action, reply, cancelling: false, host)

@@ -12,10 +12,13 @@ import Synchronization
 ///
 /// `@unchecked Sendable`: the variables are used only on the shard.
 final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Sendable {
-    let idempotencyKey: String
+    private let key: String
+    private let hasReadKey: Atomic<Bool> = Atomic(false)
     private let actor: LiveActor
     private let action: RunningAction
     private var task: Task<Void, Never>?
+    /// The hash of the action's own task, which distinguishes that task from its children.
+    private let taskHash: Atomic<Int> = Atomic(0)
     private var hasTrapped: Bool = false
     /// Whether the actor is running one of this action's closures. It remains true after a trap.
     private let ownsTurn: Atomic<Bool> = Atomic(false)
@@ -36,7 +39,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         // restore changes the ID.
         let id = work == nil ? actor.id : .partition
         let run = LiveActor.runName(actor.shard.store.identity, actor.address, id)
-        idempotencyKey = StableNames.idempotencyKey(run: run + own, path: HistoryPath([.name(action.name)]))
+        key = StableNames.idempotencyKey(run: run + own, path: HistoryPath([.name(action.name)]))
         let instance = actor.instance
         let span = TraceSpan.start(
             "execute \(actor.address.kind).\(action.name)", tracer: actor.settings.tracer,
@@ -45,6 +48,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         action.span = span
         action.marker = actor.settings.exits?.markSuspended(actor.exitMark)
         task = Task(executorPreference: self) { [self] in
+            taskHash.store(Self.currentTaskHash, ordering: .relaxed)
             let result: Result<[UInt8], any Error>
             do {
                 result = .success(try await span.enclosing { try await execute(input, instance) })
@@ -66,6 +70,10 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         return Payload.null.bytes
     }
 
+    private static var currentTaskHash: Int { withUnsafeCurrentTask { $0.hashValue } }
+
+    private var warnings: ActionWarnings { ActionWarnings(action, actor) }
+
     private var owner: any ActionOwner { action.stream == nil ? actor.parts.actions : actor.parts.streaming }
 
     func cancel() {
@@ -82,6 +90,10 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
 
     // MARK: ActionDriver
 
+    var idempotencyKey: String {
+        hasReadKey.store(true, ordering: .relaxed)
+        return key
+    }
     var scheduledAt: Timestamp? { action.scheduledAt }
     var caller: RequestContext? { action.caller }
     var streamPosition: String? { action.stream?.position }
@@ -133,13 +145,18 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         _ name: String?, _ body: @escaping ActionTurnBody
     ) async throws -> OperationResult {
         let turn: ActionTurnBody = turnOwningTraps(body)
-        return try await onShard { [actor, action] call in
+        let isInChildTask: Bool = Self.currentTaskHash != taskHash.load(ordering: .relaxed)
+        return try await onShard { [self, actor, action] call in
+            if name == nil, isInChildTask { warnings.childTaskBeganUnnamedTurn() }
             actor.whenOutsideTurn { actor.parts.actions.runTurn(name, of: action, turn, actor, call.resume) }
         }
     }
 
     @concurrent func yield(_ part: ReplyPart) async throws {
-        try await onShard { [actor, action] (call: OpenOperation<Void>) in
+        try await onShard { [self, actor, action] (call: OpenOperation<Void>) in
+            if case .value(_, position: _?) = part, action.hasTurns || hasReadKey.load(ordering: .relaxed) {
+                warnings.streamWithEffectsBecameResumable()
+            }
             actor.whenOutsideTurn { actor.parts.streaming.yield(part, of: action, actor, call.resume) }
         }
     }
@@ -175,7 +192,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         if let hash = write.fingerprint.take(), write.isLast, action.identity != nil {
             blobCounts[hash, default: 0] += 1
             write.fingerprint = XXH64.hash(
-                Array("\(idempotencyKey) \(blobCounts[hash] ?? 0)".utf8), seed: hash)
+                Array("\(key) \(blobCounts[hash] ?? 0)".utf8), seed: hash)
         }
         return .write(write)
     }
@@ -204,7 +221,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
             request.actorTrace = action.trace
             let executor = actor.shard.executor
             actor.shard.sendRequest(request) { result in
-                executor.perform { self.callEnded(call, with: result) }
+                executor.perform { self.callEnded(call, to: outgoing, with: result) }
             }
         }
         if case .timedOut = reply { return nil }
@@ -212,12 +229,20 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         return output.bytes
     }
 
-    private func callEnded(_ call: OpenOperation<ActorReply>, with result: Result<ActorReply, ActorError>) {
+    private func callEnded(
+        _ call: OpenOperation<ActorReply>, to outgoing: OutgoingCall,
+        with result: Result<ActorReply, ActorError>
+    ) {
         actor.parts.actions.callTimeouts.removeAll { $0.call === call }
         // This node's stop has interrupted the callee, and is about to interrupt this action too. The error
         // would otherwise become the final response to a stored call (A214).
         let isInterruptedByStop: Bool = actor.shard.gracefulStop.defersSteps && result == .failure(.stopping)
         if isInterruptedByStop, actor.isActive, !action.hasEnded { return }
+        let isQuery: Bool =
+            actor.shard.kinds[outgoing.target.kind.name]?.queries.contains(outgoing.action) == true
+        if case .failure(let error) = result, error.is(.actorMoved), !isQuery {
+            warnings.callHasUnknownOutcome(outgoing.action, of: outgoing.target)
+        }
         call.resume(result.mapError { $0 })
     }
 

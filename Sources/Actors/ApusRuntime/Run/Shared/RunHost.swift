@@ -158,12 +158,6 @@ extension RunHost {
 extension RunHost {
     /// Whether the log level asks for a line about every step and retry.
     var logsSteps: Bool { logger.logLevel <= .debug }
-
-    /// Logs a probable mistake in the workflow, once for each kind and subject.
-    func warnOnce(about subject: String, _ message: String) {
-        let isFirst: Bool = kind.stateCoding.markReported(path: "\(subject) in \(address.kind.name)")
-        if isFirst { logger.log(level: settings.workflowWarningLevel, "\(address): \(message)") }
-    }
 }
 
 /// A group of operations to write in one record, and a callback to run after the commit.
