@@ -118,7 +118,7 @@ struct ManagementCommand {
         case .recover:
             try requireRunnableCode()
             let actions = RepeatedActions(kinds: actor.shard.kinds)
-            return try RecoveryCommands(commands: commands, actions: actions).recover(resume: resume)
+            return try RecoveryCommands(commands: commands).recover(warningOf: actions, resume: resume)
         case .retry: return try commands.retryNow()
         case .failStep(let name): return try steps.fail(name)
         case .completeStep(let name, let result): return try steps.complete(name, with: result)

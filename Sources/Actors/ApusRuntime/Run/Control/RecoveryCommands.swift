@@ -8,8 +8,6 @@ import Logging
 /// Continues a run that has failed or stalled, and retries the rollbacks that its actor owes.
 struct RecoveryCommands {
     let commands: RunCommands
-    /// Lets `recover` warn of the calls that it repeats.
-    var actions: RepeatedActions = RepeatedActions(kinds: [:])
 
     private var run: RunComponents { commands.run }
     private var request: RunCommands.Request { commands.request }
@@ -26,8 +24,10 @@ struct RecoveryCommands {
 
     /// Ends a quarantine, retries the failed rollbacks that a replay can reach, and then retries the
     /// operation that stopped the run.
-    /// - Parameter resume: Records a change, ends any quarantine, and replays the run.
-    func recover(resume: (RunChange) -> Void) throws -> RunCommandResult {
+    /// - Parameters:
+    ///   - actions: Lets the command warn of the calls that it repeats.
+    ///   - resume: Records a change, ends any quarantine, and replays the run.
+    func recover(warningOf actions: RepeatedActions, resume: (RunChange) -> Void) throws -> RunCommandResult {
         if status.hasEnded { try RunExecution(run: run).loadHistory() }
         let stored: StoredRun = try run.plans.storedRun()
         var plan: RunPlan = stored.plan(.recover(by: request.steering.by))
@@ -46,7 +46,7 @@ struct RecoveryCommands {
             }
         }
         if let refusal = PlanText(plan).refusal(given: rollbacks) { throw refusal }
-        if retriesOnlyDeferredRollbacks(plan) { return retryDeferredRollbacks(plan) }
+        if retriesOnlyDeferredRollbacks(plan) { return retryDeferredRollbacks(plan, actions) }
         let needed: FormatVersion = formatToRetry(isRecovered: plan.recovery != nil)
         if !plan.awaited.isEmpty, host.formatVersion < needed {
             // If the format is too old for the rollbacks, the command still does its other work.
@@ -57,7 +57,7 @@ struct RecoveryCommands {
         }
         let clauses: [String] = releaseClauses + describe(plan)
         guard !clauses.isEmpty else { return try finishWithoutReopening(plan) }
-        let detail: String = clauses.joined(separator: "; ") + consequences(of: plan)
+        let detail: String = clauses.joined(separator: "; ") + consequences(of: plan, actions)
         // Like a restart, a retry must not interrupt a step that has only one attempt.
         let check = { if !plan.awaited.isEmpty { try commands.requireInterruptibleSteps() } }
         if isPreview { return commands.preview(detail, of: plan, check: check) }
@@ -76,10 +76,10 @@ struct RecoveryCommands {
     }
 
     /// Ends the delay of the background retries, which neither interrupts nor blocks the workflow.
-    private func retryDeferredRollbacks(_ plan: RunPlan) -> RunCommandResult {
+    private func retryDeferredRollbacks(_ plan: RunPlan, _ actions: RepeatedActions) -> RunCommandResult {
         let detail: String =
             "the rollback of \(PlanText.list(plan.awaited.map(\.operation))) \(will) be retried in the "
-            + "background" + consequences(of: plan)
+            + "background" + consequences(of: plan, actions)
         if isPreview { return .previewed(detail: detail, PlanText(plan).totals) }
         run.deferrals.retryNow()
         host.record(request.recordCommand(detail))
@@ -182,7 +182,7 @@ struct RecoveryCommands {
             + "; their next attempts use the same keys"
     }
 
-    private func consequences(of plan: RunPlan) -> String {
+    private func consequences(of plan: RunPlan, _ actions: RepeatedActions) -> String {
         let repeatsTurns: Bool = actions.areRepeated(by: plan, in: shared.core.history)
         return PlanText(plan).recoveryConsequences + (repeatsTurns ? Remedy.repeatedTurnsWarning : "")
     }

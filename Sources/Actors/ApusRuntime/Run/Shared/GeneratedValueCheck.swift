@@ -59,19 +59,19 @@ struct GeneratedValueCheck {
     /// Ends the values before a removed operation, as its visit would.
     func passRemoved(_ name: String, in scope: Node) {
         guard history.node(named: name, in: scope) != nil else { return }
-        _ = shared.valueCounters.reachOperation(in: scope, of: history)
+        _ = shared.valueCounters.reachOperation(.skipped, in: scope, of: history)
     }
 
     private func compare(at point: GeneratedValueTable.Point, of node: Node, in scope: Node) throws(RunClosed)
     {
-        let counter: ValueCounter = shared.valueCounters.counter(of: scope)
         let recorded: GeneratedValues? = history.generatedValues.values(at: point, of: node)
         let hasRecordedWork: Bool = point == .start && history.hasChildren(node)
         let isRecorded: Bool =
             recorded != nil || hasRecordedWork || history.recordedOperation(at: node) != nil
-        if !isRecorded || isAmongMovedCalls(recorded ?? GeneratedValues(), in: scope) {
-            _ = shared.valueCounters.reachOperation(in: scope, of: history)
-        } else if !shared.valueCounters.reachOperation(recordedWith: recorded, in: scope, of: history) {
+        let isCompared: Bool = isRecorded && !isAmongMovedCalls(recorded ?? GeneratedValues(), in: scope)
+        let comparison: ValueCounters.Comparison = isCompared ? .recorded(recorded) : .skipped
+        let (counter, isAligned) = shared.valueCounters.reachOperation(comparison, in: scope, of: history)
+        if !isAligned {
             try handleMismatch(of: counter, with: recorded ?? GeneratedValues(), at: node, in: scope)
         }
         guard recorded == nil, counter.values.count > 0, host.formatVersion.supports(.generatedValueCounts)

@@ -11,6 +11,36 @@ struct ValueCounters: ~Copyable, Sendable {
         var counters: [Node: ValueCounter] = [:]
         /// The number of counters above which those of pruned scopes are removed.
         var pruneThreshold: Int = 0
+
+        mutating func prune(by history: WorkflowCore) {
+            guard counters.count > pruneThreshold else { return }
+            counters = counters.filter { history.isValid($0.key) }
+            pruneThreshold = 2 * counters.count + 64
+        }
+
+        /// Reaches a recorded operation, and returns whether every value has kept its position.
+        mutating func align(_ scope: Node, with recorded: GeneratedValues?, in history: WorkflowCore) -> Bool
+        {
+            guard recorded != nil || counters[scope] != nil else { return true }
+            var counter: ValueCounter = counters[scope] ?? ValueCounter()
+            let isAligned: Bool = counter.reachOperation(recordedWith: recorded)
+            counters[scope] = counter
+            guard isAligned else { return false }
+            guard counter.hasOmittedValues || counter.hasAddedValues else { return true }
+            // A call that is omitted in one place and added in another may have moved.
+            let enclosing: [ValueCounter] = sequence(first: scope, next: history.parent).compactMap {
+                counters[$0]
+            }
+            return !enclosing.contains(where: \.hasOmittedValues)
+                || !enclosing.contains(where: \.hasAddedValues)
+        }
+    }
+
+    /// The values with which those of the code are compared at an operation.
+    enum Comparison {
+        case skipped
+        /// The values of a recorded operation, or nil if its entry has none.
+        case recorded(GeneratedValues?)
     }
 
     private let table: Mutex<Table> = Mutex(Table())
@@ -24,37 +54,24 @@ struct ValueCounters: ~Copyable, Sendable {
         return table.withLock { $0.counters[scope, default: ValueCounter()].next(form, after: digest) }
     }
 
-    /// Returns the values before the operation that a scope has reached.
-    func reachOperation(in scope: Node, of history: WorkflowCore) -> GeneratedValues {
-        table.withLock { table in
-            if table.counters.count > table.pruneThreshold {
-                table.counters = table.counters.filter { history.isValid($0.key) }
-                table.pruneThreshold = 2 * table.counters.count + 64
-            }
-            return table.counters[scope]?.reachOperation() ?? GeneratedValues()
-        }
-    }
-
     func counter(of scope: Node) -> ValueCounter { table.withLock { $0.counters[scope] ?? ValueCounter() } }
 
-    /// Reaches a recorded operation, and returns whether every value has kept its position.
+    /// Ends the values before the operation that a scope has reached.
+    /// - Returns: The scope's counter from before this call, and whether every value has kept its position.
     func reachOperation(
-        recordedWith recorded: GeneratedValues?, in scope: Node, of history: WorkflowCore
-    ) -> Bool {
-        if recorded != nil { hasCounters.store(true, ordering: .relaxed) }
+        _ comparison: Comparison, in scope: Node, of history: WorkflowCore
+    ) -> (counter: ValueCounter, isAligned: Bool) {
+        if case .recorded(.some) = comparison { hasCounters.store(true, ordering: .relaxed) }
         return table.withLock { table in
-            guard recorded != nil || table.counters[scope] != nil else { return true }
-            var counter: ValueCounter = table.counters[scope] ?? ValueCounter()
-            let isAligned: Bool = counter.reachOperation(recordedWith: recorded)
-            table.counters[scope] = counter
-            guard isAligned else { return false }
-            guard counter.hasOmittedValues || counter.hasAddedValues else { return true }
-            // A call that is omitted in one place and added in another may have moved.
-            let counters: [ValueCounter] = sequence(first: scope, next: history.parent).compactMap {
-                table.counters[$0]
+            let counter: ValueCounter = table.counters[scope] ?? ValueCounter()
+            switch comparison {
+            case .skipped:
+                table.prune(by: history)
+                _ = table.counters[scope]?.reachOperation()
+                return (counter, true)
+            case .recorded(let recorded):
+                return (counter, table.align(scope, with: recorded, in: history))
             }
-            return !counters.contains(where: \.hasOmittedValues)
-                || !counters.contains(where: \.hasAddedValues)
         }
     }
 
