@@ -75,11 +75,16 @@ struct OrderedDeletion {
         var known: Set<ActorAddress> = Set(targets.map(\.address))
         var generation: [Target] = targets
         while let found = try await subAgents?.findSubAgents(of: generation), !found.isEmpty {
-            for subAgent in found { selected.delegators[subAgent.address] = subAgent.delegator }
-            generation = found.filter { known.insert($0.address).inserted }
+            var runs: [ActorAddress: SelectedRuns.Run] = [:]
+            generation = []
+            for subAgent in found {
+                let target: Target = subAgent.target
+                selected.delegators[target.address] = target.delegator
+                guard known.insert(target.address).inserted else { continue }
+                generation.append(target)
+                if !target.hasEnded { runs[target.address] = subAgent.run }
+            }
             targets += generation
-            let runs = try await SelectedRuns.read(
-                generation.filter { !$0.hasEnded }.map(\.address), at: node)
             pause.adopt(runs.filter(\.value.isPausedForDeletion).keys)
             let deletable = runs.filter { deletion.includesKept || !$0.value.isKept }
             try await selected.add(deletable)

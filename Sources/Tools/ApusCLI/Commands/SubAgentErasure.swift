@@ -5,6 +5,11 @@ import ApusProtocol
 struct SubAgentErasure {
     typealias Target = ActorSelection.Target
 
+    struct SubAgent {
+        let target: Target
+        let run: SelectedRuns.Run
+    }
+
     private let node: NodeConnection
     private let source: NodeActorSource
     private let includesKept: Bool
@@ -22,7 +27,7 @@ struct SubAgentErasure {
     }
 
     /// Returns the existing sub-agents of the targets that will be deleted.
-    mutating func findSubAgents(of targets: [Target]) async throws -> [Target] {
+    mutating func findSubAgents(of targets: [Target]) async throws -> [SubAgent] {
         var linked: [ActorAddress] = []
         try await ActorBatches.forEach(of: targets.map(\.address)) { [self] address in
             try await readLinks(of: address)
@@ -35,12 +40,12 @@ struct SubAgentErasure {
             case .failure(let error): unreadable[error.message, default: []].append(address)
             }
         }
-        return try await existingTargets(among: linked)
+        return try await existingSubAgents(among: linked)
     }
 
     /// Returns those of the sub-agents found so far that exist now.
     func remainingSubAgents() async throws -> [Target] {
-        try await existingTargets(among: delegators.keys.sorted())
+        try await existingSubAgents(among: delegators.keys.sorted()).map(\.target)
     }
 
     /// Names the sub-agents that the erasure has left, or may have missed.
@@ -62,16 +67,17 @@ struct SubAgentErasure {
         }
     }
 
-    private func existingTargets(among addresses: [ActorAddress]) async throws -> [Target] {
-        var targets: [Target] = []
+    private func existingSubAgents(among addresses: [ActorAddress]) async throws -> [SubAgent] {
+        var subAgents: [SubAgent] = []
         try await ActorBatches.forEach(of: addresses) { [node, source] (address) -> ActorDocument? in
             try await source.describe(subAgent: address).map { try node.decode(from: $0) }
         } receive: { address, actor in
             guard let actor else { return }
             let status: String? = actor.run?.status.rawValue
-            targets.append(
-                Target(address: address, run: actor.run?.id, status: status, delegator: delegators[address]))
+            let target = Target(
+                address: address, run: actor.run?.id, status: status, delegator: delegators[address])
+            subAgents.append(SubAgent(target: target, run: SelectedRuns.Run(actor)))
         }
-        return targets
+        return subAgents
     }
 }

@@ -1,4 +1,3 @@
-import ApusBackup
 import ApusBase
 import ApusProtocol
 import ApusTransport
@@ -60,17 +59,16 @@ struct NodeActorSource: ActorSource {
         var gaps: [String] = []
         for start in stride(from: 0, to: sorted.count, by: Self.batchSize) {
             let batch: [ActorAddress] = Array(sorted[start...].prefix(Self.batchSize))
-            let descriptions: [Result<[UInt8]?, ActorError>] = try await batch.mapConcurrently { address in
+            var actors: [NodeActor] = []
+            try await ActorBatches.forEach(of: batch) { (address) -> Result<[UInt8]?, ActorError> in
                 do throws(OperatorFailure) {
                     return .success(try await describe(subAgent: address))
                 } catch .refused(let error) {
                     return .failure(error)
                 }
-            }
-            var actors: [NodeActor] = []
-            for (address, description) in zip(batch, descriptions) {
+            } receive: { address, description in
                 switch description {
-                case .success(nil): continue
+                case .success(nil): break
                 case .success(let json?):
                     let listing: Payload = ActorFilter.project(Payload(json), to: fields)
                     actors.append(NodeActor(address: address, listing: listing, node: node))
