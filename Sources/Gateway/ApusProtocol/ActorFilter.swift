@@ -132,8 +132,12 @@ public struct ActorFilter: Hashable, Sendable {
         "\(ActorKey(joining: key))/%"
     }
 
+    /// Distinguishes a search attribute from a built-in property in filters, sorts and groupings.
+    package static let attributePrefix: String = "attr."
+
     package var missingAttributes: [String] {
-        missing.filter { $0.hasPrefix("attr.") }.map { String($0.dropFirst(5)) }.sorted()
+        let properties: Set<String> = missing.filter { $0.hasPrefix(Self.attributePrefix) }
+        return properties.map { String($0.trimmingPrefix(Self.attributePrefix)) }.sorted()
     }
 
     /// Throws if an attribute condition has an empty value. Lists and counts use such a condition to select

@@ -57,6 +57,16 @@ package enum Quantity {
         return Double(try seconds(text))
     }
 
+    /// Parses a setting that counts whole units into seconds: a number such as `30`, or a duration such as
+    /// `5m`.
+    /// - Parameter unitSeconds: The meaning of a number without a unit.
+    package static func countOrDuration(_ text: String, unitSeconds: Int = 1) throws(Problem) -> Int {
+        guard let count = Int(text), count >= 0 else { return Int(try seconds(text)) }
+        let (seconds, overflows) = count.multipliedReportingOverflow(by: unitSeconds)
+        guard !overflows else { throw Problem(description: "expected at most 100000d") }
+        return seconds
+    }
+
     /// Parses a size such as `512M`, `1.5 GiB` or `4Gi` into bytes. Every unit is a power of 1,024.
     package static func bytes(_ text: String) throws(Problem) -> Int {
         let problem: Problem = Problem(description: "expected a size such as 512M or 4G")

@@ -31,6 +31,8 @@ package struct LoadCommand: AsyncParsableCommand {
               apus-load --actors 100000 --operations 300000 --in-flight 500
               apus-load --timers 10000 --timers-from 40 --timers-until 60 --operations 0
 
+            A duration is a number of seconds, or has a unit, as in 30s or 5m.
+
             Exit codes:
               0   every acknowledged operation took effect exactly once
               1   an operation was lost, duplicated, early or inconsistent; the output
@@ -54,7 +56,10 @@ package struct LoadCommand: AsyncParsableCommand {
     @Option(help: "The number of counters. Each is changed once before any is changed again.")
     var actors = 100
 
-    @Option(help: "The test duration in seconds (default: 10, unless you pass --operations).")
+    @Option(
+        help: ArgumentHelp(
+            "The length of the test (default: 10, unless you pass --operations).", valueName: "duration"),
+        transform: Quantity.secondsOrDuration)
     var seconds: Double?
 
     @Option(help: "The maximum number of calls, excluding timers. Pass 0 to test only timers.")
@@ -89,12 +94,15 @@ package struct LoadCommand: AsyncParsableCommand {
     @Option(help: "The number of workflows that sleep and record when they wake.")
     var timers = 0
 
-    @Option(help: ArgumentHelp("The time at which the first timer is due.", valueName: "seconds"))
-    var timersFrom = 0.0
+    @Option(
+        help: ArgumentHelp("The time at which the first timer is due.", valueName: "duration"),
+        transform: Quantity.secondsOrDuration)
+    var timersFrom: Double = 0
 
     @Option(
         help: ArgumentHelp(
-            "The time at which the last timer is due (default: the test duration).", valueName: "seconds"))
+            "The time at which the last timer is due (default: the test duration).", valueName: "duration"),
+        transform: Quantity.secondsOrDuration)
     var timersUntil: Double?
 
     @Option(
@@ -106,8 +114,10 @@ package struct LoadCommand: AsyncParsableCommand {
             valueName: "url"))
     var outside: NodeLocation?
 
-    @Option(help: ArgumentHelp("How long to retry a call or wait for an order.", valueName: "seconds"))
-    var patience = 60.0
+    @Option(
+        help: ArgumentHelp("How long to retry a call or wait for an order.", valueName: "duration"),
+        transform: Quantity.secondsOrDuration)
+    var patience: Double = 60
 
     @Flag(help: "Print one JSON object instead of the table.")
     var json = false

@@ -157,6 +157,26 @@ extension NodeOptions {
         }
     }
 
+    @Test("Every duration accepts a unit, as a flag and as a variable")
+    func durationsAcceptUnits() throws {
+        let durations: [Setting] = settings.filter { $0.valueName == "duration" }
+        #expect(durations.count >= 5)
+        #expect(settings.allSatisfy { $0.valueName == "duration" || !$0.flag.hasSuffix("-seconds") })
+        for setting in durations {
+            for text in ["30s", "5m"] {
+                _ = try setting.parse(SettingInput(name: setting.flag, origin: .flag, text: text))
+            }
+        }
+        let variables = ["APUS_JOB_LEASE_SECONDS": "5m", "APUS_REBUILD_DELAY_SECONDS": "1d"]
+        let options = try NodeOptions.parse(["--mesh=127.0.0.1:1"], variables)
+        #expect(options.node.settings.leasePeriod == .seconds(300))
+        #expect(options.node.cluster?.overrides.rebuildDelay == .seconds(86_400))
+        let error = #expect(throws: ValidationError.self) {
+            try NodeOptions.parse(["--job-lease-seconds=2d"], [:])
+        }
+        #expect(error?.message.contains("expected 1 to 3600 seconds") == true)
+    }
+
     @Test("A node accepts several operator tokens, from files in any common encoding or from variables")
     func operatorTokensCanOverlap() throws {
         let tokens = ["the-old-operator-token", "the-new-operator-token"]

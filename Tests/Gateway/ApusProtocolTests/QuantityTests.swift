@@ -49,6 +49,19 @@ import Testing
         #expect(throws: Quantity.Problem.self) { try Quantity.bytes(text) }
     }
 
+    @Test("A count keeps its setting's unit, and a duration has its own")
+    func countKeepsItsUnit() throws {
+        let texts = ["0", "2", "30s", "5m", "2d"]
+        #expect(try texts.map { try Quantity.countOrDuration($0) } == [0, 2, 30, 300, 172_800])
+        #expect(
+            try texts.map { try Quantity.countOrDuration($0, unitSeconds: 3_600) } == [
+                0, 7_200, 30, 300, 172_800,
+            ])
+        for text in ["-1", "0.5", "6M", "", "\(Int.max)"] {
+            #expect(throws: Quantity.Problem.self) { try Quantity.countOrDuration(text, unitSeconds: 3_600) }
+        }
+    }
+
     @Test("Usual spellings are accepted")
     func usualSpellingsAreAccepted() throws {
         #expect(try ["0.5", "5m", " 2 H\n"].map(Quantity.secondsOrDuration) == [0.5, 300, 7_200])

@@ -81,6 +81,32 @@ final class CommandFaultTests {
         for row in CommandRow.offline { try await check(row, usesNode: false) }
     }
 
+    @Test("With --json, each command prints its result as JSON, and nothing else")
+    func eachCommandPrintsJSON() async throws {
+        let node: ChildProcess = try await startAdoptedNode()
+        defer { node.send(SIGKILL) }
+        for row in CommandRow.online + CommandRow.otherOnlineReports { try await checkJSON(of: row) }
+        try await stop(node)
+        for row in CommandRow.offline + CommandRow.otherOfflineReports where row.name != "" {
+            try await checkJSON(of: row)
+        }
+    }
+
+    private func checkJSON(of row: CommandRow) async throws {
+        let arguments: String = row.arguments.replacing(/--json|--csv/, with: "")
+        let run: Run = try start("\(row.preparation); exec apus \(row.name) \(arguments) --json > ../output")
+        let exit: ProcessExit = try await run.process.waitForExit(within: Self.timeout)
+        let output: Data = run.contents("output")
+        let context: Comment =
+            "\(row.name): \(String(decoding: output, as: UTF8.self))\(run.process.output.text)"
+        #expect(exit == .exited(row.isRejected ? 1 : 0), context)
+        func isObject(_ text: Data) -> Bool {
+            (try? JSONSerialization.jsonObject(with: text)) is [String: Any]
+        }
+        #expect(isObject(output) || output.split(separator: UInt8(ascii: "\n")).allSatisfy(isObject), context)
+        if !row.isRejected, !row.listsNothing { #expect(!output.isEmpty, context) }
+    }
+
     /// Starts a cluster of one node. `single` is a copy of its directory from before the adoption.
     private func startAdoptedNode() async throws -> ChildProcess {
         let single: ChildProcess = try await startNode([])

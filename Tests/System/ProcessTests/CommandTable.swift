@@ -28,6 +28,25 @@ extension CommandRow {
     private static let noActors: String = "--kind counter --prefix none"
     private static let ended: String = "apus actors create counter ended; apus runs cancel counter ended"
 
+    /// Whether the command prints one line of JSON for each of its results, and has none.
+    var listsNothing: Bool {
+        if arguments.contains(Self.noActors) { return name != "runs verify" }
+        return ["runs owed", "runs stuck"].contains(name)
+    }
+
+    /// Further uses of commands that report through other code.
+    static let otherOnlineReports: [CommandRow] = [
+        .init("actors restore", "counter a --from $SITE/backups"),
+        .init("actors restore", "counter a --from $SITE/backups --undo --yes"),
+        .init("runs verify", "\(noActors) --with $PROGRAM"), .init("cluster token create"),
+    ]
+
+    static let otherOfflineReports: [CommandRow] = [
+        .init("backup restore", "$SITE/backups --data planned --plan $SITE/plan --shares 2"),
+        .init("backup restore", "$SITE/backups --data $SITE/share --plan $SITE/plan --share 1"),
+        .init("doctor", "$SITE/share"), .init("doctor", "$SITE/data"), .init("cluster recover", "$SITE/data"),
+    ]
+
     /// The commands that contact a node.
     static let online: [CommandRow] = actors + runs + work + cluster + administration
 

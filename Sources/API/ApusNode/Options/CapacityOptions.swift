@@ -35,10 +35,10 @@ struct CapacityOptions: SettingGroup {
                 """
         ) { $0.node.settings.queueBacklogBytesMax = $1 },
         Setting(
-            "--job-lease-seconds", .number("seconds", in: 1...3_600),
+            "--job-lease-seconds", .seconds(in: 1...3_600),
             variables: [.value("APUS_JOB_LEASE_SECONDS")],
             help: "How long a worker may be silent before its job moves to another worker (default: 30)."
-        ) { $0.node.settings.leasePeriod = .seconds($1) },
+        ) { $0.node.settings.leasePeriod = $1 },
     ]
 
     private var runningStepsMax: Int?

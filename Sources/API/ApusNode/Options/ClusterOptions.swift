@@ -77,13 +77,13 @@ struct ClusterOptions: SettingGroup {
                 """
         ) { $0.node.cluster?.journalBytesMax = $1 << 20 },
         Setting(
-            "--rebuild-delay-seconds", .number("seconds", in: 1...86_400),
+            "--rebuild-delay-seconds", .seconds(in: 1...86_400),
             variables: [.value("APUS_REBUILD_DELAY_SECONDS")], rules: [.usedWith("--mesh")],
             help: """
                 How long to wait for a node that is down before its replicas are rebuilt on other nodes \
                 (default: 10). Use the same value on every node.
                 """
-        ) { $0.node.cluster?.overrides.rebuildDelay = .seconds($1) },
+        ) { $0.node.cluster?.overrides.rebuildDelay = $1 },
     ]
 
     private var seed: NodeAddress?

@@ -76,12 +76,23 @@ extension SettingFormat where Value == Int {
 extension SettingFormat where Value == Duration {
     /// A number of seconds, or a duration with a unit.
     static var seconds: Self {
-        Self(valueName: "seconds") { .seconds(try Quantity.secondsOrDuration($0.text)) }
+        Self(valueName: "duration") { .seconds(try Quantity.secondsOrDuration($0.text)) }
+    }
+
+    /// A whole number of seconds, or a duration with a unit.
+    static func seconds(in range: ClosedRange<Int>) -> Self {
+        let bounds: String = "\(range.lowerBound) to \(range.upperBound) seconds"
+        var format = parsed("duration", expected: "\(bounds), such as 30, 30s or 5m") { text in
+            let seconds: Int = try Quantity.countOrDuration(text)
+            return range.contains(seconds) ? .seconds(seconds) : nil
+        }
+        format.range = bounds
+        return format
     }
 
     /// A positive duration with a unit.
     static func duration(atMostDays days: UInt64) -> Self {
-        parsed("time", expected: "1s to \(days)d, such as 12h or 30d") { text in
+        parsed("duration", expected: "1s to \(days)d, such as 12h or 30d") { text in
             let seconds = try Quantity.seconds(text)
             return (1...days * 86_400).contains(seconds) ? .seconds(seconds) : nil
         }

@@ -53,8 +53,9 @@ extension ActorFilter {
         case "createdAfter": try Self.set(&createdAfter, name, to: Self.time(name, value))
         case "createdBefore": try Self.set(&createdBefore, name, to: Self.time(name, value))
         default:
-            guard name.hasPrefix("attr.") else { return false }
-            attributes.append(try AttributeCondition(parameter: name.dropFirst(5), text: value))
+            guard name.hasPrefix(Self.attributePrefix) else { return false }
+            let parameter: Substring = name.dropFirst(Self.attributePrefix.count)
+            attributes.append(try AttributeCondition(parameter: parameter, text: value))
         }
         return true
     }

@@ -75,7 +75,7 @@ package struct RecoveryReport: Sendable {
         unproven.formUnion((copies + tails).compactMap(OldCopies.partition(ofCopy:)))
     }
 
-    private var summary: [String] {
+    var summary: [String] {
         var lines: [String] = omissions
         let dated = partitions.values.filter { $0.condition == .stale }.compactMap(Self.lossStart)
         if let earliest = dated.min() {

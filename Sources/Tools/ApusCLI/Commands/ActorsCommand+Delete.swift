@@ -29,7 +29,7 @@ extension ActorsCommand {
         @Flag(help: "Also delete actors that are marked as kept.")
         var includeKept = false
 
-        @Flag(help: "Delete the actors instead of previewing the deletion.")
+        @Flag(help: "Delete the actors. Without it, the command only shows a preview.")
         var yes = false
 
         @Flag(help: "Show what the command would do, and change nothing.")

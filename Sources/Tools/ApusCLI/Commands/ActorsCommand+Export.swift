@@ -80,14 +80,9 @@ extension ActorsCommand {
                 throw error
             }
             try folder.finish(omissions: scan.omissions)
-            if common.json {
-                let summary: JSONMembers = [
-                    "folder": path, "actors": scan.readCount, "omissions": scan.omissions,
-                ]
-                Console.print(json: Payload.object(summary).bytes)
-            } else {
-                Console.print("\(path): \(scan.readCount) \(scan.readCount == 1 ? "actor" : "actors")")
-            }
+            let report: JSONMembers = ["folder": path, "actors": scan.readCount, "omissions": scan.omissions]
+            let line: String = "\(path): \(scan.readCount) \(scan.readCount == 1 ? "actor" : "actors")"
+            Console.print(report, asJSON: common.json, or: [line])
             try scan.requireComplete()
         }
 
@@ -95,7 +90,8 @@ extension ActorsCommand {
             let file = try ExportFile(path: path)
             let size: Int = try await node.exportDatabase(of: address, write: file.write)
             try file.finish()
-            Console.print("\(path): \(Phrases.bytes(UInt64(size)))")
+            let report: JSONMembers = try address.members + ["file": path, "bytes": size]
+            Console.print(report, asJSON: common.json, or: ["\(path): \(Phrases.bytes(UInt64(size)))"])
         }
     }
 }

@@ -34,8 +34,11 @@ extension ActorsCommand {
         @Flag(help: "Restore the actor even if the backup may lack some of its changes.")
         var acceptDataLoss: Bool = false
 
-        @Flag(help: "Perform the restore instead of previewing it.")
+        @Flag(help: "Restore the actor. Without it, the command only shows a preview.")
         var yes = false
+
+        @Flag(help: "Show what the command would do, and change nothing.")
+        var preview: Bool = false
 
         @OptionGroup var attribution: Attribution
 
@@ -55,26 +58,56 @@ extension ActorsCommand {
             )
             var point = undo ? nil : try await restore.restorePoint(at: selection.at, of: selection.cluster)
             point?.acceptsDataLoss = acceptDataLoss
-            if let point { Console.print(point.summary) }
+            if let point, !common.json { Console.print(point.summary) }
             let name = point?.name
             let image =
                 if let point {
-                    try await restore.image(in: point) { $0.print() }
+                    try await restore.image(in: point) { $0.print(isJSON: common.json) }
                 } else {
                     try await restore.replacedImage(in: selection.cluster) {
                         Console.printError("warning: \($0)")
                     }
                 }
             let source = name.map { "backup \($0)" } ?? "the copy saved before its last restore"
-            Console.print(["\(address) in \(source):"] + image.summary)
-            guard yes else {
-                return Console.print("nothing was changed; pass --yes to restore the actor")
+            if !common.json { Console.print(["\(address) in \(source):"] + image.summary) }
+            var report = RestoredActorReport(address, image, from: point)
+            guard yes, !preview else {
+                let advice: String = "pass --yes\(preview ? " without --preview" : "") to restore the actor"
+                Console.print(report, asJSON: common.json, or: ["nothing was changed; \(advice)"])
+                return
             }
             let isParked = try await restore.apply(
                 image, from: source, createdAt: name.flatMap(BackupFolder.time(of:)), isUndo: undo)
+            report.changed = true
+            report.parked = isParked
             let outcome: String = "\(address) was restored\(isParked ? " and is still parked" : "")"
-            Console.print(outcome + (undo ? "; its last restore is reverted" : "; revert with --undo"))
+            let advice: String = undo ? "its last restore is reverted" : "revert with --undo"
+            Console.print(report, asJSON: common.json, or: ["\(outcome); \(advice)"])
         }
+    }
+}
+
+/// The output of `apus actors restore --json`.
+private struct RestoredActorReport: Encodable {
+    var kind: String
+    var key: [String]
+    /// The backup's name. `--undo` uses none.
+    var backup: String?
+    var timeline: String?
+    /// Whether the actor is in the backup. Otherwise, the restore deletes it.
+    var existed: Bool
+    /// The lines of the preview.
+    var plan: [String]
+    var changed: Bool = false
+    var parked: Bool?
+
+    init(_ address: ActorAddress, _ image: ActorImage, from point: RestorePoint?) {
+        kind = address.kind.name
+        key = address.key.parts
+        backup = point?.name
+        timeline = point.map { $0.timeline ?? $0.manifest.cluster }
+        existed = image.head != nil
+        plan = image.summary.map { $0.trimmingCharacters(in: .whitespaces) }
     }
 }
 

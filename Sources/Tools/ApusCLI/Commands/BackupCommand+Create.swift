@@ -47,7 +47,8 @@ extension BackupCommand {
 
         @Option(
             help: ArgumentHelp(
-                "Keep running and create a backup at this interval, such as 15m, 1h or 1d.", valueName: "time"
+                "Keep running and create a backup at this interval, such as 15m, 1h or 1d.",
+                valueName: "duration"
             ), transform: Age.parse)
         var every: Age?
 

@@ -36,16 +36,21 @@ extension BackupCommand.Restore {
         }
         _ = try OutputFile(path: file)
         let (plan, report) = try await point.plan(shareCount: shareCount, withHold: hold.isSet, scratch: data)
-        report.print()
+        report.print(isJSON: json.isSet)
         if report.isOnHold, !hold.isSet { Console.printError(Self.inheritedHoldWarning) }
         try OutputFile.write(plan.encoded(), to: file)
-        Console.print(
+        let tokens: AccessTable? = try plan.manifest.accessTable()
+        let lines: [String] =
             [
                 "planned the restore of backup \(plan.name) in \(shareCount) shares; copy \(file) to each "
                     + "node, and restore one share on each with --plan and --share 1 to \(shareCount)",
                 "messages and changes that were acknowledged after the backup are not included",
                 report.isOnHold ? HoldAPI.notice : Self.holdAdvice,
-            ] + Self.notes(on: try plan.manifest.accessTable()))
+            ] + Self.notes(on: tokens)
+        var planned = RestoredBackupReport(name: plan.name, plan.manifest, report, tokens: tokens)
+        planned.plan = file
+        planned.shares = shareCount
+        Console.print(planned, asJSON: json.isSet, or: lines)
     }
 
     func stageShare(_ number: Int, of file: String, from folder: BackupFolder) async throws {
@@ -54,7 +59,12 @@ extension BackupCommand.Restore {
             throw OperatorFailure.ended("\(file) has the shares 1 to \(plan.shareCount), but not \(number)")
         }
         try await plan.stage(share, from: folder, into: data)
-        Console.print("restored \(share) into \(data); \(Self.nextStep(withShareIn: data))")
+        let report: JSONMembers = [
+            "name": plan.name, "cluster": plan.manifest.cluster, "onHold": plan.isOnHold, "directory": data,
+            "plan": file, "shares": plan.shareCount, "share": number,
+        ]
+        let line: String = "restored \(share) into \(data); \(Self.nextStep(withShareIn: data))"
+        Console.print(report, asJSON: json.isSet, or: [line])
     }
 
     /// Explains how to start a directory that contains a share.

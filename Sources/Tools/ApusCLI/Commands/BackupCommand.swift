@@ -16,8 +16,7 @@ struct BackupCommand: AsyncParsableCommand {
         @Argument(help: "The backup folder, or s3://BUCKET/PREFIX.", completion: .directory) var folder:
             String
 
-        @Flag(help: "Print one JSON object instead of text.")
-        var json: Bool = false
+        @OptionGroup var json: JSONOption
 
         @OptionGroup(title: "Backup storage") var s3: S3Options
 
@@ -38,12 +37,12 @@ struct BackupCommand: AsyncParsableCommand {
                 }
                 do {
                     report.continuous = try await folder.catalogs().map(BackupListReport.Continuous.init)
-                } catch  where !json && !report.backups.isEmpty {
+                } catch  where !json.isSet && !report.backups.isEmpty {
                     // The on-demand backups can still be restored.
                     Console.print(report.lines)
                     throw error
                 }
-                if json {
+                if json.isSet {
                     Console.print(json: Payload(encoding: report).bytes)
                 } else if !report.lines.isEmpty {
                     Console.print(report.lines)
@@ -64,8 +63,7 @@ struct BackupCommand: AsyncParsableCommand {
             String
         @OptionGroup var selection: BackupSelection
 
-        @Flag(help: "Print one JSON object instead of text.")
-        var json: Bool = false
+        @OptionGroup var json: JSONOption
 
         @OptionGroup(title: "Backup storage") var s3: S3Options
 
@@ -76,19 +74,19 @@ struct BackupCommand: AsyncParsableCommand {
                 let folder = try s3.folder(at: folder)
                 try await folder.requireSingleCluster(matching: selection.cluster)
                 let point = try await folder.restorePoint(at: selection.at, of: selection.cluster)
-                if !json { Console.print(point.summary) }
+                if !json.isSet { Console.print(point.summary) }
                 if point.continuousBackup != nil {
                     SpaceWarning.print(
                         needing: point.stateStoreBytes, in: NSTemporaryDirectory(),
                         advice: "set TMPDIR to a folder on a larger disk")
                 }
                 let (count, report) = try await point.verify()
-                if json {
+                if json.isSet {
                     let verified = VerifiedBackupReport(point, partitionCount: count, report)
                     Console.print(json: Payload(encoding: verified).bytes)
                     return
                 }
-                report.print()
+                report.print(isJSON: false)
                 let verdict = report.damagedFiles.isEmpty ? "is intact" : "can be restored"
                 Console.print("\(point.name) \(verdict): \(count) partitions")
             }
@@ -124,6 +122,8 @@ struct BackupCommand: AsyncParsableCommand {
 
         @OptionGroup var division: ShareOptions
 
+        @OptionGroup var json: JSONOption
+
         @OptionGroup(title: "Backup storage") var s3: S3Options
 
         func validate() throws {
@@ -156,7 +156,7 @@ struct BackupCommand: AsyncParsableCommand {
                 try await folder.requireSingleCluster(matching: selection.cluster)
                 var point = try await folder.restorePoint(at: selection.at, of: selection.cluster)
                 point.acceptsDataLoss = acceptDataLoss
-                Console.print(point.summary)
+                if !json.isSet { Console.print(point.summary) }
                 if let file = division.plan, let count = division.shares {
                     try await writePlan(for: point, shareCount: count, to: file)
                     return
@@ -167,15 +167,18 @@ struct BackupCommand: AsyncParsableCommand {
                 let name = point.name
                 let tokens = try point.manifest.accessTable()
                 let report: RestoreReport = try await point.restore(into: data, withHold: hold.isSet)
-                report.print()
+                report.print(isJSON: json.isSet)
                 if report.isOnHold, !hold.isSet { Console.printError(Self.inheritedHoldWarning) }
                 let nextStep: String = Self.nextStep(in: data)
-                Console.print(
+                let lines: [String] =
                     [
                         "restored backup \(name) into \(data); \(nextStep)",
                         "messages and changes that were acknowledged after the backup are not included",
                         report.isOnHold ? HoldAPI.notice : Self.holdAdvice,
-                    ] + Self.notes(on: tokens))
+                    ] + Self.notes(on: tokens)
+                var restored = RestoredBackupReport(name: name, point.manifest, report, tokens: tokens)
+                restored.directory = data
+                Console.print(restored, asJSON: json.isSet, or: lines)
             }
         }
 
@@ -241,10 +244,11 @@ struct BackupSelection: ParsableArguments {
 }
 
 extension RestoreReport {
-    func print() {
+    /// Prints the warnings and, unless standard output is reserved for JSON, the proven completeness.
+    func print(isJSON: Bool) {
         for line in shortfalls { Console.printError("warning: data loss: \(line)") }
         for line in notes { Console.printError("warning: \(line)") }
-        guard let completeUntil else { return }
+        guard let completeUntil, !isJSON else { return }
         Console.print("all changes before \(Timeline.formattedTime(completeUntil)) are included")
     }
 }

@@ -129,3 +129,31 @@ struct VerifiedBackupReport: Encodable {
         completeUntil = findings.completeUntil.map(Timeline.formattedTime)
     }
 }
+
+/// The output of `apus backup restore --json`, for a whole backup or for the plan of its shares.
+struct RestoredBackupReport: Encodable {
+    var name: String
+    var cluster: String
+    var onHold: Bool
+    /// The reasons why changes may be missing, which `--accept-data-loss` has accepted.
+    var dataLoss: [String]
+    var damagedFiles: [String]
+    var warnings: [String]
+    var completeUntil: String?
+    /// The number of restored access tokens, unless the backup has no table of them.
+    var accessTokens: Int?
+    var directory: String?
+    var plan: String?
+    var shares: Int?
+
+    init(name: String, _ manifest: BackupManifest, _ findings: RestoreReport, tokens: AccessTable?) {
+        self.name = name
+        cluster = manifest.cluster
+        onHold = findings.isOnHold
+        dataLoss = findings.shortfalls
+        damagedFiles = findings.damagedFiles
+        warnings = findings.warnings
+        completeUntil = findings.completeUntil.map(Timeline.formattedTime)
+        accessTokens = tokens?.grants.count
+    }
+}

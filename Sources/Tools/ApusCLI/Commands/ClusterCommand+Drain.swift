@@ -1,6 +1,18 @@
 import ApusProtocol
 import ArgumentParser
 
+/// The time for which a command waits until a node is empty.
+struct WaitLimit: ParsableArguments {
+    @Option(
+        name: .customLong("timeout"),
+        help: ArgumentHelp(
+            "Stop waiting after this many seconds, or a time such as 5m.", valueName: "duration"),
+        transform: { try Quantity.countOrDuration($0) })
+    var seconds: Int = 3_600
+
+    var deadline: ContinuousClock.Instant { .now + .seconds(min(seconds, Int(UInt32.max))) }
+}
+
 extension ClusterCommand {
     struct Drain: NodeCommand {
         static let configuration = CommandConfiguration(
@@ -26,8 +38,7 @@ extension ClusterCommand {
         @Flag(help: "Do not wait until the node is empty.")
         var noWait = false
 
-        @Option(help: ArgumentHelp("Stop waiting after this many seconds.", valueName: "seconds"))
-        var timeout: UInt32 = 3_600
+        @OptionGroup var limit: WaitLimit
 
         func run(on connection: NodeConnection) async throws {
             let request = ClusterRequest.Drain(node: node, undo: undo ? true : nil)
@@ -36,7 +47,7 @@ extension ClusterCommand {
         }
 
         private func waitUntilDrained(_ connection: NodeConnection) async throws(OperatorFailure) {
-            let deadline = ContinuousClock.now + .seconds(timeout)
+            let deadline = limit.deadline
             var last = ""
             while true {
                 guard let found = try await connection.fetchNodes().first(where: { $0.node == node }) else {
@@ -47,8 +58,9 @@ extension ClusterCommand {
                 }
                 let copies = found.inSync + found.learns
                 if copies == 0, found.consensus == nil {
-                    return Console.print(
-                        "node \(node) is empty; stop it, then run `apus cluster leave \(node)`")
+                    let message = "node \(node) is empty; stop it, then run `apus cluster leave \(node)`"
+                    Console.print(DoneDocument(message: message), asJSON: common.json, or: [message])
+                    return
                 }
                 let vote = found.consensus.map { ", and is a control plane \($0)" } ?? ""
                 let line = "node \(node) owns \(found.owns) partitions and has \(copies) replicas\(vote)"
@@ -57,8 +69,8 @@ extension ClusterCommand {
                 guard ContinuousClock.now < deadline else {
                     throw OperatorFailure.ended(
                         """
-                        the node is still draining after \(timeout) seconds; check progress with `apus \
-                        cluster nodes`, or cancel with --undo
+                        the node is still draining after \(limit.seconds) seconds; check progress with \
+                        `apus cluster nodes`, or cancel with --undo
                         """)
                 }
                 do { try await Task.sleep(for: .milliseconds(500)) } catch {
@@ -84,11 +96,10 @@ extension ClusterCommand {
         @Argument(help: "The node ID.")
         var node: UInt64
 
-        @Option(help: ArgumentHelp("Stop waiting after this many seconds.", valueName: "seconds"))
-        var timeout: UInt32 = 3_600
+        @OptionGroup var limit: WaitLimit
 
         func run(on connection: NodeConnection) async throws {
-            let deadline = ContinuousClock.now + .seconds(timeout)
+            let deadline = limit.deadline
             var isDraining: Bool = false
             for attempt in 0... {
                 do {

@@ -53,15 +53,14 @@ extension ClusterCommand {
         @Option(help: "The number of voters in the control plane: 1, 3 or 5 (default: 3).")
         var voters: Int?
 
-        @Option(help: "Seconds to wait for nodes that are not reachable yet.")
-        var wait = 0
+        @Option(
+            help: ArgumentHelp(
+                "Wait this many seconds, or a time such as 5m, for nodes that are not reachable yet.",
+                valueName: "duration"), transform: { try Quantity.countOrDuration($0) })
+        var wait: Int = 0
 
         @Flag(help: "Succeed if the node is already a member. Use this in scripts that run at every start.")
         var once = false
-
-        func validate() throws {
-            guard wait >= 0 else { throw ValidationError("--wait must not be negative") }
-        }
 
         func run(on node: NodeConnection) async throws {
             let own = try await Self.fetchCluster(node, within: wait)

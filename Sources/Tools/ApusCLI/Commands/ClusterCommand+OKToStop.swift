@@ -17,19 +17,25 @@ extension ClusterCommand {
         @OptionGroup var common: CommonOptions
 
         func run(on connection: NodeConnection) async throws {
+            let reason: String? = try await reasonNotToStop(connection)
+            if common.json {
+                Console.print(json: Payload.object(["okToStop": reason == nil, "reason": reason]).bytes)
+            }
+            guard let reason else { return }
+            Console.printError("apus: this node cannot stop yet: \(reason)")
+            throw ExitCode(75)
+        }
+
+        private func reasonNotToStop(_ connection: NodeConnection) async throws -> String? {
             let cluster: ClusterDocument = try await connection.fetch(ClusterAPI.describe.request())
-            guard cluster.member else { return }
+            guard cluster.member else { return nil }
             let nodes: [NodesDocument.Node] = try await connection.fetchNodes()
             var others: Set<UInt64> = []
             for node in nodes where node.state == "up" && node.node != cluster.node {
                 if await !isStopping(node, connection) { others.insert(node.node) }
             }
             let partitions: PartitionsDocument = try await connection.fetch(ClusterAPI.partitions.request())
-            guard let reason = ClusterText.reasonNotToStop(cluster, partitions, others: others) else {
-                return
-            }
-            Console.printError("apus: this node cannot stop yet: \(reason)")
-            throw ExitCode(75)
+            return ClusterText.reasonNotToStop(cluster, partitions, others: others)
         }
 
         /// The partition map lists a stopping node as up, but its health check returns an error. A failed

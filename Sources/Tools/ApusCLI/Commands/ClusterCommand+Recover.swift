@@ -32,6 +32,7 @@ extension ClusterCommand {
         var acceptDataLoss: Bool = false
 
         @OptionGroup var hold: HoldOption
+        @OptionGroup var json: JSONOption
 
         func validate() throws {
             let all = directories + (data.map { [$0] } ?? [])
@@ -64,16 +65,22 @@ extension ClusterCommand {
             recovery.acceptsDataLoss = acceptDataLoss
             recovery.addsHold = hold.isSet
             let report: RecoveryReport = try data.map(recovery.write(to:)) ?? recovery.examine()
-            Console.print(report.lines(listingStaleActors: false))
+            let isAccepted: Bool = report.isComplete || acceptDataLoss
+            let document = RecoveryDocument(report, directory: isAccepted ? data : nil)
+            Console.print(document, asJSON: json.isSet, or: report.lines(listingStaleActors: false))
             for warning in report.warnings { Console.printError("warning: \(warning)") }
-            guard let data else { return Console.print("nothing was written; to recover, add --data FOLDER") }
-            guard report.isComplete || acceptDataLoss else {
+            guard let data else {
+                if !json.isSet { Console.print("nothing was written; to recover, add --data FOLDER") }
+                return
+            }
+            guard isAccepted else {
                 throw OperatorFailure.ended(
                     """
                     \(data) was not completed, because partitions are stale or missing; add directories, or \
                     pass --accept-data-loss
                     """)
             }
+            if json.isSet { return }
             Console.print(
                 "recovered into \(data); start a node with --data \(data), and run `apus cluster init`")
         }

@@ -22,19 +22,30 @@ extension ClusterCommand {
         @Option(help: "The number of nodes that can join with the token, up to 64.")
         var uses = 1
 
-        @Option(help: "The token's lifetime in hours, up to 720.")
-        var hours = 24
+        @Option(
+            name: .customLong("hours"),
+            help: ArgumentHelp(
+                "The token's lifetime in hours, or a time such as 5m or 2d, up to 30d (default: 24).",
+                valueName: "duration"), transform: { try Quantity.countOrDuration($0, unitSeconds: 3_600) })
+        private var givenSeconds: Int?
+
+        private var lifetimeSeconds: Int { givenSeconds ?? 24 * 3_600 }
 
         @Option(help: "Write the token to this file instead of standard output.", completion: .file())
         var file: String?
 
         func validate() throws {
             guard 1...64 ~= uses else { throw ValidationError("--uses must be between 1 and 64") }
-            guard 1...720 ~= hours else { throw ValidationError("--hours must be between 1 and 720") }
+            guard 1...720 * 3_600 ~= lifetimeSeconds else {
+                throw ValidationError("--hours must be between 1 and 720, or between 1s and 30d")
+            }
         }
 
         func run(on node: NodeConnection) async throws {
-            let request = ClusterRequest.CreateToken { ($0.validSeconds, $0.uses) = (hours * 3600, uses) }
+            let request = ClusterRequest.CreateToken {
+                $0.validSeconds = lifetimeSeconds
+                $0.uses = uses
+            }
             let bytes = try await node.send(ClusterAPI.createToken.request(request))
             let made = try node.decode(TokensDocument.Token.self, from: bytes)
             guard let token = made.token else {
@@ -43,6 +54,7 @@ extension ClusterCommand {
             if let file {
                 try write(token, to: file)
                 Console.printError("apus: wrote a token to \(file), valid until \(made.expiresAt)")
+                if common.json { Console.print(json: Payload(bytes).setting("token", to: nil).bytes) }
             } else if common.json {
                 Console.print(json: bytes)
             } else {

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusProtocol
 import ArgumentParser
 import Foundation
 
@@ -20,7 +21,9 @@ extension ActorsCommand {
             let path = target.path
             let source = try ImportSource(path: path)
             try await node.replaceDatabase(of: address, with: source)
-            Console.print("imported \(path) into \(address), \(Phrases.bytes(UInt64(source.size)))")
+            let report: JSONMembers = address.members + ["file": path, "bytes": source.size]
+            let line: String = "imported \(path) into \(address), \(Phrases.bytes(UInt64(source.size)))"
+            Console.print(report, asJSON: common.json, or: [line])
         }
     }
 }

@@ -6,6 +6,19 @@ import Foundation
 
 /// The result of `apus doctor`. It has a fault if a node would refuse or repair any part of the directory.
 struct DirectoryDiagnosis {
+    /// The output of `apus doctor --json`. It omits the facts that are unknown.
+    struct Report: Encodable {
+        var faults: [String] = []
+        var advice: [String]
+        var onHold: Bool?
+        /// Only a cluster member has this ID and the next one.
+        var node: UInt64?
+        var cluster: String?
+        var actors: Int?
+        var setAside: [String]?
+        var uncertain: [String]?
+    }
+
     private let directory: String
     private let store: StoreExamination
     private let member: MemberExamination
@@ -43,12 +56,28 @@ struct DirectoryDiagnosis {
     }
 
     var lines: [String] {
-        guard !store.hasNewerFormat else {
-            return store.faults + ["Check this directory with the `apus` tool of the release that wrote it."]
-        }
+        guard !store.hasNewerFormat else { return store.faults + [Self.newerFormatAdvice] }
         let errors: [String] = faults.map { "ERROR       \($0)" }
         guard let identity = store.identity else { return errors + holdLines + adviceWithoutIdentity }
         return summary(identity) + errors + holdLines + advice
+    }
+
+    var report: Report {
+        guard !store.hasNewerFormat else {
+            return Report(faults: store.faults, advice: [Self.newerFormatAdvice])
+        }
+        guard let identity = store.identity else {
+            return Report(faults: faults, advice: adviceWithoutIdentity, onHold: store.isOnHold)
+        }
+        var report = Report(faults: faults, advice: advice, onHold: store.isOnHold)
+        if identity.role == .member {
+            report.node = UInt64(identity.node.rawValue)
+            report.cluster = "\(identity.cluster)"
+        }
+        report.actors = store.actorCount
+        report.setAside = try? store.setAsidePaths()
+        report.uncertain = try? store.tailPaths()
+        return report
     }
 
     private var holdLines: [String] { store.isOnHold ? ["hold        \(HoldAPI.notice)"] : [] }
@@ -118,6 +147,8 @@ struct DirectoryDiagnosis {
         return [isMember ? Self.nodeRebuildAdvice : Self.salvageAdvice]
     }
 
+    private static let newerFormatAdvice: String =
+        "Check this directory with the `apus` tool of the release that wrote it."
     private static let unfinishedRestoreAdvice: String = """
         The node will not start until a restore, salvage or recovery into this directory has finished. If \
         you have only written a plan here, restore one of its shares with --plan and --share.

@@ -8,12 +8,14 @@ struct DoctorCommand: AsyncParsableCommand {
         discussion: "The command reads all data once and changes nothing.")
 
     @Argument(help: "The data directory.", completion: .directory) var directory: String
+    @OptionGroup var json: JSONOption
 
     func run() async throws {
         try await Self.perform {
             // The directory has files of both the single node and the member, which would look like damage.
             guard !SingleNodeAdoption(of: directory).isUnfinished else {
-                Console.print("`apus cluster init` was interrupted. Start the node with --mesh to finish it.")
+                let advice = "`apus cluster init` was interrupted. Start the node with --mesh to finish it."
+                Console.print(DirectoryDiagnosis.Report(advice: [advice]), asJSON: json.isSet, or: [advice])
                 return
             }
             let diagnosis: DirectoryDiagnosis
@@ -22,7 +24,7 @@ struct DoctorCommand: AsyncParsableCommand {
             } catch {
                 throw OperatorFailure.ended("\(error)")
             }
-            Console.print(diagnosis.lines)
+            Console.print(diagnosis.report, asJSON: json.isSet, or: diagnosis.lines)
             if !diagnosis.faults.isEmpty { throw ExitCode(1) }
         }
     }

@@ -54,11 +54,12 @@ struct FilterOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             "Select runs that have had their status for at least this long, such as 90s, 15m, 1h or 2d.",
-            valueName: "age"))
+            valueName: "duration"))
     var older: String?
 
     @Option(
-        help: ArgumentHelp("Select runs that have had their status for less than this.", valueName: "age"))
+        help: ArgumentHelp(
+            "Select runs that have had their status for less than this.", valueName: "duration"))
     var newer: String?
 
     @Option(
@@ -130,6 +131,7 @@ struct FilterOptions: ParsableArguments {
         }
         var value = rest.dropFirst(comparison.symbol.count)
         if name.count + rest.count < text.count { value = value.drop { $0 == " " } }
-        return ("attr.\(String(name).trimmingPrefix("attr.")).\(comparison.name.rawValue)", String(value))
+        let attribute: Substring = String(name).trimmingPrefix(ActorFilter.attributePrefix)
+        return ("\(ActorFilter.attributePrefix)\(attribute).\(comparison.name.rawValue)", String(value))
     }
 }

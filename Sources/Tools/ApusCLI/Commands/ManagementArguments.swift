@@ -6,6 +6,12 @@ import Foundation
 /// The options that all management commands share: the node, the target actors and the operator name for the
 /// audit log.
 struct ManagementArguments: ParsableArguments {
+    /// The actors that a command has selected, and the reasons why matching actors may be missing.
+    struct Listing {
+        var targets: [ActorSelection.Target] = []
+        var omissions: OmittedKinds = OmittedKinds()
+    }
+
     @OptionGroup var common: CommonOptions
     @OptionGroup var actors: ActorSelection
     @OptionGroup var attribution: Attribution
@@ -15,25 +21,27 @@ struct ManagementArguments: ParsableArguments {
         named ?? ProcessInfo.processInfo.environment["USER"] ?? ""
     }
 
+    func list(for steering: Steering, at node: NodeConnection) async throws -> Listing {
+        let statuses: [String] = steering.listedStatuses(with: try actors.selection.filter)
+        let targets: [ActorSelection.Target] = try await actors.targets(at: node, defaultStatuses: statuses)
+        return Listing(targets: targets, omissions: node.omittedKinds)
+    }
+
     /// Sends the command to each selected actor in turn, and prints the results. If `previewed` is given, the
     /// command applies only to those runs.
-    func send(_ command: Steering, previewed: [ActorSelection.Target]? = nil) async throws {
+    func send(_ command: Steering, previewed: Listing? = nil) async throws {
         var steering: Steering = attribution.sign(command)
         if let address = try actors.singleAddress {
-            steering.condition.runID = previewed?.first?.run
+            steering.condition.runID = previewed?.targets.first?.run
             try await common.send(steering, to: address)
             return
         }
         var counts = (changed: 0, same: 0, skipped: 0, refused: 0)
         let filter = try actors.selection.filter
-        var omissions = OmittedKinds()
+        var listing: Listing = previewed ?? Listing()
         try await common.perform { node in
-            omissions = node.omittedKinds
-            let targets =
-                if let previewed { previewed } else {
-                    try await actors.targets(at: node, defaultStatuses: steering.listedStatuses(with: filter))
-                }
-            for target in targets {
+            if previewed == nil { listing = try await list(for: steering, at: node) }
+            for target in listing.targets {
                 try await sendCommand(
                     target.address, steering.limited(to: filter, run: target.run), node, &counts)
             }
@@ -42,7 +50,7 @@ struct ManagementArguments: ParsableArguments {
             "\(counts.changed) changed, \(counts.same) unchanged, \(counts.refused) rejected"
             + (counts.skipped > 0 ? ", \(counts.skipped) skipped" : "")
         if common.json { Console.printError(summary) } else { Console.print(summary) }
-        try await OperatorCommand.perform { try omissions.requireCompleteSelection() }
+        try await OperatorCommand.perform { try listing.omissions.requireCompleteSelection() }
         if counts.refused > 0 { throw ExitCode(1) }
     }
 

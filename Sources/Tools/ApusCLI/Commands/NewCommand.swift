@@ -19,17 +19,20 @@ struct NewCommand: ParsableCommand {
     @Option(help: "With a Git URL, depend on this branch instead of on the current release.")
     var branch: String?
 
+    @OptionGroup var json: JSONOption
+
     func run() throws {
         do throws(ProjectError) {
             let folder = URL(fileURLWithPath: directory).standardizedFileURL
             let source = try ApusSource(apus, branch: branch).relative(to: folder)
             try ProjectTemplate(name: folder.lastPathComponent, apus: source).write(to: folder)
-            Console.print([
+            let lines: [String] = [
                 "Created \(folder.path). In that directory, run:",
                 "  make dev        start a node at http://127.0.0.1:7420, and restart it after each edit",
                 "  make test       run the tests",
                 "  ./apus status   run an apus command",
-            ])
+            ]
+            Console.print(["directory": folder.path], asJSON: json.isSet, or: lines)
         } catch {
             Console.printError("apus: \(error.description)")
             throw ExitCode.failure

@@ -18,6 +18,8 @@ package struct OperatorCommand: AsyncParsableCommand {
               69  the node is unreachable
               75  the cluster cannot spare the node yet (`cluster ok-to-stop`)
               141 the reader of the output has closed its pipe
+            A command that has no --yes flag never asks for confirmation. A command is interactive if its \
+            input and output are a terminal, and it has no --json.
             Output is colored only on a terminal, and never if NO_COLOR is set.
             """,
         version: Release.version,

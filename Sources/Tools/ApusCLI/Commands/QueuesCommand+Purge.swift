@@ -18,7 +18,7 @@ extension QueuesCommand {
         @Option(help: "The queue to purge.")
         var queue: String
 
-        @Flag(help: "Delete the messages.")
+        @Flag(help: "Delete the messages. Without it, the command only shows a preview.")
         var yes: Bool = false
 
         @Flag(help: "Show what the command would do, and change nothing.")

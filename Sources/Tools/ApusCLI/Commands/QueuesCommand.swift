@@ -161,19 +161,32 @@ struct QueuesCommand: AsyncParsableCommand {
     struct Undelivered: NodeCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
             abstract: "Count undelivered messages by their target.",
-            discussion: "Each row shows the sender and the error of the oldest message.")
+            discussion:
+                "Each row shows the sender and the error of the oldest message. A filter selects senders.")
 
         @OptionGroup var common: CommonOptions
+        @OptionGroup(title: "Filter") var selection: FilterOptions
 
         @Option(help: "The maximum number of targets to show, from 1 to 1000.")
         var limit: Int = 100
 
+        func validate() throws {
+            if let reason = try selection.filter.attention, reason != AttentionReason.undelivered.rawValue {
+                throw ValidationError(
+                    "this command implies --attention undelivered, and accepts no other reason")
+            }
+        }
+
         func run(on node: NodeConnection) async throws {
-            var search = ActorSearch(limit: limit, groupings: [.target])
+            var search = ActorSearch(try selection.filter, limit: limit, groupings: [.target])
             search.filter.attention = AttentionReason.undelivered.rawValue
             let bytes = try await node.get(search.path)
             let counts: CountsDocument = try node.decode(from: bytes)
             node.omittedKinds.report(counts.omittedKinds)
+            node.omittedKinds.report(restricted: Payload(bytes)["restricted"]?.text == "true")
+            try await node.checkKinds(
+                of: search.filter, foundNone: counts.groups.isEmpty, isJSON: common.json)
+            ActorText.warn(unindexed: counts.unindexed)
             guard !common.json else {
                 Console.print(json: bytes)
                 return

@@ -13,8 +13,14 @@ extension RunsCommand {
                 """)
 
         @OptionGroup var target: ManagementArguments
-        @OptionGroup var confirmation: Confirmation
         @OptionGroup var repetition: RepeatArguments
+
+        @Flag(
+            help: """
+                Do not ask for confirmation. Without it, the command asks, or exits with status 1 if its \
+                input is not a terminal.
+                """)
+        var yes: Bool = false
 
         @Option(
             help: ArgumentHelp(
@@ -26,8 +32,9 @@ extension RunsCommand {
         }
 
         func run() async throws {
-            try await confirmation.send(
-                .rewind(step: to), options: repetition.options, to: target, isRequired: true)
+            let request = Steering(.rewind(step: to), options: repetition.options)
+            let command = PlannedCommand(request, to: target, rule: .alwaysAsks)
+            try await command.run(isPreview: repetition.preview, isConfirmed: yes)
         }
     }
 
@@ -41,8 +48,14 @@ extension RunsCommand {
                 """)
 
         @OptionGroup var target: ManagementArguments
-        @OptionGroup var confirmation: Confirmation
         @OptionGroup var repetition: RepeatArguments
+
+        @Flag(
+            help: """
+                Do not ask for confirmation. Without it, the command asks if it has a filter and is \
+                interactive; otherwise it acts at once, and prints a filter's plan on standard error.
+                """)
+        var yes: Bool = false
 
         @Option(
             parsing: .unconditional,
@@ -51,13 +64,17 @@ extension RunsCommand {
         var input: Payload?
 
         func run() async throws {
-            let command = Steering.Command.restart(input: input)
-            try await confirmation.send(command, options: repetition.options, to: target)
+            let request = Steering(.restart(input: input), options: repetition.options)
+            let command = PlannedCommand(request, to: target, rule: .asksOrPrintsPlan)
+            try await command.run(isPreview: repetition.preview, isConfirmed: yes)
         }
     }
 }
 
 struct RepeatArguments: ParsableArguments {
+    @Flag(help: "Show what the command would do, and change nothing.")
+    var preview: Bool = false
+
     @Flag(help: "First roll back the work that will be repeated, and deliver its messages again.")
     var rollback: Bool = false
 

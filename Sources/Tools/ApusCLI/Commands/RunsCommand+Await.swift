@@ -24,7 +24,8 @@ extension RunsCommand {
         var input: Payload?
 
         @Option(
-            help: ArgumentHelp("Stop waiting after this long, such as 90s, 15m or 1h.", valueName: "time"),
+            help: ArgumentHelp(
+                "Stop waiting after this long, such as 90s, 15m or 1h.", valueName: "duration"),
             transform: Age.parse)
         var timeout: Age?
 

@@ -7,16 +7,24 @@ extension RunsCommand {
     struct Owed: NodeCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
             abstract: "List owed rollbacks, with their operations' inputs, results and idempotency keys.",
-            discussion:
-                "Without an actor, the command lists the owed rollbacks of all actors, or of one kind.")
+            discussion: "Name one actor or one kind, or pass a filter. The default is all actors.")
 
         @OptionGroup var common: CommonOptions
+        @OptionGroup(title: "Filter") var selection: FilterOptions
 
-        @Argument(help: "The kind of the actors.")
-        var kind: String?
+        @Argument(help: ArgumentHelp("The kind of the actors.", valueName: "kind"))
+        var actorKind: String?
 
         @Argument(help: "The parts of one actor's key.")
         var key: [String] = []
+
+        private var namesOneActor: Bool { !key.isEmpty || actorKind?.contains("/") == true }
+
+        func validate() throws {
+            if namesOneActor, try selection.filter != ActorFilter() {
+                throw ValidationError("specify either one actor or a filter, not both")
+            }
+        }
 
         func run(on node: NodeConnection) async throws {
             var summary = OwedSummary()
@@ -42,12 +50,13 @@ extension RunsCommand {
         }
 
         private func addresses(at node: NodeConnection) async throws -> [ActorAddress] {
-            if let kind, !key.isEmpty || kind.contains("/") {
-                return [try AddressArguments.parse(["--", kind] + key).address]
+            if let actorKind, namesOneActor {
+                return [try AddressArguments.parse(["--", actorKind] + key).address]
             }
-            var filter = ActorFilter()
-            filter.attention = AttentionReason.owedRollback.rawValue
-            if let kind { filter.kinds = [kind] }
+            var filter: ActorFilter = try selection.filter
+            // A filter has only one reason. With another reason, the actors that owe nothing print nothing.
+            filter.attention = filter.attention ?? AttentionReason.owedRollback.rawValue
+            if let actorKind { filter.kinds.insert(actorKind) }
             var addresses: [ActorAddress] = []
             try await node.forEachActor(filter, defaultStatuses: []) { address, _ in addresses.append(address)
             }

@@ -20,7 +20,9 @@ extension RunsCommand {
 
         func run(on node: NodeConnection) async throws {
             let count = try await runs.save(to: file, node)
-            Console.print(count == 1 ? "saved 1 run to \(file)" : "saved \(count) runs to \(file)")
+            let report: JSONMembers = ["file": file, "runs": count]
+            let line: String = count == 1 ? "saved 1 run to \(file)" : "saved \(count) runs to \(file)"
+            Console.print(report, asJSON: common.json, or: [line])
         }
     }
 
@@ -43,7 +45,10 @@ extension RunsCommand {
             defer { withExtendedLifetime(program) {} }
             let file: String = "\(program.scratch)/runs"
             let count = try await runs.save(to: file, node, statuses: [])
-            guard count > 0 else { return Console.print("no actors match") }
+            guard count > 0 else {
+                Console.print(program.check, asJSON: common.json, or: ["no actors match"])
+                return
+            }
             if try program.supportsSavedRuns() {
                 try await program.perform(savedRuns: file)
                 await program.compareEditions(asksNodes: true)
@@ -64,7 +69,8 @@ extension RunsCommand {
             let status = try ProgramCheck.execute(
                 with, ["--verify", file], output: FileHandle(forWritingTo: output))
             let printed = String(decoding: try Data(contentsOf: output), as: UTF8.self)
-            Console.print(printed.trimmingCharacters(in: .newlines))
+            let verdict: String = printed.trimmingCharacters(in: .newlines)
+            Console.print(["output": verdict], asJSON: common.json, or: [verdict])
             guard status == 0 else { throw ExitCode(1) }
             guard printed.contains("\(count) checked") else {
                 throw OperatorFailure.ended(

@@ -37,6 +37,7 @@ struct SalvageCommand: AsyncParsableCommand {
     var acceptDataLoss: Bool = false
 
     @OptionGroup var hold: HoldOption
+    @OptionGroup var json: JSONOption
 
     func validate() throws {
         let all: [String] = [directory, data, backup].compactMap { $0 }
@@ -64,15 +65,17 @@ struct SalvageCommand: AsyncParsableCommand {
         recovery.acceptsDataLoss = acceptDataLoss
         recovery.addsHold = hold.isSet
         let report: RecoveryReport = try recovery.write(to: data)
-        Console.print(report.lines(listingStaleActors: true))
+        let isWritten: Bool = report.isComplete || acceptDataLoss
+        let document = RecoveryDocument(report, directory: isWritten ? data : nil)
+        Console.print(document, asJSON: json.isSet, or: report.lines(listingStaleActors: true))
         for warning in report.warnings { Console.printError("warning: \(warning)") }
-        guard report.isComplete || acceptDataLoss else {
+        guard isWritten else {
             let remedy: String = backup == nil ? "add --backup" : "use a newer backup"
             throw OperatorFailure.ended(
                 "\(data) was not completed, because of these losses; \(remedy), or pass --accept-data-loss"
             )
         }
         let nextStep: String = BackupCommand.Restore.nextStep(in: data)
-        Console.print("salvaged into \(data); \(nextStep)")
+        if !json.isSet { Console.print("salvaged into \(data); \(nextStep)") }
     }
 }

@@ -8,22 +8,29 @@ struct SchedulesCommand: AsyncParsableCommand {
         defaultSubcommand: List.self)
 
     struct List: NodeCommand {
-        static let configuration = CommandConfiguration(abstract: "List the schedules of all actors.")
+        static let configuration = CommandConfiguration(
+            abstract: "List the schedules of all actors, or of those that match a filter.")
 
         @OptionGroup var common: CommonOptions
-
-        @Option(help: "Include only actors of this kind.")
-        var kind: String?
+        @OptionGroup(title: "Filter") var selection: FilterOptions
 
         func run(on node: NodeConnection) async throws {
             var table = TextTable("ACTOR", "SCHEDULE", "ACTION", "RULE", "NEXT", "LAST")
-            var search = ActorSearch(ActorFilter(fields: ["schedules"]), limit: 500)
-            if let kind { search.filter.kinds = [kind] }
+            var search = ActorSearch(try selection.filter, limit: 500)
+            search.filter.fields = ["schedules"]
             var hasActors = false
+            var unindexedCount: Int = 0
             repeat {
                 let bytes = try await node.get(search.path)
                 let page: RunsDocument<RunDocument> = try node.decode(from: bytes)
+                do throws(ActorError) {
+                    try page.checkApplied(search)
+                } catch {
+                    throw OperatorFailure.refused(error)
+                }
                 node.omittedKinds.report(page.omittedKinds)
+                node.omittedKinds.report(restricted: page.restricted)
+                unindexedCount = max(unindexedCount, page.unindexed ?? 0)
                 if common.json { Console.print(json: bytes) }
                 for actor in page.actors {
                     hasActors = true
@@ -33,6 +40,7 @@ struct SchedulesCommand: AsyncParsableCommand {
                 }
                 search.cursor = try page.nextCursor
             } while search.cursor != nil
+            ActorText.warn(unindexed: unindexedCount)
             try await node.checkKinds(of: search.filter, foundNone: !hasActors, isJSON: common.json)
             guard !common.json else { return }
             Console.print(table.isEmpty ? ["no schedules"] : table.lines(.automatic))

@@ -52,7 +52,7 @@ struct TokensCommand: AsyncParsableCommand {
         var task: [String] = []
 
         @Option(
-            help: ArgumentHelp("The token's lifetime, such as 90s, 15m, 1h or 30d.", valueName: "time"),
+            help: ArgumentHelp("The token's lifetime, such as 90s, 15m, 1h or 30d.", valueName: "duration"),
             transform: Age.parse)
         var expires: Age?
 

@@ -8,7 +8,7 @@ struct UnconfirmedCommand: ParsableArguments {
     var preview: Bool = false
 
     // Scripts can pass this flag to every bulk command.
-    @Flag(help: "Do not ask for confirmation.")
+    @Flag(help: "Has no effect. Without it, the command acts at once.")
     var yes: Bool = false
 
     func send(
@@ -29,10 +29,9 @@ struct UnconfirmedCommand: ParsableArguments {
 
     /// Previews a command for which a node has no plan. The command itself is never sent.
     private func listTargets(of steering: Steering, _ arguments: ManagementArguments) async throws {
-        let statuses: [String] = steering.listedStatuses(with: try arguments.actors.selection.filter)
         var targets: [ActorSelection.Target] = []
         try await arguments.common.perform { node in
-            targets = try await arguments.actors.targets(at: node, defaultStatuses: statuses)
+            targets = try await arguments.list(for: steering, at: node).targets
         }
         for target in targets {
             let status: String = target.status.map { "; its run is \($0)" } ?? ""

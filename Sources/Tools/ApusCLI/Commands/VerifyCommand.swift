@@ -70,7 +70,7 @@ struct VerifyCommand: NodeCommand {
             // Nothing is restored, so check the data that exists, and print what is missing.
             point.acceptsDataLoss = true
             let outcome = try await point.load(into: scratch, isAnonymous: false)
-            outcome.report.print()
+            outcome.report.print(isJSON: common.json)
             isIncomplete = !outcome.report.shortfalls.isEmpty
             try await check(Array(outcome.files.values), with: program)
         } else {

@@ -19,8 +19,8 @@ extension RunsCommand {
 
         @Option(
             help: ArgumentHelp(
-                "The polling interval, for nodes that do not stream changes.",
-                valueName: "seconds"), transform: Quantity.secondsOrDuration)
+                "The polling interval for nodes that do not stream changes, in seconds or with a unit.",
+                valueName: "duration"), transform: Quantity.secondsOrDuration)
         var every: Double = 0.5
 
         func validate() throws {

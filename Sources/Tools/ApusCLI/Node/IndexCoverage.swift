@@ -16,7 +16,7 @@ struct IndexCoverage {
     func isComplete() async throws -> Bool {
         var others: ActorFilter = filter
         others.attributes = []
-        others.missing.subtract(filter.missingAttributes.map { "attr." + $0 })
+        others.missing.subtract(filter.missingAttributes.map { ActorFilter.attributePrefix + $0 })
         others.text = nil
         let candidates: Set<ActorAddress> = try await actors(matching: others)
         if candidates.isEmpty { return true }
@@ -32,12 +32,13 @@ struct IndexCoverage {
     private func isIndexed(
         _ name: String, for candidates: Set<ActorAddress>, matching others: ActorFilter
     ) async throws -> Bool {
+        let property: String = ActorFilter.attributePrefix + name
         var withoutValue: ActorFilter = others
-        withoutValue.missing.insert("attr." + name)
+        withoutValue.missing.insert(property)
         let remaining: Set<ActorAddress> = try await candidates.subtracting(actors(matching: withoutValue))
         if remaining.isEmpty { return true }
         do {
-            let sort = try ActorSort(parsing: "attr." + name)
+            let sort = try ActorSort(parsing: property)
             return try await remaining.isSubset(of: actors(matching: others, sort: sort))
         } catch OperatorFailure.refused {
             // A node cannot sort by an attribute that has several values.

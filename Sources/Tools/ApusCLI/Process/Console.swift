@@ -1,3 +1,4 @@
+import ApusProtocol
 import Foundation
 import Synchronization
 
@@ -17,6 +18,15 @@ package enum Console {
     package static func print(_ text: String) { write(text + "\n") }
 
     static func print(json: [UInt8]) { print(String(decoding: json, as: UTF8.self)) }
+
+    /// Prints a command's result, either as one JSON object or as text.
+    static func print(_ report: some Encodable, asJSON: Bool, or lines: @autoclosure () -> [String]) {
+        if asJSON {
+            print(json: Payload(encoding: report).bytes)
+        } else {
+            print(lines())
+        }
+    }
 
     /// Writes to standard output without adding a line break.
     static func write(_ text: String) {

@@ -7,7 +7,7 @@ extension CountsDocument {
         guard !groups.isEmpty else { return ["\(count)"] }
         let hasExamples = groups.contains { $0.example != nil }
         let hasMessages = groups.contains { $0.messages != nil }
-        let titles = groupings.map { "\($0)".trimmingPrefix("attr.").uppercased() }
+        let titles = groupings.map { "\($0)".trimmingPrefix(ActorFilter.attributePrefix).uppercased() }
         let counts: [(String, TextTable.Alignment)] =
             hasMessages ? [("SENDERS", .right), ("MESSAGES", .right)] : [("COUNT", .right)]
         var table = TextTable(

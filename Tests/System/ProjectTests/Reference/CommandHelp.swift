@@ -11,6 +11,7 @@ struct CommandHelp: Decodable {
         var kind: String
         var shouldDisplay: Bool
         var isRepeating: Bool
+        var isOptional: Bool
         var sectionTitle: String?
         var preferredName: Name?
         var valueName: String?

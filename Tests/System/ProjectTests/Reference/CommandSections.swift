@@ -15,7 +15,8 @@ struct CommandSections {
             $0.kind != "positional" && !Self.isInSharedGroup($0) && !omitted.contains($0)
         }
         var sharedOptions: [CommandHelp.Argument] = []
-        for option in options where !sharedOptions.contains(option) {
+        // The effect of `--yes` differs between commands, so each of them describes it.
+        for option in options where !sharedOptions.contains(option) && option.preferredName?.name != "yes" {
             let useCount = options.count { $0 == option }
             if useCount >= 3 {
                 sharedOptions.append(option)
