@@ -90,6 +90,24 @@ struct DiagnosticTests {
     }
     #endif
 
+    @Test("A loop that catches every error fails a test that replays, and does not hang it")
+    func catchAllLoopFailsTheTest() async throws {
+        let test = try #require(Test.current)
+        let registry = Injected { workflow in
+            while (try? await workflow.step("work") { 1 }) == nil {}
+        }
+        try await withKnownIssue {
+            try await ReplayingTrait.replayingAfterEachOperation.provideScope(for: test, testCase: nil) {
+                let node = try await TestNode(registry, logger: log.logger)
+                try await node.client.job("a").create()
+                try await node.settle()
+                #expect(try await node.history(of: node.client.job("a")) == "work: step completed")
+            }
+        } matching: {
+            $0.comments.first?.rawValue.contains("catches every error in a loop") == true
+        }
+    }
+
     @Test("The response and the log report an input for an actor that has none", arguments: [0, 60])
     func discardedInputIsReported(idleSeconds: Int) async throws {
         let node = try await TestNode(Injected { _ in }, logger: log.logger)

@@ -21,6 +21,8 @@ extension LiveActor: RunHost {
 
     var isCodeUnchanged: Bool { partition.isCodeUnchanged(of: id, run.record) }
 
+    var hasAbandonedCode: Bool { shard.liveActors.nonHibernatingKinds.contains(address.kind.name) }
+
     var pausedSince: Timestamp? {
         let kinds = shard.settings.pausedKinds
         let isPaused = kinds.contains(address.kind.name) || kinds.contains("*")

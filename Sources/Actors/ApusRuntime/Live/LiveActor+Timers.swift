@@ -59,9 +59,7 @@ extension LiveActor {
         let isIdle = shard.reading.wall.rawValue >= lastActivity &+ idleMicros
         if let retry = wakeRetry.hibernationTime, retry <= now {
             deactivation.hibernate(mustLeave: true)
-        } else if isIdle, canHibernate,
-            run.isStopped || !shard.liveActors.nonHibernatingKinds.contains(address.kind.name)
-        {
+        } else if isIdle, canHibernate, run.isStopped || !hasAbandonedCode {
             deactivation.hibernate()
         } else {
             // An actor that cannot hibernate must expire in memory.

@@ -115,6 +115,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     // MARK: RunHost
 
     let isCodeUnchanged: Bool = false
+    let hasAbandonedCode: Bool = false
     var queues: QueuePart { base.parts.queues }
     var streams: StreamPart { base.parts.streams }
     var traces: TracePart { base.parts.traces }

@@ -96,6 +96,14 @@ struct ReplayAudit {
             guard let finding else { return }
             state.hasFinding = true
             report(finding, at: path)
+        } else if host.hasAbandonedCode {
+            // Only a new activation can replay such code. It has lost this state, and would replay again.
+            state.hasFinding = true
+            host.settings.replayAudit?(
+                """
+                \(host.address): "\(path)" cannot be checked by a replay, because the workflow catches \
+                every error in a loop; catch `StepFailure` instead of all errors
+                """)
         } else if shared.core.hasOneBusyBranch {
             // The other branches are waiting, so a replay interrupts no step.
             state.expectedOperations[parent] = (name, probe)

@@ -26,6 +26,8 @@ protocol RunHost: QueueHost, UserCode, OpenCallOwner {
     /// Whether the current code is known to have recorded the whole history, so that a divergence implies
     /// nondeterminism.
     var isCodeUnchanged: Bool { get }
+    /// Whether a run of this kind has kept calling operations after its execution was closed.
+    var hasAbandonedCode: Bool { get }
     /// Whether new attempts must wait, because the partition is being handed over or the node is stopping.
     var defersSteps: Bool { get }
     /// When the node started, if it was started with `--pause` for this kind.
