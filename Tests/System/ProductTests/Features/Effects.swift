@@ -1,5 +1,5 @@
 /// Makes mock services hang or fail. For the steps of all features, checks idempotency keys, history entries,
-/// compensation and `onCancel`.
+/// compensation, the `Ledger` and `onCancel`.
 struct Effects: Feature {
     enum Operation: Codable { case set(service: String, to: MockServices.Mode) }
 
@@ -8,6 +8,8 @@ struct Effects: Feature {
     /// The index in the service call log at which the current execution starts. Earlier calls are not looked
     /// up in the history, because a command may have deleted their entries.
     private var firstEffectIndex = 0
+    /// The index in the service call log of the last restore, which has made the run forget its later calls.
+    private var lastRestoreIndex = 0
     /// The positions in the service call log after which repeated steps may use new idempotency keys, for
     /// example because of a rewind or restart.
     private var resetIndices: [Int] = []
@@ -43,6 +45,8 @@ struct Effects: Feature {
 
     mutating func check(_ actor: TestActor) async throws {
         try checkKeys(actor)
+        try Ledger(calls: actor.effects.filter { $0.offset >= lastRestoreIndex }.map(\.element))
+            .checkRefunds()
         guard actor.exists, !actor.isParked else { return }
         let current = actor.effects.filter { $0.offset >= firstEffectIndex }.map(\.element)
         // Do not look for in-flight or crashed calls in the history. A step may be recorded only when an
@@ -56,12 +60,12 @@ struct Effects: Feature {
         try await checkHistory(contains: ended + interruptedCalls, actor)
         let isChild = actor.key == ActorKeys.child
         let isRolledBack = actor.status == "cancelled" && (cancellation?.rollback == true || isChild)
-        let compensable = (isRolledBack || actor.status == "failed" ? current : []) + interruptedCalls
-        for effect in compensable where effect.needsCompensation && actor.status != "paused" {
-            try verify(
-                current.contains { $0.workID == "\(ServiceClient.compensationStep) \(effect.workID)" },
-                "a rollback compensates every effect that asked for it",
-                "\(effect.workID) is \(effect.outcome) and not compensated; \(actor.runSummary)")
+        var state: Ledger.RunState = ["completed", "waiting"].contains(actor.status) ? .successful : .unknown
+        if isRolledBack || actor.status == "failed" { state = .reversed }
+        try Ledger(calls: current).checkBalance(of: state)
+        if actor.status != "paused" {
+            let refunds: [MockServices.Effect] = current.filter { $0.reversedKey != nil }
+            try Ledger(calls: interruptedCalls + refunds).checkBalance(of: .reversed)
         }
         if let cancellation, actor.status == "cancelled" {
             try verify(
@@ -148,6 +152,7 @@ struct Effects: Feature {
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
         firstEffectIndex = actor.world.effectsBeforeLine.count
+        lastRestoreIndex = firstEffectIndex
         if scope == .actor { actorRestores.append(firstEffectIndex) }
         // Allow new idempotency keys if the restore undoes a rewind or restart, or may have discarded an
         // approval or stop message. Each of these changes the keys of later calls.
@@ -156,11 +161,5 @@ struct Effects: Feature {
         }
         interruptedCalls = []
         cancellation = backup.cancellation
-    }
-}
-
-extension MockServices.Effect {
-    fileprivate var needsCompensation: Bool {
-        compensation == .always || (compensation == .ifCompleted && outcome == .completed)
     }
 }

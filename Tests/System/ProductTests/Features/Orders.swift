@@ -60,6 +60,7 @@ struct Orders: Feature {
         } rollback: {
             try await services.compensate("reserve", id)
         }
+        var isPaid: Bool = true
         switch payment {
         case .plain: try await charge(id, &workflow, services)
         case .withResult:
@@ -78,9 +79,10 @@ struct Orders: Feature {
             let abort = Branch<Subject, Bool>("abort") { branch in
                 // The delay ensures that the payment wins the race, unless its service hangs.
                 try await branch.sleep("head-start", for: headStart)
-                return try await branch.next("wait", from: \.signals).body
+                _ = try await branch.next("wait", from: \.signals)
+                return false
             }
-            _ = try await workflow.race("race", pay, abort)
+            isPaid = try await workflow.race("race", pay, abort)
         case .unstorable:
             let _: Double = try await workflow.step("charge", timeout: nil) { () async throws -> Double in
                 try await services.call("charge", id, compensation: .ifCompleted)
@@ -89,6 +91,8 @@ struct Orders: Feature {
                 try await services.compensate("charge", id)
             }
         }
+        let notice: String = isPaid ? Ledger.receiptStep : Ledger.voidStep
+        try await workflow.step(notice, timeout: nil) { try await services.call(notice, id) }
         guard try await workflow.next("approval", from: \.signals).body else {
             throw ActorError("declined", "the order was not approved")
         }

@@ -20,8 +20,14 @@ final class MockServices: Sendable {
         /// The step's path in the history.
         let path: String
         let compensation: Compensation
+        /// The idempotency key of the call that this call compensates.
+        let reversedKey: String?
         let process: Int
         var outcome = Outcome.inFlight
+
+        var needsCompensation: Bool {
+            compensation == .always || (compensation == .ifCompleted && outcome == .completed)
+        }
     }
 
     private struct State {
@@ -120,15 +126,19 @@ struct ServiceClient: Sendable {
 
     /// Compensates the effect of `call` with the same arguments.
     func compensate(_ step: String, _ id: Int) async throws {
-        try await call(Self.compensationStep, work: "\(Self.compensationStep) \(step) \(id)", .never)
+        try await call(
+            Self.compensationStep, work: "\(Self.compensationStep) \(step) \(id)", .never,
+            reversing: ReversedOperation.current.idempotencyKey)
     }
 
-    private func call(_ step: String, work: String, _ compensation: MockServices.Compensation) async throws {
+    private func call(
+        _ step: String, work: String, _ compensation: MockServices.Compensation, reversing key: String? = nil
+    ) async throws {
         guard let attempt = StepAttempt.current else { throw Unretryable("\(step) is not inside a step") }
         try await services.perform(
             MockServices.Effect(
                 actor: String(attempt.actor.dropFirst("subject/".count)), step: step, workID: work,
-                key: attempt.idempotencyKey, path: attempt.step, compensation: compensation, process: process)
-        )
+                key: attempt.idempotencyKey, path: attempt.step, compensation: compensation,
+                reversedKey: key, process: process))
     }
 }
