@@ -28,6 +28,9 @@ struct DeferredCodeTests {
         shop.provider.set([:])
         try shop.node.run(for: .minutes(5))
         #expect(try shop.provider.state.reversed.isEmpty && shop.owed().count == 1)
+        // A run that has not ended stalls instead, which its status shows.
+        let error: String = try #require(try shop.owed().first?["error"]?["message"]?.string)
+        #expect(error.ranges(of: "the last retry could not replay the run").count == (waits ? 0 : 1))
         shop.deploy { $0.price = 100 }
         try shop.node.run(for: .minutes(5))
         #expect(try Array(shop.provider.state.reversed.values) == [100] && shop.owed().isEmpty)

@@ -98,18 +98,28 @@ struct RollbackLedger {
         set(node, to: .failed(failure, timedOut: false))
     }
 
-    /// Ends the retry of owed rollbacks that the code cannot replay, and adds `reason` to their errors.
+    /// Ends the retry of owed rollbacks that the code cannot replay, and adds `reason` to their errors. An
+    /// ended run's deferred rollbacks also show it, but stay deferred, so that a deploy can repair them.
     func failRetry(of ids: Set<UInt64>, because reason: String) {
-        for node in shared.core.history.rollbacks(under: .root) {
-            guard let entry = shared.core.history.entry(at: node), ids.contains(entry.sequence),
-                case .rollback(_, _, let log, _) = entry.operation
-            else { continue }
-            var failure: FailureRecord =
-                log.lastFailure ?? FailureRecord(type: Self.abandonedType, message: "no attempt has ended")
-            failure.message += "; the last retry could not replay the run: \(reason)"
+        let history: WorkflowCore = shared.core.history
+        for node in history.rollbacks(under: .root) where ids.contains(rollbacks.reference(to: node).id) {
+            let failure: FailureRecord = replayFailure(of: node, because: reason)
             owe([node], because: failure)
             set(node, to: .failed(failure, timedOut: false))
         }
+        guard shared.core.record.hasWorkflowEnded else { return }
+        for node in history.deferredRollbacks(under: .root) {
+            owe([node], because: replayFailure(of: node, because: reason))
+        }
+    }
+
+    private func replayFailure(of node: Node, because reason: String) -> FailureRecord {
+        var failure = FailureRecord(type: Self.abandonedType, message: "no attempt has ended")
+        if case .rollback(_, _, let log, _)? = shared.core.history.recordedOperation(at: node) {
+            failure = log.lastFailure ?? failure
+        }
+        failure.message += "; the last retry could not replay the run: \(reason)"
+        return failure
     }
 
     /// Makes the failed and deferred rollbacks among `references` pending. They stay owed until they succeed.
