@@ -37,7 +37,7 @@ extension Workflow {
         typealias Ending = Branch<Definition, WorkEnd<Value, Stop>>
         let queue = try queueName(queue)
         let filter = MessageFilter(isStop, stopsAfter: number)
-        let stopping = Ending("stop") { branch in
+        let stopping = Ending(DeadlineScopes.stopName) { branch in
             let (_, taken) = try await branch.takeMessages(
                 "wait", from: [queue], within: nil, filter)
             return .stopped(try branch.recordReader(for: "wait").read(Stop.self, from: taken[0].body))

@@ -1,13 +1,23 @@
-/// Recognizes `withDeadline`, which the history records as a race of its body and a timer.
+/// Recognizes `withDeadline` and `run(until:)`, which the history records as a race of the body with a timer
+/// or with the wait for a stop message.
 package struct DeadlineScopes {
     package typealias Node = WorkflowCore.Node
 
     package static let bodyName: String = "work"
     package static let timerName: String = "timer"
+    package static let stopName: String = "stop"
 
     private let history: WorkflowCore
 
     package init(in history: WorkflowCore) { self.history = history }
+
+    /// Whether `scope` is the branch in which a `run(until:)` has received its stop message.
+    func hasStopped(_ scope: Node) -> Bool {
+        guard let fork = history.parent(of: scope), history.node(named: Self.stopName, in: fork) == scope,
+            case .race(let branches)? = history.recordedOperation(at: fork)
+        else { return false }
+        return branches.map(\.name) == [Self.stopName, Self.bodyName]
+    }
 
     /// Returns the deadline whose body is `scope`, or nil for any other scope.
     package func deadline(ofBody scope: Node) -> Node? {

@@ -33,6 +33,11 @@ package struct MessageHandlers {
         return found.sorted { $0.index < $1.index }
     }
 
+    /// Returns the handlers of the `unsettledIterations`.
+    package func unsettledHandlers(under scope: Node) -> [Node] {
+        unsettledIterations(under: scope).compactMap(handler(in:))
+    }
+
     /// Returns the messages that a scope has taken, and neither completed nor released.
     package func unsettledMessages(in scope: Node) -> [TakenMessage] {
         history.takenMessages(in: scope).compactMap { next, index, message in

@@ -24,11 +24,33 @@ package struct ReopenedMessages {
         }
         return last.values.compactMap { taking in
             let item = history.items[taking.node]
-            guard deletedSequences.contains(taking.sequence) || continues(in: item.parent),
+            guard deletedSequences.contains(taking.sequence) || continues(in: user(of: item.parent)),
                 let place = item.children[.iteration(UInt64(taking.index))]
             else { return nil }
             return history.items[Int(place)].entry.map { (taking.message, $0) }
         }
+    }
+
+    /// Returns the scope that uses the messages of `scope`. A scope that has succeeded passes them on to the
+    /// enclosing one, whose compensation makes them dead letters (W288).
+    private func user(of scope: Int32) -> Int32 {
+        guard scope > 0, !history.isHandler(scope) else { return scope }
+        let item = history.items[Int(scope)]
+        if operation(of: scope) == .attempt(nil) { return user(of: item.parent) }
+        let hasSucceeded: Bool
+        switch (operation(of: item.parent), item.component) {
+        case (.join(let branches)?, .name(let name)), (.race(let branches)?, .name(let name)):
+            hasSucceeded = branches.contains { $0.name == name && $0.hasCompleted }
+        case (.loop(let current, _, let result)?, .iteration(let number)):
+            let iteration: WorkflowCore.Node = history.node(scope)
+            // `consume` and a skip release the messages of an iteration after which the loop continues.
+            let hasReleased: Bool =
+                MessageHandlers(in: history).handler(in: iteration) != nil
+                || SkippedIterations(in: history).isSkipped(iteration)
+            hasSucceeded = !hasReleased && (number < current || result != nil)
+        default: hasSucceeded = false
+        }
+        return hasSucceeded ? user(of: history.items[Int(item.parent)].parent) : scope
     }
 
     /// Returns whether the run will resume inside `scope` after the recovery.

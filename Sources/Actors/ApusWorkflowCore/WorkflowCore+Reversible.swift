@@ -15,19 +15,22 @@ extension WorkflowCore {
         return entry
     }
 
-    /// Returns the branches of an ending join or race whose results are not used, and that have pending
-    /// rollbacks: all but the winner of a race, and the cancelled branches of a join.
+    /// Returns the branches of an ending join or race whose results are not used: all but the winner of a
+    /// race, and the cancelled branches of a join.
     package func unusedBranches(of fork: Node, endingAs operation: HistoryOperation) -> [Node] {
-        guard rollbacksByAncestor[fork.index] != nil else { return [] }
         let unused: [BranchRecord] =
             switch operation {
             case .race(let branches): branches.filter { !$0.hasCompleted }
             case .join(let branches): branches.filter { $0.outcome == .cancelled }
             default: []
             }
-        return unused.compactMap { node(named: $0.name, in: fork) }.filter {
-            rollbacksByAncestor[$0.index] != nil
-        }
+        return unused.compactMap { node(named: $0.name, in: fork) }
+    }
+
+    /// Returns the `unusedBranches` that have pending rollbacks.
+    package func unusedBranchesWithRollbacks(of fork: Node, endingAs operation: HistoryOperation) -> [Node] {
+        guard rollbacksByAncestor[fork.index] != nil else { return [] }
+        return unusedBranches(of: fork, endingAs: operation).filter { rollbacksByAncestor[$0.index] != nil }
     }
 
     /// Returns the sequence numbers of the marks of a fork's branches, which end with the fork's entry.

@@ -28,29 +28,52 @@ struct MessageFates {
         return interrupt(unsettled(in: scopes), after: rollbacks)
     }
 
-    /// Returns the messages that finished scopes have taken in a branch that is compensated. No code can
-    /// settle them anymore, so they become dead letters, unless their work is final.
-    func atCompensation(of branch: Node) -> [PlannedMessage] {
-        guard let lastRollback = history.lastRollback(under: branch).flatMap(history.sequence) else {
-            return []
+    /// Returns the messages that finished scopes have taken inside the compensated `scopes`. No code can
+    /// settle them anymore, so they become dead letters (W288).
+    func atCompensation(of scopes: [Node]) -> [PlannedMessage] {
+        var planned: [PlannedMessage] = []
+        var numbers: Set<UInt64> = []
+        for scope in scopes {
+            let deliveries: [Delivery] = reversed(in: scope)
+            if deliveries.isEmpty { continue }
+            let open = Set(history.openScopes(in: scope))
+            for delivery in deliveries where !open.contains(delivery.scope) {
+                // One of the scopes can contain another.
+                let isNew: Bool = numbers.insert(delivery.message.number).inserted
+                if isNew { planned.append(plan(delivery, .deadLetter)) }
+            }
         }
-        let open = Set(history.openScopes(in: branch))
-        let isFinal: (Node) -> Bool = Checkpoints(in: history).finality(under: branch)
-        let receives: [HistoryEntry] = history.entries(under: history.path(of: branch)).filter {
+        return planned
+    }
+
+    /// Returns the unsettled messages at any depth of a compensated scope, except those of `consume` and
+    /// those whose use is final.
+    private func reversed(in scope: Node) -> [Delivery] {
+        let receives: [HistoryEntry] = history.entries(under: history.path(of: scope)).filter {
             $0.operation.kind == .next
         }
         let scopes: [Node] = receives.compactMap { history.node(at: $0.path).flatMap(history.parent) }
-        let finished: [Node] = scopes.filter { !open.contains($0) && handlers.handler(in: $0) == nil }
-        let reversed: [Delivery] = unsettled(in: finished).filter { delivery in
-            let isHandled: Bool = history.ancestors(of: delivery.next).contains {
-                history.isHandled($0.index)
+        let deliveries: [Delivery] = unsettled(in: scopes.filter { handlers.handler(in: $0) == nil })
+        if deliveries.isEmpty { return [] }
+        let isFinal: (Node) -> Bool = Checkpoints(in: history).finality(under: scope)
+        let lastRollback: UInt64 = history.lastRollback(under: scope).flatMap(history.sequence) ?? 0
+        return deliveries.filter { delivery in
+            let ancestors: [Node] = history.ancestors(of: delivery.next)
+            if ancestors.contains(where: { history.isHandled($0.index) }) { return false }
+            if isFinal(delivery.next) || DeadlineScopes(in: history).hasStopped(delivery.scope) {
+                return false
             }
-            if isHandled || isFinal(delivery.next) { return false }
-            // A loop has processed the messages of its finished iterations, unless later work is reversed.
-            return history.finishedIterations(around: delivery.next).isEmpty
-                || history.firstSequence(under: delivery.next.index) < lastRollback
+            // A loop that has continued has processed its earlier messages, unless later work is reversed.
+            let isProcessed: Bool = ancestors.contains(where: hasNextIteration)
+            return !isProcessed || history.firstSequence(under: delivery.next.index) < lastRollback
         }
-        return reversed.map { plan($0, .deadLetter) }
+    }
+
+    private func hasNextIteration(_ scope: Node) -> Bool {
+        guard case .iteration(let number) = history.items[Int(scope.index)].component,
+            case .loop(let current, _, _)? = history.loop(of: scope).flatMap(history.recordedOperation)
+        else { return false }
+        return number < current
     }
 
     func atRestart(rollsBack: Bool, after rollbacks: RunPlan) -> [PlannedMessage] {
@@ -143,11 +166,15 @@ struct MessageFates {
     var held: [(message: TakenMessage, scope: Node)] { heldByRun().map { ($0.message, $0.scope) } }
 
     /// - Parameter returnsOthers: Whether the other messages of the iteration owe no rollback.
-    func atSkip(of numbers: Set<UInt64>, in iteration: HistoryPath, returnsOthers: Bool) -> [PlannedMessage] {
-        heldByRun().filter { history.path(of: $0.next).isUnder(iteration) }.map { delivery in
+    func atSkip(of numbers: Set<UInt64>, in iteration: Node, returnsOthers: Bool) -> [PlannedMessage] {
+        let held: [Delivery] = heldByRun().filter { history.ancestors(of: $0.next).contains(iteration) }
+        let heldNumbers = Set(held.map(\.message.number))
+        let finished: [Delivery] = reversed(in: iteration).filter { !heldNumbers.contains($0.message.number) }
+        let planned: [PlannedMessage] = held.map { delivery in
             let returns: Bool = returnsOthers && !numbers.contains(delivery.message.number)
             return plan(delivery, returns ? .returned : .deadLetter)
         }
+        return planned + finished.map { plan($0, .deadLetter) }
     }
 
     private func plan(_ delivery: Delivery, _ fate: PlannedMessage.Fate) -> PlannedMessage {

@@ -35,8 +35,8 @@ package struct RunPlan: Sendable {
         case delete
         /// Ends a join, a race or a deadline, and cancels these branches.
         case endFork(WorkflowCore.Node, cancelling: [WorkflowCore.Node])
-        /// Compensates a branch whose result is not used.
-        case compensateBranch(WorkflowCore.Node)
+        /// Compensates branches whose results are not used, failed `attempt` scopes, or handlers.
+        case compensate([WorkflowCore.Node])
     }
 
     package enum Refusal: Sendable {

@@ -34,7 +34,7 @@ struct RunPlanner {
             return RunPlan(
                 owed: owed(for: messages).map(\.rollback),
                 messages: messages.map { PlannedMessage(message: $0, place: .queued, fate: .deleted) })
-        case .compensateBranch(let branch): return RunPlan(messages: fates.atCompensation(of: branch))
+        case .compensate(let scopes): return RunPlan(messages: fates.atCompensation(of: scopes))
         case .endFork(let fork, let branches):
             // Only an enclosing scope compensates a completed branch, after its own later operations (W51).
             let used: Set<Node> = history.rollbacks(inCompletedBranchesOf: fork)
@@ -307,7 +307,7 @@ struct RunPlanner {
         if !abandons { plan.awaited += history.deferredRollbacks(under: iteration).map(rollbacks.reference) }
         plan.owed = remainingOwed(after: plan).map(\.rollback).filter { $0.operation.isUnder(path) }
         let isReversed: Bool = due.isEmpty && plan.awaited.isEmpty && plan.owed.isEmpty
-        plan.messages = fates.atSkip(of: numbers, in: path, returnsOthers: isReversed)
+        plan.messages = fates.atSkip(of: numbers, in: iteration, returnsOthers: isReversed)
         // The next iteration begins with the same state, so it repeats the work that precedes a message.
         let entries: [HistoryEntry] = history.entries(under: path)
         let preparation: [HistoryEntry] = entries.prefix { $0.operation.kind != .next }

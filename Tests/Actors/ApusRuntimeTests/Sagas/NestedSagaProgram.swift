@@ -18,6 +18,8 @@ final class NestedSagaProgram: Sendable {
         var possiblyFinal: String = ""
         /// The operations that precede a checkpoint which has returned.
         var certainlyFinal: String = ""
+        /// The operations and messages of the iterations after which a loop has continued.
+        var possiblyProcessed: String = ""
         /// The requests of local steps, in their order.
         var requests: [Request] = []
     }
@@ -60,7 +62,9 @@ final class NestedSagaProgram: Sendable {
                 [self] (loop, state) -> LoopStep<String> in
                 state.used = try await perform(parts[state.index], after: state.used, provider, in: &loop)
                 state.index += 1
-                return state.index == parts.count ? .done(state.used) : .again
+                if state.index == parts.count { return .done(state.used) }
+                observations.withLock { $0.possiblyProcessed += state.used.dropFirst(used.count) }
+                return .again
             }
         case .scope(.join, let name, let parts):
             return try await used + join(name, parts, provider, in: &workflow)

@@ -9,10 +9,20 @@ struct NestedSagaTests {
         let setting: String = ProcessInfo.processInfo.environment["APUS_SAGA_SEEDS"] ?? ""
         let bounds: [Int] = setting.split(separator: "-").compactMap { Int($0) }
         guard let first = bounds.min(), let last = bounds.max() else {
-            return 1...TestTier.choose(quick: 1, system: 30)
+            return 1...TestTier.choose(quick: 1, system: 35)
         }
         return first...last
     }()
+
+    /// Few sagas compensate a scope that has taken a message, so this test omits the disturbances.
+    @Test("W288: every message of a saga is used, queued or a dead letter")
+    func noMessageVanishes() throws {
+        for seed in 1...TestTier.choose(quick: 150, system: 1_500) {
+            let saga = NestedSaga(seed: seed)
+            guard saga.operations.contains(where: { $0.kind == .message }) else { continue }
+            #expect(try NestedSagaTrial(saga, nil).run().violations == [], "seed \(seed): \(saga)")
+        }
+    }
 
     @Test("W290: a replay or a crash leaves every effect of a saga used or reversed", arguments: seeds)
     func disturbanceChangesNoOutcome(seed: Int) throws {

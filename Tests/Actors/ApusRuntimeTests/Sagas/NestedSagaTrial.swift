@@ -70,9 +70,13 @@ struct NestedSagaTrial {
     }
 
     func run() throws -> Outcome {
+        var sent: [String] = []
         for operation in saga.operations where operation.kind == .message {
+            // Another message would create the actor again.
+            if saga.destroysActor, try status() == Self.destroyed { break }
+            let body: String = "\(operation.index % 10)"
             // The run may have ended already.
-            try? shop.order("\(operation.index % 10)")
+            if (try? shop.order(body)) != nil { sent.append(body) }
         }
         try work()
         for tick in 1...Self.ticksMax {
@@ -92,6 +96,7 @@ struct NestedSagaTrial {
         let shipments: [String] = shop.provider.open.filter { $0.service == "ship" }.map(\.request.order)
         let violations: [String] =
             try runViolations(shipments) + ledgerViolations(used: shipments.joined()) + orderViolations()
+            + messageViolations(of: sent, used: shipments.joined())
         return Outcome(
             shipped: shipments.first, recordCount: shop.node.store.recordCount, violations: violations)
     }
@@ -99,7 +104,10 @@ struct NestedSagaTrial {
     /// Follows the advice for a rollback that is owed because the deployed code does not have it.
     private func retryWithEarlierRelease() throws {
         try shop.node.run(for: SagaCase.tick)
-        guard try owed().contains(where: { $0["error"]?["type"]?.string != "RetryAfter" }) else { return }
+        let blamesCode: Bool = try owed().compactMap { $0["error"] }.contains { error in
+            error["type"]?.string != "RetryAfter" || error.text.contains("replay")
+        }
+        guard blamesCode else { return }
         shop.deploy { $0.isDeployed = false }
         if try status() == "completed" { try shop.send(.recover) }
     }
@@ -175,6 +183,22 @@ struct NestedSagaTrial {
             violations.append("\(effect.service) is refunded with the amount of another operation")
         }
         return violations
+    }
+
+    /// A message is used, queued or a dead letter, and only one of these. It may instead be consumed by a
+    /// checkpoint, by an earlier iteration of a loop, or by the failure of the run (W288).
+    private func messageViolations(of sent: [String], used: String) throws -> [String] {
+        let status: String? = try status()
+        if status == Self.destroyed { return [] }
+        let observed: NestedSagaProgram.Observations = program.observations.withLock { $0 }
+        let kept: [String] = try shop.messages(in: "orders") + shop.messages(in: "orders:failed")
+        return sent.compactMap { body in
+            let count: Int = kept.count { $0 == body } + (used.contains(body) ? 1 : 0)
+            let mayBeConsumed: Bool =
+                status == "failed" || (observed.possiblyFinal + observed.possiblyProcessed).contains(body)
+            if count == 1 || count == 0 && mayBeConsumed { return nil }
+            return "message \(body) is in \(count) places, and the result uses \"\(used)\""
+        }
     }
 
     /// Of two steps that are in effect together, the later one is refunded first, unless it is deferred.

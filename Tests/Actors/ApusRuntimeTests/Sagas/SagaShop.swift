@@ -101,6 +101,8 @@ struct Sale: DurableActor {
     struct Queues: Declarations {
         let orders = Queue<String>(attempts: 2, visibility: .minutes(10))
         let never = Queue<String>()
+        let jobs = Queue<String>()
+        let stops = Queue<String>()
     }
     struct Actions: Declarations {
         let reserve = Action<NoInput, NoOutput> { _ in throw ActorError("sold_out", "nothing is left") }
@@ -217,6 +219,12 @@ final class SagaShop {
 
     func entries(of actor: String = sale) throws -> [Payload] {
         try document(.history, of: actor)["entries"]?.elements ?? []
+    }
+
+    /// Returns the bodies of the messages in a queue of the sale.
+    func messages(in queue: String) throws -> [String] {
+        let list: Payload = try document(.read(ListMessages(queue: queue)), of: Self.sale)
+        return (list["messages"]?.elements ?? []).compactMap { $0["body"]?.string }
     }
 
     func deletionPlan(of actor: String) throws -> String {

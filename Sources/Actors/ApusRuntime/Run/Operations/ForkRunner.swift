@@ -308,20 +308,25 @@ struct ForkRunner {
     private func end(_ fork: Execution) {
         let node = fork.node
         let outcomes = shared.core.forks[fork.node]?.outcomes ?? []
-        state.activeForks[node] = nil
         guard fork.recordedResults == nil, !shared.core.history.isReplayOnly(node) else {
             endReplay(of: fork)
             return
         }
-        var operations = interruptUnfinishedBranches(of: fork)
-        let ended = scopes(of: fork, ended: true)
-        shared.core.addToDigest(branches: ended, at: node)
         let records = Self.records(
             of: fork, outcomes: outcomes, keepsValues: host.formatVersion.supports(.errorValues))
         let outcome: HistoryOperation = fork.request.rule.isRace ? .race(records) : .join(records)
+        let letters: RunChange
+        do {
+            letters = try taken.discardReversed(
+                in: node, endingAs: outcome, includesBranches: !keepsFinishedWork(fork))
+        } catch {
+            // The run has stalled, and its replay ends this fork again.
+            return
+        }
+        state.activeForks[node] = nil
+        var operations = letters.operations + interruptUnfinishedBranches(of: fork)
+        shared.core.addToDigest(branches: scopes(of: fork, ended: true), at: node)
         operations += markUnusedBranches(of: fork, endingAs: outcome)
-        let letters: RunChange = deadLetterReversedMessages(of: fork, endingAs: outcome)
-        operations += letters.operations
         CompensationTable(host, shared).markIfIncomplete(fork: node)
         let cancelledCalls = scopes(of: fork, ended: false).flatMap { awaitedRuns.calls(under: $0) }
         closeBranches(of: node)
@@ -337,14 +342,6 @@ struct ForkRunner {
         }
     }
 
-    /// Keeps the messages that the finished scopes of compensated branches have taken (W288).
-    private func deadLetterReversedMessages(of fork: Execution, endingAs end: HistoryOperation) -> RunChange {
-        guard !keepsFinishedWork(fork), !host.kind.queues.isEmpty else { return RunChange() }
-        let unused: [Node] = shared.core.history.unusedBranches(of: fork.node, endingAs: end)
-        let messages: [PlannedMessage] = unused.flatMap { plans.planCompensation(of: $0).messages }
-        return taken.apply(messages, because: TakenMessages.reversal)
-    }
-
     /// Whether the finished work of a fork's unused branches stays in effect.
     private func keepsFinishedWork(_ fork: Execution) -> Bool {
         fork.request.isStoppable || shared.core.record.edition == nil
@@ -355,7 +352,7 @@ struct ForkRunner {
     private func markUnusedBranches(of fork: Execution, endingAs outcome: HistoryOperation) -> [TurnOperation]
     {
         if fork.request.isStoppable { return [] }
-        let unused: [Node] = shared.core.history.unusedBranches(of: fork.node, endingAs: outcome)
+        let unused: [Node] = shared.core.history.unusedBranchesWithRollbacks(of: fork.node, endingAs: outcome)
         guard keepsFinishedWork(fork) else {
             return unused.map { TurnOperation(shared.core.markUnused(branch: $0, at: host.now)) }
         }
@@ -391,6 +388,7 @@ struct ForkRunner {
 
     /// Ends a fork whose branches were only replayed, without recording anything.
     private func endReplay(of fork: Execution) {
+        state.activeForks[fork.node] = nil
         closeBranches(of: fork.node)
         recorder.leaveRecordedScope(fork.node)
         if let results = fork.recordedResults, !recorder.stopsSkippedCode(in: fork.request.scope) {

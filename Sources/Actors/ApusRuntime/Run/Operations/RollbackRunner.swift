@@ -56,7 +56,12 @@ struct RollbackRunner {
             // Up to release 0.8, other errors ended a scope without its rollbacks, and the run continued.
             let hasEnded: Bool = shared.core.history.recordedOperation(at: scope) != nil
             if hasEnded, !(failure is AttemptFailure) { return false }
-            if !shared.core.history.isReplayOnly(scope) { table.markDue(under: scope) }
+            if shared.core.history.isReplayOnly(scope) { return true }
+            var change = try TakenMessages(host, shared).discardReversed(in: hasEnded ? [] : [scope])
+            // The scope has no entry until its rollbacks have ended, so only these marks show that they are
+            // due.
+            change.operations += table.makeDue(under: scope)
+            if !change.operations.isEmpty { host.record(change) }
             return true
         }
         if isNeeded { try await compensate(scope, initiator: .workflowCode) }

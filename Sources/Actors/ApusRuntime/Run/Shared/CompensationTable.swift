@@ -122,14 +122,7 @@ struct CompensationTable {
         }
     }
 
-    /// Records that the pending compensations of a failed scope are due. The scope has no entry until they
-    /// have ended, so a command could not tell otherwise.
-    func markDue(under scope: Node) {
-        let operations: [TurnOperation] = makeDue(under: scope)
-        if !operations.isEmpty { host.record(operations) }
-    }
-
-    /// Like `markDue(under:)`, but returns the operations for the caller's record.
+    /// Makes the pending compensations of a scope due, and returns the operations for the caller's record.
     func makeDue(under scope: Node) -> [TurnOperation] {
         var entries: [HistoryEntry] = []
         for node in shared.core.history.rollbacks(under: scope)

@@ -53,8 +53,8 @@ struct RunPlans {
         withoutQueues(shared.core.history).plan(.endFork(fork, cancelling: branches))
     }
 
-    func planCompensation(of branch: Node) -> RunPlan {
-        withoutQueues(shared.core.history).plan(.compensateBranch(branch))
+    func planCompensation(of scopes: [Node]) -> RunPlan {
+        withoutQueues(shared.core.history).plan(.compensate(scopes))
     }
 
     private func withoutQueues(_ history: WorkflowCore) -> StoredRun {
