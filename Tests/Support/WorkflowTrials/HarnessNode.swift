@@ -130,9 +130,26 @@ package final class HarnessNode<R: Registry>: Sendable {
 
     /// Stops the node gracefully and restarts it.
     package func restart(after downtime: Duration = .zero) async throws {
-        try await current.host.stop()
+        try await isCrashForced ? stopUnlessCrashed(current) : current.host.stop()
         if downtime > .zero { clock.advance(by: downtime) }
         crash()
+    }
+
+    /// A stop writes records, and never ends if the forced crash follows one of them.
+    private func stopUnlessCrashed(_ instance: HostInstance) async throws {
+        let failure: (any Error)? = await withUnsafeContinuation { continuation in
+            let once = SingleUseContinuation(continuation)
+            instance.store.onCrash { once.resume(nil) }
+            Task {
+                do {
+                    try await instance.host.stop()
+                    once.resume(nil)
+                } catch {
+                    once.resume(error)
+                }
+            }
+        }
+        if let failure { throw failure }
     }
 
     /// Changes the host's settings, starting with the next restart.

@@ -37,7 +37,7 @@ struct QueueTests {
     func delayedMessageToSelfArrivesOnTime() async throws {
         let isTaken = try await runLive { workflow, log in
             let message = try await workflow.next("wait", from: \.jobs)
-            log.record(message.body)
+            try await workflow.step("note") { log.record(message.body) }
         } _: { node in
             try await node.create()
             _ = try await node.settledStatus()

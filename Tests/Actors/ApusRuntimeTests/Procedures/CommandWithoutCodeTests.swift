@@ -30,10 +30,11 @@ import WorkflowTrials
             node.crash()
             #expect(try await node.describe("depot", "a") == before)
             node.clock.advance(by: .seconds(3_600))
-            try await node.waitFor("the sleep ends") { node.effects.names == ["morning"] }
+            try await node.waitFor("the sleep ends") { !node.effects.names.isEmpty }
             node.clock.advance(by: .days(1))
             let expected = command == .unschedule(name: "first") ? "102" : "202"
             try await node.waitFor("the schedules fire") { try await node.count() == expected }
+            #expect(node.effects.names == ["morning"])
         }
     }
 }

@@ -23,7 +23,7 @@ struct RollbackSettlementTests {
     @Test("W158: completing an owed rollback applies its commit once, and no refund", arguments: 0..<3, 0..<5)
     func owedRollbackIsCompleted(script: Int, records: Int) throws {
         let billing: Billing = try owing([Billing.saga, Billing.attempt, Billing.consumer][script])
-        let status: String? = try billing.status
+        let status: String = ["failed", "waiting", "waiting"][script]
         billing.repair()
         billing.node.restart(crashingAfter: records)
         try completeFirstOwed(of: billing)
