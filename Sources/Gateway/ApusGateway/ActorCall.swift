@@ -49,15 +49,15 @@ struct ActorCall {
             exchange.channel = port.replyChannel(id: number, StreamStart(position: exchange.streamPosition))
             request.stream = exchange.channel
         }
+        exchange.permit = IssuedPermit(request, verdict)
+        if let issued = exchange.permit, issued.permit.operation == .awaitRun {
+            connection.add(.request(number), with: issued)
+        }
         do throws(ActorError) {
             exchange.token = try gateway.submit(
                 request, authenticatedBy: exchange.credentials, from: connection.clientAddress,
                 verdict: verdict
             ) { port.post(.reply(id: number, $0)) }
-            exchange.permit = Permit(request, verdict)
-            if let permit = exchange.permit, permit.operation == .awaitRun {
-                connection.add(.request(number), with: permit)
-            }
         } catch { retryAsDatabaseRequest(orFailWith: error) }
     }
 
@@ -102,13 +102,16 @@ struct ActorCall {
         do throws(ActorError) {
             try gateway.access.admit(
                 exchange.credentials, toEvents: asked.event, of: asked.actor, verdict: verdict)
+            if let permit = IssuedPermit(asked, verdict) {
+                connection.add(.subscription(asked.id), with: permit)
+            }
             try stream.subscribe(asked)
         } catch {
+            connection.review?.remove(.subscription(asked.id))
             guard error.group == "event", let other else { return connection.respond(GatewayResponse(error)) }
             exchange.fallbackError = error
             return submit(.describe, to: other)
         }
-        if let permit = Permit(asked, verdict) { connection.add(.subscription(asked.id), with: permit) }
         connection.begin(stream, head: GatewayResponse.eventStreamHead(for: exchange), exchange)
     }
 }

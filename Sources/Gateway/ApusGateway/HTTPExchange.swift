@@ -33,7 +33,7 @@ final class HTTPExchange {
     /// `EventSource` that cannot set headers, from the `access_token` query parameter.
     private(set) var credentials: ClientAuth
     /// The decision of `authorize` on the submitted request.
-    var permit: Permit?
+    var permit: IssuedPermit?
     /// The `Origin` header, or `nil` if the header is missing or the origin is not allowed.
     let origin: String?
     /// Whether this is a CORS preflight request.

@@ -38,10 +38,12 @@ final class Subscriptions {
     private var subscribers: [ActorAddress: [String: OrderedTable<RequestToken, Subscriber>]] = [:]
     /// The entries of `subscribers` by token.
     private var subscribersByToken: [RequestToken: Subscriber] = [:]
+    private var noticeTimes: AccessNoticeTimes
 
     init(_ partition: OwnedPartition) {
         self.partition = partition
         shard = partition.shard
+        noticeTimes = AccessNoticeTimes(knownSince: partition.startedAt)
     }
 
     /// Sends the retained events, and then every later event (A40).
@@ -50,8 +52,9 @@ final class Subscriptions {
         let subscriber: Subscriber = Subscriber(request: request, event: event)
         guard event != ClientWire.changesEvent else { return startObserving(subscriber) }
         if event == AccessNotice.event {
-            let missed: AccessNotice = subscriber.resumePosition == nil ? .callers([]) : .everyone
-            request.yield(.event(missed.payload, position: AccessNotice.position))
+            let micros: UInt64 = noticeTimes.quietMicros(of: subscriber.address, at: shard.reading.monotonic)
+            let first: AccessNotice = subscriber.resumePosition == nil ? .quiet(micros: micros) : .everyone
+            request.yield(.event(first.payload, position: AccessNotice.position))
         }
         let count = shard.kinds[subscriber.address.kind.name]?.retainedEventCounts[subscriber.event] ?? 0
         guard count > 0 else { return add(subscriber) }
@@ -131,6 +134,10 @@ final class Subscriptions {
     }
 
     func publish(_ events: [(event: String, payload: [UInt8])], of address: ActorAddress) {
+        if events.contains(where: { $0.event == AccessNotice.event }) {
+            // Read the clock, because the round's reading can be older than the change of permissions.
+            noticeTimes.recordNotice(of: address, at: shard.time.clock.reading().monotonic)
+        }
         guard subscribers[address] != nil else { return }
         let actorID = partition.actors[address]?.id.rawValue
         for (event, payload) in events {

@@ -32,6 +32,8 @@ final class OwnedPartition: @unchecked Sendable {
     let id: PartitionID
     let epoch: Epoch
     let shard: Shard
+    /// When the epoch began on this node, in microseconds of the monotonic clock.
+    let startedAt: UInt64
     var phase = Phase.leading
     /// Whether a handover keeps new steps from starting. `Handover` sets it.
     var defersSteps: Bool = false
@@ -94,6 +96,7 @@ final class OwnedPartition: @unchecked Sendable {
         self.id = id
         self.epoch = epoch
         self.shard = shard
+        startedAt = shard.time.clock.reading().monotonic
         // Treat the existing log as committed. This is safe because no turn runs until `PartitionEvent.serve`
         // confirms the commit.
         startPosition = end.position

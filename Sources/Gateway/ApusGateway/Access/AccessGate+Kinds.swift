@@ -1,10 +1,12 @@
 import ApusBase
 import ApusProtocol
+import NIOCore
 
 /// The result of an actor kind's `authorize` function for a request.
 enum KindDecision: Sendable {
     case notEvaluated
-    case allowed
+    /// The function was called no earlier than `askedAt`.
+    case allowed(askedAt: NIODeadline)
     case refused(ActorError)
 }
 
@@ -31,8 +33,9 @@ extension AccessGate {
         }
         var request = AccessRequest(key: actor.key, operation: operation)
         request.http = http
+        let askedAt: NIODeadline = .now()
         authorizer(caller, request) {
-            reply($0.map(KindDecision.refused) ?? .allowed)
+            reply($0.map(KindDecision.refused) ?? .allowed(askedAt: askedAt))
         }
         return true
     }

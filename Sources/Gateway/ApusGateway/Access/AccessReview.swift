@@ -14,7 +14,9 @@ protocol ReviewedConnection: DeliveryReceiver {
 }
 
 extension ReviewedConnection {
-    func add(_ holder: PermitHolder, with permit: Permit) {
+    /// Call this before you submit the holder's request, so that the actor's notices precede its output, also
+    /// when both subscriptions move to a new owner.
+    func add(_ holder: PermitHolder, with permit: IssuedPermit) {
         if review == nil { review = AccessReview(of: self) }
         review?.add(holder, with: permit)
     }
@@ -24,13 +26,14 @@ extension ReviewedConnection {
 /// actor has disconnected the user (A232). Used on the connection's event loop.
 final class AccessReview {
     enum Input: Sendable {
-        case notice(EventDelivery)
+        case notice(EventDelivery, watch: UInt64)
         case decision(PermitTable<Delivery>.Check, refusal: ActorError?)
     }
 
     /// The subscription to the notices of one actor.
     private enum Watch {
-        case active(RequestToken)
+        /// The number identifies the deliveries of this subscription.
+        case active(RequestToken, number: UInt64)
         case retrying(Scheduled<Void>)
     }
 
@@ -38,21 +41,24 @@ final class AccessReview {
     private static let undecided: ActorError = ActorError(
         .nodeUnavailable, "the node could not confirm the caller's access; try again")
 
+    private static let quietMicrosMax: UInt64 = 3_600_000_000
+
     private unowned let connection: any ReviewedConnection
     private var table: PermitTable<Delivery> = PermitTable()
     private var watches: [ActorAddress: Watch] = [:]
+    private var watchCount: UInt64 = 0
     private var gateway: GatewayContext { connection.gateway }
 
     init(of connection: any ReviewedConnection) { self.connection = connection }
 
-    func add(_ holder: PermitHolder, with permit: Permit) {
-        table.add(holder, with: permit)
-        if watches[permit.actor] == nil, permit.operation != .connect { watch(permit.actor, after: nil) }
+    func add(_ holder: PermitHolder, with issued: IssuedPermit) {
+        table.add(holder, with: issued)
+        if watches[issued.permit.actor] == nil { watch(issued.permit.actor, after: nil) }
+        startChecks()
     }
 
     func remove(_ holder: PermitHolder) {
-        guard let actor = table.remove(holder)?.actor, !table.hasPermits(for: actor) else { return }
-        stopWatching(actor)
+        if let permit = table.remove(holder) { stopWatchingIfUnused(permit.actor) }
     }
 
     func close() {
@@ -72,28 +78,40 @@ final class AccessReview {
             receive(input)
             return true
         case .event(let id, _, let event):
-            return withhold(delivery, bytes: event.payload.bytes.count, for: .subscription(id))
-        case .part(let id, let part): return withhold(delivery, bytes: part.cost, for: .request(id))
+            let bytes: Int = event.payload.bytes.count
+            return withhold(delivery, bytes: bytes, for: .subscription(id), isFailure: event.ending != nil)
+        case .part(let id, let part):
+            if withhold(delivery, bytes: part.cost, for: .request(id)) { return true }
+            if let permit = table.recordDelivery(of: .request(id)) { stopWatchingIfUnused(permit.actor) }
+            return false
+        case .reply(let id, .failure(let error)) where !error.is(.runFailed):
+            return withhold(delivery, bytes: 0, for: .request(id), isFailure: true)
         case .reply(let id, _): return withhold(delivery, bytes: 0, for: .request(id))
         default: return false
         }
     }
 
-    private func withhold(_ delivery: Delivery, bytes: Int, for holder: PermitHolder) -> Bool {
-        guard let permit = table.suspendedPermit(of: holder) else { return false }
+    private func withhold(
+        _ delivery: Delivery, bytes: Int, for holder: PermitHolder, isFailure: Bool = false
+    ) -> Bool {
+        guard let permit = table.blockedPermit(of: holder, isFailure: isFailure) else { return false }
         let isKept = table.withhold(delivery, bytes: bytes, of: permit)
         if !isKept { end(table.holders(of: permit), with: Self.undecided) }
         return true
     }
 
+    private func deliver(_ released: [Delivery]) { for delivery in released { connection.receive(delivery) } }
+
     private func receive(_ input: Input) {
         switch input {
-        case .notice(let event) where event.ending != nil:
-            if watches[event.actor] != nil { watchLater(event.actor) }
-        case .notice(let event):
-            if concernsCaller(AccessNotice(event.payload)) { table.suspend(event.actor) }
-        case .decision(let check, nil):
-            for delivery in table.allow(check) { connection.receive(delivery) }
+        case .notice(let event, let number):
+            guard case .active(_, number)? = watches[event.actor] else { return }
+            if let error = event.ending {
+                watchLater(event.actor, after: error)
+            } else {
+                apply(AccessNotice(event.payload), of: event.actor)
+            }
+        case .decision(let check, nil): deliver(table.allow(check))
         case .decision(let check, let refusal?):
             end(
                 table.refuse(check),
@@ -137,30 +155,48 @@ final class AccessReview {
 
     // MARK: Notices
 
-    private func watch(_ actor: ActorAddress, after position: String?) {
-        do {
-            let token = try gateway.service.subscribe(to: AccessNotice.event, of: actor, after: position) {
-                [port = connection.port] in port.post(.review(.notice($0)))
-            }
-            watches[actor] = .active(token)
-        } catch {
-            watchLater(actor)
+    private func apply(_ notice: AccessNotice, of actor: ActorAddress) {
+        if case .quiet(let micros) = notice {
+            // The owner's clock may run slightly faster. The report's transit time adds to the margin.
+            let certainMicros: UInt64 = min(micros, Self.quietMicrosMax) / 100 * 99
+            deliver(table.confirm(actor, quietSince: .now() - .microseconds(Int64(certainMicros))))
+        } else if !table.receivesNotices(of: actor) || concernsCaller(notice) {
+            // Any other first notice leaves it open whether an earlier one was missed.
+            table.suspend(actor, at: .now())
         }
     }
 
-    /// Subscribes again after a failure, for example because the owner runs a release without notices.
-    private func watchLater(_ actor: ActorAddress) {
+    private func watch(_ actor: ActorAddress, after position: String?) {
+        watchCount += 1
+        do {
+            let token = try gateway.service.subscribe(to: AccessNotice.event, of: actor, after: position) {
+                [port = connection.port, watchCount] in port.post(.review(.notice($0, watch: watchCount)))
+            }
+            watches[actor] = .active(token, number: watchCount)
+        } catch {
+            watchLater(actor, after: error)
+        }
+    }
+
+    /// Subscribes again after a failure. Output waits meanwhile, unless the owner's release has no notices.
+    private func watchLater(_ actor: ActorAddress, after error: ActorError) {
         stopWatching(actor)
         let timer = connection.inbox.loop.assumeIsolated().scheduleTask(in: .seconds(2)) {
             [weak self] () -> Void in
             self?.watch(actor, after: AccessNotice.position)
         }
         watches[actor] = .retrying(timer)
+        if error.is(.eventUnknown) { deliver(table.confirm(actor, quietSince: .distantPast)) }
+    }
+
+    private func stopWatchingIfUnused(_ actor: ActorAddress) {
+        if !table.needsNotices(of: actor) { stopWatching(actor) }
     }
 
     private func stopWatching(_ actor: ActorAddress) {
+        table.loseNotices(of: actor)
         switch watches.removeValue(forKey: actor) {
-        case .active(let token): gateway.service.abandon(token)
+        case .active(let token, _): gateway.service.abandon(token)
         case .retrying(let timer): timer.cancel()
         case nil: break
         }

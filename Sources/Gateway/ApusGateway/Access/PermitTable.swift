@@ -1,38 +1,13 @@
 import ApusBase
 import ApusProtocol
-
-/// A request that a kind's `authorize` has allowed.
-struct Permit: Hashable, Sendable {
-    let actor: ActorAddress
-    let operation: AccessRequest.Operation
-    var http: AccessRequest.HTTP?
-}
-
-extension Permit {
-    /// Returns nil unless `authorize` has allowed the request.
-    init?(_ request: ActorRequest, _ verdict: KindDecision) {
-        guard case .allowed = verdict, let operation = AccessRequest.Operation(request.operation) else {
-            return nil
-        }
-        self.init(actor: request.target, operation: operation, http: .init(request.operation))
-    }
-
-    init?(_ subscription: SubscriptionTable.SubscriptionRequest, _ verdict: KindDecision) {
-        guard case .allowed = verdict else { return nil }
-        self.init(actor: subscription.actor, operation: .init(event: subscription.event))
-    }
-}
-
-/// A subscription or a long request of one connection, which relies on a permit.
-enum PermitHolder: Hashable, Sendable {
-    case subscription(UInt64)
-    case request(UInt64)
-}
+import NIOCore
 
 /// Decides which permits of a connection to check again, and withholds their output meanwhile. Performs no
 /// I/O.
 ///
-/// Output that follows a suspension is released only by a check that started after that suspension (A232).
+/// Output that follows an actor's notice is released only by a call of `authorize` that started after that
+/// notice (A232). A permit can be older than the subscription to the notices, so its output also waits until
+/// the actor's owner has reported the time of the latest notice.
 struct PermitTable<Output> {
     /// A call of `authorize` that is in progress.
     struct Check: Hashable, Sendable {
@@ -45,8 +20,11 @@ struct PermitTable<Output> {
         var check: Check?
         /// Whether a check must start. One that is in progress may have read outdated permissions.
         var isDue: Bool = false
-        /// The withheld output, or nil unless the permit is suspended.
-        var withheld: [Output]?
+        /// Whether output waits for a check.
+        var isSuspended: Bool = false
+        /// The earliest `askedAt` of the holders that wait for the owner's report.
+        var unconfirmedSince: NIODeadline?
+        var withheld: [Output] = []
         var withheldBytes: Int = 0
     }
 
@@ -57,23 +35,52 @@ struct PermitTable<Output> {
     private var entries: [Permit: Entry] = [:]
     private var permits: [PermitHolder: Permit] = [:]
     private var permitsByActor: [ActorAddress: Set<Permit>] = [:]
+    /// The time after which no notice has concerned the caller. An actor has none while its notices can be
+    /// missed.
+    private var quietSince: [ActorAddress: NIODeadline] = [:]
+    /// The `connect` requests that have delivered nothing yet.
+    private var openingConnections: Set<PermitHolder> = []
     /// The due permits without a check in progress.
     private var ready: Set<Permit> = []
     private var checkCount: Int = 0
     private var lastNumber: UInt64 = 0
 
-    func hasPermits(for actor: ActorAddress) -> Bool { permitsByActor[actor] != nil }
     func holders(of permit: Permit) -> Set<PermitHolder> { entries[permit]?.holders ?? [] }
 
-    mutating func add(_ holder: PermitHolder, with permit: Permit) {
+    func receivesNotices(of actor: ActorAddress) -> Bool { quietSince[actor] != nil }
+    func needsNotices(of actor: ActorAddress) -> Bool {
+        permitsByActor[actor]?.contains(where: needsNotices) ?? false
+    }
+
+    /// The actor closes an open connection itself, and its client must receive the reason.
+    private func needsNotices(_ permit: Permit) -> Bool {
+        guard permit.operation == .connect, let entry = entries[permit] else { return true }
+        return !entry.withheld.isEmpty || !entry.holders.isDisjoint(with: openingConnections)
+    }
+
+    mutating func add(_ holder: PermitHolder, with issued: IssuedPermit) {
+        let permit: Permit = issued.permit
         permits[holder] = permit
         entries[permit, default: Entry()].holders.insert(holder)
         permitsByActor[permit.actor, default: []].insert(permit)
+        if permit.operation == .connect { openingConnections.insert(holder) }
+        if let quietSince = quietSince[permit.actor] {
+            if issued.askedAt <= quietSince { suspend(permit) }
+        } else {
+            let earlier: NIODeadline = entries[permit]?.unconfirmedSince ?? .distantFuture
+            entries[permit]?.unconfirmedSince = min(earlier, issued.askedAt)
+        }
+    }
+
+    /// Records that a holder has delivered output. Returns its permit if this has opened a connection.
+    mutating func recordDelivery(of holder: PermitHolder) -> Permit? {
+        openingConnections.remove(holder).flatMap { permits[$0] }
     }
 
     /// Returns the holder's permit, or nil if it had none.
     mutating func remove(_ holder: PermitHolder) -> Permit? {
         guard let permit = permits.removeValue(forKey: holder) else { return nil }
+        openingConnections.remove(holder)
         entries[permit]?.holders.remove(holder)
         guard holders(of: permit).isEmpty else { return permit }
         entries[permit] = nil
@@ -86,13 +93,34 @@ struct PermitTable<Output> {
     /// Requests a check of every permit. Output continues meanwhile.
     mutating func markAllDue() { for permit in Array(entries.keys) { markDue(permit) } }
 
-    /// Requests a check of an actor's permits, and withholds their output until it succeeds.
-    mutating func suspend(_ actor: ActorAddress) {
-        // The actor closes a connection itself, and its client must receive the reason.
-        for permit in permitsByActor[actor] ?? [] where permit.operation != .connect {
-            if entries[permit]?.withheld == nil { entries[permit]?.withheld = [] }
-            markDue(permit)
+    /// Applies the owner's report that an actor has published no notice after `time`, and suspends the
+    /// permits that are not newer. Returns the output to deliver.
+    mutating func confirm(_ actor: ActorAddress, quietSince time: NIODeadline) -> [Output] {
+        quietSince[actor] = time
+        var released: [Output] = []
+        for permit in permitsByActor[actor] ?? [] {
+            if let askedAt = entries[permit]?.unconfirmedSince, askedAt <= time { suspend(permit) }
+            entries[permit]?.unconfirmedSince = nil
+            released += release(permit)
         }
+        return released
+    }
+
+    /// Requests a check of an actor's permits after a notice, and withholds their output until it succeeds.
+    mutating func suspend(_ actor: ActorAddress, at now: NIODeadline) {
+        quietSince[actor] = now
+        for permit in permitsByActor[actor] ?? [] where needsNotices(permit) {
+            entries[permit]?.unconfirmedSince = nil
+            suspend(permit)
+        }
+    }
+
+    /// Records the end of the subscription to an actor's notices. Output waits for the next subscription.
+    mutating func loseNotices(of actor: ActorAddress) { quietSince[actor] = nil }
+
+    private mutating func suspend(_ permit: Permit) {
+        entries[permit]?.isSuspended = true
+        markDue(permit)
     }
 
     private mutating func markDue(_ permit: Permit) {
@@ -100,15 +128,32 @@ struct PermitTable<Output> {
         if entries[permit]?.check == nil { ready.insert(permit) }
     }
 
-    /// Returns the holder's permit if it is suspended.
-    func suspendedPermit(of holder: PermitHolder) -> Permit? {
-        permits[holder].flatMap { entries[$0]?.withheld == nil ? nil : $0 }
+    /// Returns the holder's permit if its output must wait.
+    ///
+    /// A failure that contains no data of the actor does not wait for the owner's report, because the owner
+    /// may be unreachable.
+    func blockedPermit(of holder: PermitHolder, isFailure: Bool = false) -> Permit? {
+        guard let permit = permits[holder], let entry = entries[permit] else { return nil }
+        if entry.isSuspended || !entry.withheld.isEmpty { return permit }
+        return !isFailure && awaitsReport(permit) ? permit : nil
     }
 
-    /// Keeps the output of a suspended permit. Returns false if its holders must end for lack of room.
+    private func awaitsReport(_ permit: Permit) -> Bool {
+        !receivesNotices(of: permit.actor) && needsNotices(permit)
+    }
+
+    /// Removes and returns the withheld output, unless it must wait longer.
+    private mutating func release(_ permit: Permit) -> [Output] {
+        guard let entry = entries[permit], !entry.isSuspended, !awaitsReport(permit) else { return [] }
+        entries[permit]?.withheld = []
+        entries[permit]?.withheldBytes = 0
+        return entry.withheld
+    }
+
+    /// Keeps the output of a blocked permit. Returns false if its holders must end for lack of room.
     mutating func withhold(_ output: Output, bytes: Int, of permit: Permit) -> Bool {
         guard let used = entries[permit]?.withheldBytes, used < Self.withheldBytesMax else { return false }
-        entries[permit]?.withheld?.append(output)
+        entries[permit]?.withheld.append(output)
         entries[permit]?.withheldBytes += 64 + bytes
         return true
     }
@@ -128,13 +173,13 @@ struct PermitTable<Output> {
     mutating func allow(_ check: Check) -> [Output] {
         checkCount -= 1
         guard let entry = entries[check.permit], entry.check == check else { return [] }
-        guard entry.isDue else {
-            entries[check.permit] = Entry(holders: entry.holders)
-            return entry.withheld ?? []
-        }
         entries[check.permit]?.check = nil
-        ready.insert(check.permit)
-        return []
+        if entry.isDue {
+            ready.insert(check.permit)
+            return []
+        }
+        entries[check.permit]?.isSuspended = false
+        return release(check.permit)
     }
 
     /// Returns the holders, which the caller must end and remove.

@@ -48,6 +48,11 @@ struct WebSocketRequests {
 
     private func submit(_ request: ActorRequest, id: UInt64, _ verdict: KindDecision) {
         let logResult = gateway.requestLog?.begin(request)
+        if let issued = IssuedPermit(request, verdict),
+            request.stream != nil || issued.permit.operation == .awaitRun
+        {
+            connection.add(.request(id), with: issued)
+        }
         do throws(ActorError) {
             let token = try gateway.submit(
                 request, authenticatedBy: connection.credentials,
@@ -58,9 +63,6 @@ struct WebSocketRequests {
             }
             connection.credentials.markAccepted()
             connection.session.recordSubmission(id: id, token: token)
-            if let permit = Permit(request, verdict), request.stream != nil || permit.operation == .awaitRun {
-                connection.add(.request(id), with: permit)
-            }
         } catch {
             logResult?(.failure(error))
             // Close on token expiry, so that the client reconnects with a new token and resends the request.

@@ -28,7 +28,9 @@ struct WebSocketSubscriptions {
         do throws(ActorError) {
             try gateway.access.admit(
                 connection.credentials, toEvents: asked.event, of: asked.actor, verdict: verdict)
-            if let permit = Permit(asked, verdict) { connection.add(.subscription(asked.id), with: permit) }
+            if let permit = IssuedPermit(asked, verdict) {
+                connection.add(.subscription(asked.id), with: permit)
+            }
             try subscribe(asked)
             connection.credentials.markAccepted()
             connection.append(.subscribed(id: asked.id))

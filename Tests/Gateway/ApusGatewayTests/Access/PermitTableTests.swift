@@ -1,5 +1,6 @@
 import ApusBase
 import ApusProtocol
+import NIOCore
 import Testing
 
 @testable import ApusGateway
@@ -21,7 +22,7 @@ import Testing
             let (check, startedAt) = checks.remove(at: index)
             let permit = check.permit
             let released = table.allow(check)
-            if table.holders(of: permit).contains(where: { table.suspendedPermit(of: $0) != nil }) {
+            if table.holders(of: permit).contains(where: { table.blockedPermit(of: $0) != nil }) {
                 #expect(released.isEmpty)
                 return
             }
@@ -32,7 +33,7 @@ import Testing
         /// Ends a subscription, and starts it again.
         mutating func replace(_ holder: PermitHolder) {
             guard let permit = table.remove(holder) else { return }
-            table.add(holder, with: permit)
+            table.add(holder, with: IssuedPermit(permit: permit, askedAt: .distantFuture))
             forget(permit)
         }
 
@@ -49,7 +50,11 @@ import Testing
         let permits: [Permit] = try (0..<seed).map {
             Permit(actor: try #require(ActorAddress(path: "list/\($0)")), operation: .read)
         }
-        for (id, permit) in permits.enumerated() { model.table.add(.subscription(UInt64(id)), with: permit) }
+        for (id, permit) in permits.enumerated() {
+            model.table.add(
+                .subscription(UInt64(id)), with: IssuedPermit(permit: permit, askedAt: .distantFuture))
+            _ = model.table.confirm(permit.actor, quietSince: .distantPast)
+        }
         for step in 1...300 {
             let id = Int.random(in: permits.indices, using: &random)
             let holder = PermitHolder.subscription(UInt64(id))
@@ -64,11 +69,11 @@ import Testing
                     model.replace(refused)
                 }
             case 3..<7:
-                model.table.suspend(permit.actor)
+                model.table.suspend(permit.actor, at: .uptimeNanoseconds(UInt64(step)))
                 model.suspendedAt[permit] = step
             case 7..<14: if let check { model.allow(check) }
             default:
-                let isSuspended = model.table.suspendedPermit(of: holder) != nil
+                let isSuspended = model.table.blockedPermit(of: holder) != nil
                 #expect(isSuspended == (model.suspendedAt[permit] != nil))
                 if isSuspended, model.table.withhold(step, bytes: 1, of: permit) {
                     model.withheld[permit, default: []].append(step)
