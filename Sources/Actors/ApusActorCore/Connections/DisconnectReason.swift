@@ -31,7 +31,7 @@ public enum DisconnectReason: Hashable, Sendable {
             switch self {
             case .left: "the client closed the connection"
             case .timedOut: "the connection is not open; its grace period may have ended"
-            case .replaced: "the client opened another connection to this actor"
+            case .replaced: "the client opened another connection to this actor, or signed in as another user"
             case .closedByActor(let message): message
             case .actorDestroyed: "the connection was closed because the actor was destroyed"
             }
