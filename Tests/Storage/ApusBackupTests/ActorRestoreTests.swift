@@ -391,6 +391,9 @@ final class ActorRestoreTests {
         #expect(try await tick() == .output(Payload("1")))
         _ = try await restore.apply(image, from: "then")
         #expect(try await tick() == .output(Payload("1")))
+        let warning: String = BackupCommand.Restore.repeatedFiringsWarning
+        #expect(!image.summary.contains(warning))
+        #expect(try await backUp().summary.contains(warning))
         try await node.stop()
     }
 

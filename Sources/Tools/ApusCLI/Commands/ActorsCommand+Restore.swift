@@ -134,6 +134,7 @@ extension ActorImage {
             lines.append(
                 "steps and calls keep their idempotency keys until the run takes a different message")
         }
+        if count(.schedule) > 0 { lines.append(BackupCommand.Restore.repeatedFiringsWarning) }
         lines += [
             run?.status.hasEnded == true
                 ? "newer messages that are waiting or in progress will stay queued, but this run has ended"

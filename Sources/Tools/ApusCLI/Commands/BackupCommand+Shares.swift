@@ -45,7 +45,7 @@ extension BackupCommand.Restore {
                 "planned the restore of backup \(plan.name) in \(shareCount) shares; copy \(file) to each "
                     + "node, and restore one share on each with --plan and --share 1 to \(shareCount)",
                 "messages and changes that were acknowledged after the backup are not included",
-                report.isOnHold ? HoldAPI.notice : Self.holdAdvice,
+                Self.repeatedFiringsWarning, report.isOnHold ? HoldAPI.notice : Self.holdAdvice,
             ] + Self.notes(on: tokens)
         var planned = RestoredBackupReport(name: plan.name, plan.manifest, report, tokens: tokens)
         planned.plan = file

@@ -174,7 +174,7 @@ struct BackupCommand: AsyncParsableCommand {
                     [
                         "restored backup \(name) into \(data); \(nextStep)",
                         "messages and changes that were acknowledged after the backup are not included",
-                        report.isOnHold ? HoldAPI.notice : Self.holdAdvice,
+                        Self.repeatedFiringsWarning, report.isOnHold ? HoldAPI.notice : Self.holdAdvice,
                     ] + Self.notes(on: tokens)
                 var restored = RestoredBackupReport(name: name, point.manifest, report, tokens: tokens)
                 restored.directory = data
@@ -185,6 +185,12 @@ struct BackupCommand: AsyncParsableCommand {
         static let inheritedHoldWarning: String = """
             warning: this backup was taken from a deployment on hold, which may be a copy; check that it has \
             the data that you want before you release it
+            """
+
+        static let repeatedFiringsWarning: String = """
+            schedules fire again for the times after the backup, and an asynchronous action can get a new \
+            idempotency key; unless it builds its own key from `context.scheduledAt`, check your services \
+            for duplicates
             """
 
         static let holdAdvice: String = """
