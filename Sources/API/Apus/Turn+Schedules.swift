@@ -15,6 +15,10 @@ import Foundation
 /// ```
 extension Turn {
     /// Schedules an action to run once after a delay, and replaces any schedule with the same name.
+    ///
+    /// If an asynchronous action that was scheduled under this name is still running, the new schedule waits
+    /// for it. The schedule is skipped instead if it has the same action and input and no delay, unless that
+    /// action sets it.
     /// - Returns: The schedule's name, for `cancelSchedule`.
     @discardableResult
     public mutating func schedule<Output>(
@@ -153,11 +157,10 @@ extension Turn {
             // Remove any duplicate that an earlier release stored under the new name without declaring the
             // rename.
             if stored != name { effects.schedules.append(.cancel(name)) }
-            effects.schedules.append(
-                .set(
-                    Schedule(
-                        name: stored, action: try call.name.get(), input: try call.input.get(), rule: rule,
-                        missed: missed, overlap: overlap, next: next)))
+            let schedule = Schedule(
+                name: stored, action: try call.name.get(), input: try call.input.get(), rule: rule,
+                missed: missed, overlap: overlap, next: next)
+            effects.schedules.append(.set(schedule, byFiringDueAt: scheduledAt))
         } catch let fault as ScheduleRule.Fault {
             deferredError = ActorError(.scheduleInvalid, fault.description)
         } catch { deferredError = error }
@@ -167,12 +170,13 @@ extension Turn {
 
 /// A turn's change to its actor's schedules.
 package enum ScheduleChange: Sendable {
-    case set(Schedule)
+    /// `byFiringDueAt` is the turn's `scheduledAt`.
+    case set(Schedule, byFiringDueAt: Timestamp? = nil)
     case cancel(String)
 
     var name: String {
         switch self {
-        case .set(let schedule): schedule.name
+        case .set(let schedule, _): schedule.name
         case .cancel(let name): name
         }
     }

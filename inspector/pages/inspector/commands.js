@@ -209,7 +209,9 @@ export const commands = {
   },
   runSchedule: {
     title: "Run schedule",
-    says: "Starts the schedule's action now. The schedule keeps its due time, and a pause continues.",
+    says: "Starts the schedule's action now. The schedule keeps its due time, and a pause continues. " +
+      "An asynchronous action gets a new idempotency key, and repeats the turns and external calls of a " +
+      "failed firing.",
     fields: ["schedule", "reason", "by"], fits: [],
     perform: (actor, { schedule, ...values }) =>
       actor.call("apus:run-schedule", { ...who(values), schedule }),

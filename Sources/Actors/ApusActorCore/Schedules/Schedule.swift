@@ -14,7 +14,7 @@ public enum MissedTimes: UInt8, Codable, Sendable, CaseIterable {
 
 /// Controls what happens when a schedule is due while its previous asynchronous action is still running.
 ///
-/// Pass it as the `overlap` argument when you create a schedule. The default is `skip`.
+/// Pass it as the `overlap` argument when you create a repeating schedule. The default is `skip`.
 public enum OverlappingTimes: UInt8, Codable, Sendable, CaseIterable {
     /// Skips the new firing.
     case skip = 1
@@ -51,6 +51,19 @@ package struct Schedule: Hashable, Sendable {
         self.missedPolicy = missed
         self.overlap = overlap
         self.nextDueTime = next
+    }
+
+    package var isOneTime: Bool {
+        guard case .once = rule else { return false }
+        return true
+    }
+
+    var invocation: ScheduleTable.Invocation { .init(action: action, input: input) }
+
+    /// Orders schedules by their next time, then by name.
+    func isDue(before other: Schedule) -> Bool {
+        nextDueTime == other.nextDueTime
+            ? name.utf8.lexicographicallyPrecedes(other.name.utf8) : nextDueTime < other.nextDueTime
     }
 
     /// Returns whether both schedules have the same definition, ignoring their next due times.
@@ -130,6 +143,8 @@ package struct Firing: Hashable, Sendable {
     /// Whether the idempotency key includes `workID`. It is false for firings that started before format
     /// version 3, so that their keys do not change.
     package var keyIncludesWorkID = false
+
+    var invocation: ScheduleTable.Invocation { .init(action: action, input: input) }
 
     /// The schedule name, due time and input hash, for use in the idempotency key. They keep the key unique
     /// if firing numbers are reused after a restore. Nil unless `keyIncludesWorkID` is set.

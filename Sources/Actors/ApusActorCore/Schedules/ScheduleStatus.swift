@@ -73,6 +73,13 @@ package struct ScheduleStatuses: Sendable {
 
     func isPaused(_ name: String) -> Bool { !statuses.isEmpty && self[name].pause != nil }
 
+    /// Returns whether an unfinished firing was queued during its schedule's pause, and waits for the end of
+    /// that pause. A pause admits no other firing except an operator's, which starts at its due time.
+    func holds(_ firing: Firing) -> Bool {
+        guard !statuses.isEmpty, let pause = self[firing.schedule].pause else { return false }
+        return firing.startedAt > max(pause.time, firing.dueTime)
+    }
+
     mutating func update(_ name: String, _ edit: (inout ScheduleStatus) -> Void) -> [ScheduleTable.Change] {
         let old: ScheduleStatus = self[name]
         var new: ScheduleStatus = old

@@ -23,11 +23,9 @@ package struct ScheduleTable: Sendable {
     /// The schedules, keyed by storage identifier so that names are compared as bytes.
     package private(set) var schedules: [[UInt8]: Schedule] = [:]
     private var dueOrder: SortedSet<DueTime> = SortedSet()
-    /// The running and recent firings, ordered by number.
-    package private(set) var firings: [Firing] = []
+    private var firingList: FiringList = FiringList()
     package private(set) var statuses: ScheduleStatuses = ScheduleStatuses()
-    /// When this activation began its attempt of each firing that has not ended, by the firing's number.
-    private var attemptStarts: [UInt64: Timestamp] = [:]
+    private var warnings: [ScheduleWarning] = []
 
     /// The invocations that the deployed code cannot run, each with a message that explains why.
     private var blockedInvocations: [Invocation: String] = [:]
@@ -52,7 +50,12 @@ package struct ScheduleTable: Sendable {
 
     package subscript(name: String) -> Schedule? { schedules[Self.id(name)] }
 
+    /// The running and recent firings, ordered by number.
+    package var firings: [Firing] { firingList.all }
+
     package var isEmpty: Bool { schedules.isEmpty && firings.isEmpty }
+
+    package mutating func takeWarnings() -> [ScheduleWarning] { exchange(&warnings, with: []) }
 
     // MARK: Changes from turns
 
@@ -78,6 +81,27 @@ package struct ScheduleTable: Sendable {
         return [.put(id: Self.id(schedule.name), schedule.encoded())]
     }
 
+    /// Returns whether a new one-time schedule asks for work that is already in progress: it is due at once,
+    /// and an unfinished firing has its name, action and input. `onWake` causes this after a crash.
+    /// - Parameter origin: The due time of the firing that sets the schedule. A firing can set its successor.
+    package func isDuplicate(
+        _ schedule: Schedule, setByFiringDueAt origin: Timestamp?, at now: Timestamp
+    ) -> Bool {
+        guard schedule.isOneTime, schedule.nextDueTime <= now, self[schedule.name] == nil else {
+            return false
+        }
+        return runnableFirings(of: schedule.name).contains {
+            $0.invocation == schedule.invocation && $0.dueTime != origin
+        }
+    }
+
+    /// Records a duplicate as a skipped firing, instead of setting it.
+    package mutating func skipDuplicate(_ schedule: Schedule, at now: Timestamp) -> [Change] {
+        let firing: Firing = makeFiring(
+            of: schedule, dueAt: schedule.nextDueTime, at: now, includingWorkID: false)
+        return cancel(schedule.name) + end(firing, .skipped, at: now)
+    }
+
     /// Removes a schedule and returns the changes to store, which are empty if the schedule does not exist.
     package mutating func cancel(_ name: String) -> [Change] {
         let id = Self.id(name)
@@ -96,7 +120,7 @@ package struct ScheduleTable: Sendable {
     /// Preserves due times when `onWake` redeclares existing schedules, so that no firing is skipped.
     ///
     /// A schedule with an unchanged rule keeps its next due time. A replaced schedule that was due still
-    /// fires.
+    /// fires. During a pause, only a schedule with `missed: .all` does so, after the pause has ended.
     /// - Parameter earlier: the schedules before `onWake`.
     package mutating func preserveDueTimes(
         of earlier: [[UInt8]: Schedule], at now: Timestamp, includingWorkID: Bool = false
@@ -104,10 +128,11 @@ package struct ScheduleTable: Sendable {
         var changes: [Change] = []
         for old in earlier.values.sorted(by: { $0.isDue(before: $1) }) {
             guard var declared = schedules[Self.id(old.name)], declared != old else { continue }
+            let keepsBacklog: Bool = old.missedPolicy == .all && declared.missedPolicy == .all
             if declared.action == old.action, declared.hasSameRule(as: old) {
                 declared.rule = old.rule
                 declared.nextDueTime = old.nextDueTime
-            } else if old.nextDueTime <= now, !statuses.isPaused(old.name) {
+            } else if old.nextDueTime <= now, keepsBacklog || !statuses.isPaused(old.name) {
                 store(old)
                 changes += queueDueFirings(of: old.name, at: now, includingWorkID: includingWorkID)
             }
@@ -122,17 +147,30 @@ package struct ScheduleTable: Sendable {
     private mutating func queueDueFirings(
         of name: String, at now: Timestamp, includingWorkID: Bool
     ) -> [Change] {
+        // `ScheduleStatuses.holds` needs a start after the pause and the due time, which can equal `now`.
+        let start: Timestamp = statuses.isPaused(name) ? now + .microseconds(1) : now
         var changes: [Change] = []
-        for _ in 0..<Self.firingsMax {
-            guard let schedule = schedules[Self.id(name)], schedule.nextDueTime <= now else { break }
-            switch begin(schedule, at: now, includingWorkID: includingWorkID) {
+        var room: Int = Self.firingsMax - heldFirings(of: name).count
+        while let schedule = self[name], schedule.nextDueTime <= now {
+            guard room > 0 else {
+                warnings.append(.droppedTimes(schedule: name, from: schedule.nextDueTime))
+                break
+            }
+            room -= 1
+            switch takeDueTime(of: schedule, at: now, includingWorkID: includingWorkID) {
             case .pass(let passed): changes += passed
-            case .fire(let firing, let advanced):
-                attemptStarts[firing.number] = nil
+            case .fire(var firing, let advanced):
+                firing.startedAt = start
+                firingList.append(firing)
                 changes += advanced + markStarted(firing)
             }
         }
         return changes
+    }
+
+    /// Returns the firings that wait for the end of their schedule's pause.
+    package func heldFirings(of name: String) -> [Firing] {
+        firingList.unfinished(of: name).filter(statuses.holds)
     }
 
     // MARK: Firing
@@ -152,18 +190,20 @@ package struct ScheduleTable: Sendable {
     }
 
     private func isRunnable(_ firing: Firing) -> Bool {
-        firing.outcome == .running && blockedInvocations[firing.invocation] == nil
+        firing.outcome == .running && blockedInvocations[firing.invocation] == nil && !statuses.holds(firing)
     }
+
+    private func isAttempted(_ firing: Firing) -> Bool { firingList.attemptStart(of: firing) != nil }
 
     /// The oldest firing that has no recorded outcome and is not running in this activation. It must be run
     /// again, unless it waits for another firing of its schedule.
     private var firstInterruptedFiring: Firing? {
-        firings.first { isRunnable($0) && attemptStarts[$0.number] == nil && !waitsForAttempt($0) }
+        firings.first { isRunnable($0) && !isAttempted($0) && !waitsForAttempt($0) }
     }
 
     private func waitsForAttempt(_ firing: Firing) -> Bool {
-        guard let schedule = self[firing.schedule], schedule.overlap != .allow else { return false }
-        return unfinishedFirings(of: schedule.name).contains { attemptStarts[$0.number] != nil }
+        self[firing.schedule]?.overlap != .allow
+            && runnableFirings(of: firing.schedule).contains(where: isAttempted)
     }
 
     private func firstDue(at now: Timestamp) -> Schedule? {
@@ -190,25 +230,27 @@ package struct ScheduleTable: Sendable {
 
     /// Returns whether the schedule's next time stays due until its unfinished firings have ended.
     ///
-    /// With `missed: .all`, a time that was due before the running attempt began was missed, and did not
-    /// overlap that attempt. Later times wait behind it, because the schedule does not advance meanwhile.
+    /// A one-time schedule has no later time that could replace a skipped one. For other schedules, a time
+    /// that was due before the running attempt began was missed, and did not overlap that attempt. Later
+    /// times wait behind it, because the schedule does not advance meanwhile.
     private func waitsForPreviousFiring(_ schedule: Schedule) -> Bool {
         switch schedule.overlap {
         case .allow: return false
         case .queue: return isRunning(schedule.name)
+        case .skip where schedule.isOneTime: return isRunning(schedule.name)
         case .skip:
-            guard schedule.missedPolicy == .all else { return false }
-            return unfinishedFirings(of: schedule.name).contains { firing in
-                guard let start = attemptStarts[firing.number] else { return true }
+            guard schedule.missedPolicy != .none else { return false }
+            return runnableFirings(of: schedule.name).contains { firing in
+                guard let start = firingList.attemptStart(of: firing) else { return true }
                 return schedule.nextDueTime <= start
             }
         }
     }
 
-    private func isRunning(_ schedule: String) -> Bool { !unfinishedFirings(of: schedule).isEmpty }
+    private func isRunning(_ schedule: String) -> Bool { !runnableFirings(of: schedule).isEmpty }
 
-    private func unfinishedFirings(of schedule: String) -> [Firing] {
-        firings.filter { isRunnable($0) && $0.schedule.utf8.elementsEqual(schedule.utf8) }
+    private func runnableFirings(of schedule: String) -> [Firing] {
+        firingList.unfinished(of: schedule).filter(isRunnable)
     }
 
     /// The result of processing a due time.
@@ -225,34 +267,45 @@ package struct ScheduleTable: Sendable {
         let due = firstDue(at: now)
         if let open = firstInterruptedFiring, open.dueTime <= due?.nextDueTime ?? now {
             // Repeat a firing whose outcome was not recorded.
-            attemptStarts[open.number] = now
+            firingList.beginAttempt(of: open, at: now)
             return .fire(open, [])
         }
         guard let schedule = due else { return nil }
-        return begin(schedule, at: now, includingWorkID: includingWorkID)
+        let result: DueResult = takeDueTime(of: schedule, at: now, includingWorkID: includingWorkID)
+        if case .fire(let firing, _) = result {
+            firingList.append(firing)
+            firingList.beginAttempt(of: firing, at: now)
+        }
+        return result
     }
 
-    private mutating func begin(_ schedule: Schedule, at now: Timestamp, includingWorkID: Bool) -> DueResult {
+    /// Advances a due schedule. The caller adds the firing to the list.
+    private mutating func takeDueTime(
+        of schedule: Schedule, at now: Timestamp, includingWorkID: Bool
+    ) -> DueResult {
         var time = schedule.nextDueTime
         var following = schedule.rule.next(after: schedule.nextDueTime)
         if schedule.missedPolicy != .all, let second = following, second <= now {
             time = schedule.rule.last(through: now, from: schedule.nextDueTime)
             following = schedule.rule.next(after: time)
         }
-        var changes = advance(schedule, to: following)
+        let changes = advance(schedule, to: following)
         if schedule.missedPolicy == .none, now.since(time) > Self.missedThreshold {
             return .pass(changes + removeStatusIfEnded(schedule.name))
         }
-        let firing = Firing(
-            number: (firings.last?.number ?? 0) + 1, schedule: schedule.name, action: schedule.action,
-            input: schedule.input, dueTime: time, startedAt: now, keyIncludesWorkID: includingWorkID)
+        let firing: Firing = makeFiring(of: schedule, dueAt: time, at: now, includingWorkID: includingWorkID)
         if schedule.overlap == .skip, isRunning(schedule.name), !waitsForPreviousFiring(schedule) {
-            changes += storeFiring(firing, as: .skipped, at: now)
-            return .pass(changes)
+            return .pass(changes + end(firing, .skipped, at: now))
         }
-        firings.append(firing)
-        attemptStarts[firing.number] = now
         return .fire(firing, changes)
+    }
+
+    private func makeFiring(
+        of schedule: Schedule, dueAt time: Timestamp, at now: Timestamp, includingWorkID: Bool
+    ) -> Firing {
+        Firing(
+            number: firingList.nextNumber, schedule: schedule.name, action: schedule.action,
+            input: schedule.input, dueTime: time, startedAt: now, keyIncludesWorkID: includingWorkID)
     }
 
     private mutating func advance(_ schedule: Schedule, to next: Timestamp?) -> [Change] {
@@ -265,35 +318,15 @@ package struct ScheduleTable: Sendable {
 
     /// Returns the change that stores a running asynchronous firing, so that a later activation can restart
     /// it.
-    package func markStarted(_ firing: Firing) -> [Change] {
-        [.put(id: Self.id(firing.number), firing.encoded())]
-    }
+    package func markStarted(_ firing: Firing) -> [Change] { [FiringList.put(firing)] }
 
     /// Records the outcome of a firing.
     package mutating func end(_ firing: Firing, _ outcome: Firing.Outcome, at now: Timestamp) -> [Change] {
-        attemptStarts[firing.number] = nil
-        firings.removeAll { $0.number == firing.number }
-        return storeFiring(firing, as: outcome, at: now)
+        firingList.end(firing, outcome, at: now)
     }
 
     /// Marks a firing as interrupted, so that this activation or a later one restarts it.
-    package mutating func interrupt(_ firing: Firing) { attemptStarts[firing.number] = nil }
-
-    private mutating func storeFiring(
-        _ firing: Firing, as outcome: Firing.Outcome, at now: Timestamp
-    ) -> [Change] {
-        var firing = firing
-        firing.end(outcome, at: now)
-        firings.insert(firing, at: firings.firstIndex { $0.number > firing.number } ?? firings.endIndex)
-        var changes: [Change] = [.put(id: Self.id(firing.number), firing.encoded())]
-        while firings.count > Self.firingsMax,
-            // Always keep the last firing, because the next number is derived from it.
-            let old = firings.dropLast().firstIndex(where: { $0.outcome != .running })
-        {
-            changes.append(.delete(id: Self.id(firings.remove(at: old).number)))
-        }
-        return changes
-    }
+    package mutating func interrupt(_ firing: Firing) { firingList.endAttempt(of: firing) }
 
     // MARK: Statuses
 
@@ -311,13 +344,18 @@ package struct ScheduleTable: Sendable {
         }
     }
 
-    /// Stores a firing's outcome in the status of its schedule, unless a newer firing has already ended.
+    /// Stores a firing's outcome in the status of its schedule, unless a newer firing has overtaken it.
     package mutating func noteOutcome(
         of firing: Firing, _ outcome: Firing.Outcome, at now: Timestamp
     ) -> [Change] {
         let name: String = firing.schedule
-        if let known = statuses[name].lastFiring, known.number > firing.number {
+        // A held firing runs after an operator's firing, although its number is lower.
+        let runsInSequence: Bool = self[name].map { $0.overlap != .allow } ?? false
+        if !runsInSequence, let known = statuses[name].lastFiring, known.number > firing.number {
             return removeStatusIfEnded(name)
+        }
+        if let failed = repeatableFailure(of: name), failed.invocation != firing.invocation {
+            warnings.append(.replacedFailure(schedule: name, dueTime: failed.dueTime))
         }
         var last: Firing = firing
         guard case .failed = outcome else {
@@ -332,9 +370,11 @@ package struct ScheduleTable: Sendable {
         return changes
     }
 
-    /// Removes the status of a cancelled schedule, unless the schedule has been declared again.
+    /// Removes a cancelled schedule's status and skips its held firings, unless it has been declared again.
     package mutating func removeStatus(ofCancelled name: String) -> [Change] {
-        self[name] == nil ? statuses.remove(name) : []
+        guard self[name] == nil else { return [] }
+        let skips: [Change] = heldFirings(of: name).flatMap { end($0, .skipped, at: $0.startedAt) }
+        return skips + statuses.remove(name)
     }
 
     private mutating func removeStatusIfEnded(_ name: String) -> [Change] {
@@ -368,26 +408,28 @@ package struct ScheduleTable: Sendable {
         return changes + advance(schedule, to: next)
     }
 
-    /// Stores an additional firing that is due now, or repeats the failed firing of an ended schedule.
+    /// Returns the failed firing of a one-time schedule, even if another one has since taken its name.
+    package func repeatableFailure(of name: String) -> Firing? {
+        self[name]?.isOneTime == false ? nil : statuses[name].failedFiring
+    }
+
+    /// Stores a firing that is due now, with the action and input of `repeatableFailure` or of the schedule.
     /// - Returns: No changes if there is neither, or if an unfinished firing prevents another.
     package mutating func addFiring(of name: String, at now: Timestamp) -> [Change] {
-        guard let call = self[name]?.invocation ?? statuses[name].failedFiring?.invocation else { return [] }
+        guard let call = repeatableFailure(of: name)?.invocation ?? self[name]?.invocation else { return [] }
         let runningMax: Int = self[name]?.overlap == .allow ? Self.firingsMax : 1
-        let running = firings.filter { $0.outcome == .running && $0.schedule.utf8.elementsEqual(name.utf8) }
-        guard running.count < runningMax else { return [] }
+        let runningCount: Int = firingList.unfinished(of: name).count { !statuses.holds($0) }
+        guard runningCount < runningMax else { return [] }
         let firing = Firing(
-            number: (firings.last?.number ?? 0) + 1, schedule: name, action: call.action, input: call.input,
+            number: firingList.nextNumber, schedule: name, action: call.action, input: call.input,
             dueTime: now, startedAt: now, keyIncludesWorkID: true)
-        firings.append(firing)
+        firingList.append(firing)
         return markStarted(firing)
     }
 
-    /// Returns a schedule's unfinished firings that this activation is not running.
+    /// Returns a schedule's unfinished firings that this activation is not running, and that no pause holds.
     package func interruptedFirings(of name: String) -> [Firing] {
-        firings.filter {
-            $0.outcome == .running && attemptStarts[$0.number] == nil
-                && $0.schedule.utf8.elementsEqual(name.utf8)
-        }
+        firingList.unfinished(of: name).filter { !isAttempted($0) && !statuses.holds($0) }
     }
 
     // MARK: Changed code
@@ -425,7 +467,7 @@ package struct ScheduleTable: Sendable {
     /// Maps the action name of every schedule and firing through `name`. The stored items are not changed.
     package mutating func renameActions(_ name: (String) -> String) {
         for (id, schedule) in schedules { schedules[id]?.action = name(schedule.action) }
-        for index in firings.indices { firings[index].action = name(firings[index].action) }
+        firingList.renameActions(name)
         statuses.renameActions(name)
     }
 
@@ -439,27 +481,9 @@ package struct ScheduleTable: Sendable {
         } else if id.first == ScheduleStatuses.idPrefix {
             statuses.store(try ScheduleStatus.decode(value), id: id)
         } else {
-            firings.append(try Firing.decode(value))
+            firingList.append(try Firing.decode(value))
         }
     }
 
     private static func id(_ name: String) -> [UInt8] { [0] + Array(name.utf8) }
-
-    private static func id(_ number: UInt64) -> [UInt8] {
-        [1] + withUnsafeBytes(of: number.bigEndian) { Array($0) }
-    }
-}
-
-extension Firing {
-    fileprivate var invocation: ScheduleTable.Invocation { .init(action: action, input: input) }
-}
-
-extension Schedule {
-    fileprivate var invocation: ScheduleTable.Invocation { .init(action: action, input: input) }
-
-    /// Orders schedules by their next time, then by name.
-    fileprivate func isDue(before other: Schedule) -> Bool {
-        nextDueTime == other.nextDueTime
-            ? name.utf8.lexicographicallyPrecedes(other.name.utf8) : nextDueTime < other.nextDueTime
-    }
 }

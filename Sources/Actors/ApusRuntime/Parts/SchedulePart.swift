@@ -39,6 +39,7 @@ final class SchedulePart: ActorPart {
     private var hasReportedFailure: Bool = false
     /// The UTF-8 names that were set by the last turn that changed schedules.
     private var lastDeclaredNames: Set<[UInt8]> = []
+    private var hasWarnedOfDuplicate: Bool = false
 
     var wakeTime: Timestamp? { table.isEmpty ? nil : table.wakeTime }
 
@@ -52,14 +53,14 @@ final class SchedulePart: ActorPart {
 
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {
         effects.schedules.reduce(0) { total, change in
-            guard case .set(let new) = change else { return total + 512 }
+            guard case .set(let new, _) = change else { return total + 512 }
             return total + 512 + new.input.count
         }
     }
 
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
         var names: Set<[UInt8]> = []
-        for case .set(let schedule) in effects.schedules {
+        for case .set(let schedule, _) in effects.schedules {
             try host.admission.require(.storage, for: "setting a schedule")
             try ActorError.checkSize(
                 schedule.input.count, "the input of a scheduled action", limit: Self.inputBytesMax)
@@ -100,9 +101,14 @@ final class SchedulePart: ActorPart {
         turn.hasSchedules = !effects.schedules.isEmpty
         guard turn.hasSchedules else { return }
         lastDeclaredNames = []
+        // Find duplicates first, because a schedule that the turn cancels and sets again is not new.
+        let duplicates: Set<Schedule> = duplicates(in: effects, at: host.now)
         for change in effects.schedules {
             switch change {
-            case .set(let schedule):
+            case .set(let schedule, _) where duplicates.contains(schedule):
+                turn.operations += table.skipDuplicate(schedule, at: host.now).operations
+                warnOfDuplicate(schedule, host)
+            case .set(let schedule, _):
                 turn.operations += table.set(schedule).operations
                 lastDeclaredNames.insert(Array(schedule.name.utf8))
             case .cancel(let name):
@@ -112,6 +118,45 @@ final class SchedulePart: ActorPart {
         // Remove statuses last, so that a turn that cancels and declares a schedule keeps it paused.
         for case .cancel(let name) in effects.schedules {
             turn.operations += update { $0.removeStatus(ofCancelled: name) }
+        }
+    }
+
+    private func duplicates(in effects: TurnEffects, at now: Timestamp) -> Set<Schedule> {
+        var duplicates: Set<Schedule> = []
+        for case .set(let schedule, let origin) in effects.schedules
+        where table.isDuplicate(schedule, setByFiringDueAt: origin, at: now) {
+            duplicates.insert(schedule)
+        }
+        return duplicates
+    }
+
+    private func warnOfDuplicate(_ schedule: Schedule, _ host: any PartHost) {
+        guard !exchange(&hasWarnedOfDuplicate, with: true) else { return }
+        host.logger.warning(
+            """
+            schedule "\(schedule.name)" of \(host.address) was skipped, because its unfinished firing has \
+            the same action and input; to run the action again, set a delay or omit the schedule's name
+            """)
+    }
+
+    private func logWarnings(_ host: any PartHost) {
+        for warning in table.takeWarnings() {
+            switch warning {
+            case .droppedTimes(let name, let time):
+                host.logger.warning(
+                    """
+                    onWake replaced schedule "\(name)" of \(host.address), which had more than \
+                    \(ScheduleTable.firingsMax) missed times; those since \
+                    \(time.rawValue.instant.text ?? "") will not fire
+                    """)
+            case .replacedFailure(let name, let time):
+                host.logger.warning(
+                    """
+                    the failed firing of schedule "\(name)" of \(host.address) that was due at \
+                    \(time.rawValue.instant.text ?? "") is no longer listed as a problem, because a firing \
+                    with another action or input has ended; give separate work separate schedule names
+                    """)
+            }
         }
     }
 
@@ -141,6 +186,7 @@ final class SchedulePart: ActorPart {
         let changes = table.preserveDueTimes(
             of: earlier, at: host.now, includingWorkID: host.admission.version.supports(.workDigests))
         turn.operations += changes.operations
+        logWarnings(host)
         return turn
     }
 
@@ -277,7 +323,9 @@ final class SchedulePart: ActorPart {
         let now: Timestamp = host.now
         let operations: [TurnOperation] = table.end(firing, outcome, at: now).operations
         guard host.admission.version.supports(.scheduleStatuses) else { return operations }
-        return operations + update { $0.noteOutcome(of: firing, outcome, at: now) }
+        let status: [TurnOperation] = update { $0.noteOutcome(of: firing, outcome, at: now) }
+        logWarnings(host)
+        return operations + status
     }
 
     // MARK: Retention

@@ -1,3 +1,4 @@
+import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
@@ -75,11 +76,13 @@ struct ScheduleCommands {
     func resume() throws -> RunCommandResult {
         guard part.table[name] != nil else { return try reportAbsence() }
         let now: Timestamp = actor.now
+        let heldCount: Int = part.table.heldFirings(of: name).count
         let operations: [TurnOperation] = part.update { $0.resume(name, at: now) }
         var detail: String = "\(subject) was resumed"
         if let next = part.table[name]?.nextDueTime, let time = next.rawValue.instant.text {
             detail += next <= now ? ", and has been due since \(time)" : ", and is next due at \(time)"
         }
+        if heldCount > 0 { detail += "; missed times of its earlier rule that fire first: \(heldCount)" }
         return record(operations, detail, otherwise: "\(subject) is not paused")
     }
 
@@ -87,9 +90,20 @@ struct ScheduleCommands {
         guard part.table[name] != nil || hasEndedWithFailure else { return try reportAbsence() }
         let now: Timestamp = actor.now
         let operations: [TurnOperation] = part.update { $0.addFiring(of: name, at: now) }
-        return record(
-            operations, "a firing of \(subject) was queued; `apus schedules show` lists its outcome",
-            otherwise: "a firing of \(subject) has not finished yet")
+        return record(operations, runDetail, otherwise: "a firing of \(subject) has not finished yet")
+    }
+
+    private var runDetail: String {
+        var detail: String = "a firing of \(subject) was queued"
+        if part.table.repeatableFailure(of: name) != nil { detail += " with the input of the failed firing" }
+        detail += "; `apus schedules show` lists its outcome"
+        if part.table[name]?.isOneTime == true { detail += "; the schedule also fires at its due time" }
+        if let failed = part.table.statuses[name].failedFiring,
+            actor.kind.asyncActions.contains(failed.action)
+        {
+            detail += Remedy.newFiringWarning
+        }
+        return detail
     }
 
     private func record(

@@ -170,21 +170,25 @@ package struct ProblemExample: Sendable {
         }
     }
 
+    private func newFiring(_ purpose: String, of schedule: String) -> Remedy {
+        remedy(purpose + Remedy.newFiringWarning, "schedules run", ["--name": schedule])
+    }
+
     private func remedies(for subject: Subject) -> [Remedy] {
         switch subject {
         case .schedule(let name):
             return [
-                remedy("Fix the cause, then run the schedule", "schedules run", ["--name": name]),
+                newFiring("Fix the cause, then run the schedule", of: name),
                 remedy("Or pause it until then", "schedules pause", ["--name": name]),
             ]
         case .endedSchedule(let name):
             return [
-                remedy("Fix the cause, then repeat the action", "schedules run", ["--name": name]),
+                newFiring("Fix the cause, then repeat the action", of: name),
                 remedy("Or dismiss the failure", "schedules cancel", ["--name": name]),
             ]
         case .pausedSchedule(let name):
             return [
-                remedy("Fix the cause, then run the schedule", "schedules run", ["--name": name]),
+                newFiring("Fix the cause, then run the schedule", of: name),
                 remedy("Then resume it", "schedules resume", ["--name": name]),
             ]
         case .quarantinedSchedule(let name, let hasEnded):

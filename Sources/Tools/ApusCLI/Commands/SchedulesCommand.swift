@@ -103,7 +103,11 @@ struct SchedulesCommand: AsyncParsableCommand {
     struct Run: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
             abstract: "Fire a schedule now, or repeat a one-time schedule that failed.",
-            discussion: "The schedule keeps its due time, and a paused schedule stays paused.")
+            discussion: """
+                The schedule keeps its due time, and a paused schedule stays paused. The firing is not a \
+                retry: an asynchronous action gets a new idempotency key, and repeats the turns and external \
+                calls of a failed firing.
+                """)
 
         @OptionGroup var target: ManagementArguments
         @OptionGroup var unconfirmed: UnconfirmedCommand

@@ -35,7 +35,8 @@ struct UnconfirmedCommand: ParsableArguments {
         }
         for target in targets {
             let status: String = target.status.map { "; its run is \($0)" } ?? ""
-            let detail: String = "would receive the \(steering.name) command" + status
+            let detail: String =
+                "would receive the \(steering.name) command" + status + steering.previewWarning
             if arguments.common.json {
                 Console.print(json: Payload.object(target.address.members + ["detail": detail]).bytes)
             } else {
@@ -48,6 +49,17 @@ struct UnconfirmedCommand: ParsableArguments {
             Console.printError(summary)
         } else {
             Console.print(summary)
+        }
+    }
+}
+
+extension Steering {
+    /// The warning in the preview of a command for which a node has no plan.
+    var previewWarning: String {
+        switch actorCommand {
+        case .runSchedule: Remedy.newFiringWarning
+        case .resendUndelivered: Remedy.repeatedTurnsWarning
+        default: ""
         }
     }
 }

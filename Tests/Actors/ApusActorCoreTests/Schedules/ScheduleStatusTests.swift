@@ -22,11 +22,15 @@ struct ScheduleStatusTests {
         }
 
         /// Declares a schedule as `onWake` does.
-        mutating func declare(_ name: String, every seconds: Int? = 10, missed: MissedTimes = .once) {
+        mutating func declare(
+            _ name: String, every seconds: Int? = 10, missed: MissedTimes = .once,
+            overlap: OverlappingTimes = .skip
+        ) {
             let next: Timestamp = now + .seconds(seconds ?? 0)
             let rule: ScheduleRule = seconds.map { .every(.seconds($0), from: now) } ?? .once(at: next)
             let schedule = Schedule(
-                name: name, action: "bill", input: [49], rule: rule, missed: missed, next: next)
+                name: name, action: "bill", input: [49], rule: rule, missed: missed,
+                overlap: seconds == nil ? .skip : overlap, next: next)
             let earlier = table.schedules
             apply { $0.set(schedule) + $0.preserveDueTimes(of: earlier, at: $1) }
         }
@@ -43,6 +47,20 @@ struct ScheduleStatusTests {
                 }
             }
             return fired
+        }
+
+        /// Starts the due firings as asynchronous actions.
+        mutating func start() -> [Firing] {
+            var started: [Firing] = []
+            while let due = table.processNextDue(at: now) {
+                switch due {
+                case .pass(let changes): apply { _, _ in changes }
+                case .fire(let firing, let changes):
+                    apply { table, _ in changes + table.markStarted(firing) }
+                    started.append(firing)
+                }
+            }
+            return started
         }
 
         mutating func reload() throws {
@@ -91,6 +109,71 @@ struct ScheduleStatusTests {
             try #require(fixture.table.statuses.hasFailure == !failed.isEmpty)
             try #require((fixture.table.wakeTime == nil) == (fixture.table.schedules.count == paused.count))
         }
+    }
+
+    /// The rules change in `onWake`, the actions are asynchronous, and a reload interrupts them.
+    @Test("A50: no pause, new rule or crash loses or repeats a time that must fire", arguments: 1...40)
+    func generatedTimesFireOnce(seed: Int) throws {
+        var random = SplitMix64(seed: UInt64(seed))
+        var fixture = Fixture()
+        var owed: [Timestamp] = []
+        var fired: [Timestamp] = []
+        var running: [Firing] = []
+        var started: Set<UInt64> = []
+        var isPaused: Bool = false
+        var interval: Int?
+        var next: Timestamp?
+        for step in 0..<200 {
+            let isDraining: Bool = step >= 60
+            switch isDraining ? UInt64(step % 2) : random.next() % 6 {
+            case 0:
+                fixture.apply { $0.resume("s", at: $1) }
+                isPaused = false
+            case 1:
+                for firing in running { fixture.apply { $0.end(firing, .completed(output: nil), at: $1) } }
+                fired += exchange(&running, with: []).map(\.dueTime)
+            case 2:
+                fixture.apply { $0.pause("s", .init(at: $1, by: "", reason: "")) }
+                isPaused = fixture.table["s"] != nil
+            case 3:
+                try fixture.reload()
+                running = []
+                let declared: Int? = [nil, 9, 10].randomElement(using: &random) ?? nil
+                // Declaring an unchanged rule, or the same instant again, adds no time.
+                if declared == nil, owed.last == fixture.now { break }
+                fixture.declare("s", every: declared, missed: .all, overlap: .queue)
+                if declared == nil || declared != interval { next = fixture.now + .seconds(declared ?? 0) }
+                interval = declared
+            default: fixture.now = fixture.now + .seconds(15)
+            }
+            while let time = next, time <= fixture.now {
+                owed.append(time)
+                next = interval.map { time + .seconds($0) }
+            }
+            for firing in fixture.start() {
+                let isNew: Bool = started.insert(firing.number).inserted
+                // A firing that was queued before the pause counts as running.
+                let pauseTime: Timestamp? = isPaused ? fixture.table.statuses["s"].pause?.time : nil
+                if isNew, let pauseTime { try #require(firing.dueTime <= pauseTime) }
+                running.append(firing)
+            }
+            try #require(running.count <= 1)
+        }
+        #expect(fired == owed)
+    }
+
+    @Test("The failure of a held firing is reported, although an operator's firing has a higher number")
+    func heldFiringReportsItsFailure() {
+        var fixture = Fixture()
+        fixture.declare("a", missed: .all)
+        fixture.apply { table, _ in table.pause("a", Self.pause) }
+        fixture.now = fixture.now + .seconds(15)
+        fixture.declare("a", every: 9, missed: .all)
+        fixture.apply { $0.addFiring(of: "a", at: $1) }
+        #expect(fixture.fire().count == 1)
+        fixture.apply { $0.resume("a", at: $1) }
+        #expect(fixture.fire(.failed("no")).count == 1)
+        #expect(fixture.table.statuses.hasFailure)
     }
 
     @Test("Only the policy `all` fires the times of a pause", arguments: MissedTimes.allCases)

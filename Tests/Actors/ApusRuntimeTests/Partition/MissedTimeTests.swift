@@ -17,6 +17,7 @@ private struct Meter: DurableActor {
     }
 
     struct Actions: Declarations {
+        let wake = Action<NoInput, NoOutput> { _ in }
         let bill = AsyncAction<NoInput, NoOutput> { context, _ in
             let hour: Int = try await context.turn { turn in
                 let elapsed: Duration = (turn.scheduledAt ?? turn.now).since(turn.state.start ?? turn.now)
@@ -35,18 +36,19 @@ private struct Meter: DurableActor {
     let options: ActorOptions = ActorOptions(actionTimeout: .days(1))
     /// The time after which `onWake` declares another interval.
     var changesAfter: Duration = .days(365)
+    var missed: MissedTimes = .all
 
     func onWake(_ turn: inout Turn<Self>) {
         let start: Timestamp = turn.state.start ?? turn.now
         turn.state.start = start
         let interval: Duration = turn.now.since(start) > changesAfter ? .days(7) : .hours(1)
-        turn.schedule(every: interval, named: "fee", missed: .all) { $0.bill() }
+        turn.schedule(every: interval, named: "fee", missed: missed) { $0.bill() }
     }
 }
 
 private struct Meters: Registry { var meter: Meter = Meter() }
 
-@Suite("Missed times of an asynchronous action with `missed: .all`")
+@Suite("Missed times of an asynchronous action")
 struct MissedTimeTests {
     private func node(with path: String, _ meters: Meters = Meters()) throws -> SteppedNode {
         let node = try SteppedNode(meters)
@@ -110,5 +112,44 @@ struct MissedTimeTests {
         try node.run(for: .hours(2))
         #expect(try node.json("state", "ended", of: "meter/10") == "[1,2,3]")
         #expect(try node.json("state", "concurrency", of: "meter/10") == "1")
+    }
+
+    @Test("With `missed: .once`, the last time of an outage waits for a repeated attempt")
+    func repeatedAttemptKeepsCatchUp() throws {
+        let node: SteppedNode = try node(with: "meter/10", Meters(meter: Meter(missed: .once)))
+        try node.run(for: .minutes(65))
+        restart(node, after: .hours(3))
+        try node.run(for: .minutes(45))
+        #expect(try node.json("state", "ended", of: "meter/10") == "[1,4]")
+        #expect(try node.json("state", "concurrency", of: "meter/10") == "1")
+    }
+
+    @Test(
+        "The times of a pause outlast a new rule, and fire after a resume but not after a cancel",
+        arguments: [
+            (Steering.resumeSchedule(name: "fee"), "[4,1,2,3]"), (Steering(.unschedule(name: "fee")), "[4]"),
+        ])
+    func pausedBacklogOutlastsNewRule(command: Steering, hours: String) throws {
+        let node: SteppedNode = try node(with: "meter/10", Meters(meter: Meter(changesAfter: .hours(2))))
+        try node.perform(.steer(.pauseSchedule(name: "fee")), on: "meter/10")
+        restart(node, after: .hours(3))
+        try node.perform(.action("wake", input: .null), on: "meter/10")
+        restart(node, after: .hours(1))
+        try node.perform(.steer(.runSchedule(name: "fee")), on: "meter/10")
+        try node.run(for: .hours(1))
+        #expect(try node.json("state", "ended", of: "meter/10") == "[4]")
+        try node.perform(.steer(command), on: "meter/10")
+        try node.run(for: .hours(1))
+        #expect(try node.json("state", "ended", of: "meter/10") == hours)
+    }
+
+    @Test("The log reports the missed times that a new rule drops", arguments: [100, 101])
+    func droppedTimesAreLogged(hours: Int) throws {
+        let node: SteppedNode = try node(with: "meter/0", Meters(meter: Meter(changesAfter: .hours(2))))
+        restart(node, after: .hours(hours))
+        // The crashed host can also wake the actor while it is torn down.
+        let earlierCount: Int = node.logLines(with: "will not fire").count
+        try node.run(for: .minutes(1))
+        #expect(node.logLines(with: "will not fire").count - earlierCount == hours - 100)
     }
 }

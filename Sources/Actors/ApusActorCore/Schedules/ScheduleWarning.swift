@@ -1,0 +1,9 @@
+import ApusBase
+
+/// Scheduled work that `ScheduleTable` has given up, and that no problem reports.
+package enum ScheduleWarning: Hashable, Sendable {
+    /// `onWake` has replaced a schedule with more missed times than the table can queue.
+    case droppedTimes(schedule: String, from: Timestamp)
+    /// The outcome of a one-time schedule has replaced the failure of other work with the same name.
+    case replacedFailure(schedule: String, dueTime: Timestamp)
+}
