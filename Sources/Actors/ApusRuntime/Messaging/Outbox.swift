@@ -284,9 +284,8 @@ final class Outbox {
     }
 
     /// Returns an age above which all messages are acknowledged and deleted, or nil if none is known yet.
+    /// It writes nothing, so the age includes the wait for `trimMicros`.
     func measureDeliveryLag() -> Duration? {
-        // An erasure waits for this deletion, so it does not wait for `trimMicros`.
-        if core.untrimmedCount > 0, !shard.isStopping { partition.record([]) }
         // Clients compare the age with their own clocks, so it ignores a simulated one.
         let now: ContinuousClock.Instant = .now
         return watermark.read(core, committed: partition.committedPosition, now: now).map { now - $0 }
@@ -310,8 +309,13 @@ final class Outbox {
 
     func timerFired() {
         guard !shard.isStopping else { return }
-        if let trimAt, trimAt <= shard.reading.monotonic { partition.record([]) }
+        if let trimAt, trimAt <= shard.reading.monotonic { deleteAcknowledgedMessages() }
         shard.courier.duePartitions.insert(partition.id)
+    }
+
+    /// Writes a record that only deletes the acknowledged messages, if there are any.
+    func deleteAcknowledgedMessages() {
+        if core.untrimmedCount > 0, !shard.isStopping { partition.record([]) }
     }
 }
 

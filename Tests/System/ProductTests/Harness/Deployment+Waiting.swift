@@ -43,6 +43,25 @@ extension Deployment {
         }
     }
 
+    /// Runs a deletion, which waits until the outboxes have deleted their acknowledged messages. Their timer
+    /// uses the virtual clock, which must not advance here.
+    func whileTrimmingOutboxes(_ deletion: () async throws -> Void) async throws {
+        let trimming = Task { [hosts] in
+            while true {
+                for shard in hosts.flatMap(\.shards) {
+                    shard.executor.post {
+                        for id in shard.partitions.servedIDs {
+                            shard.partitions[id]?.outbox.deleteAcknowledgedMessages()
+                        }
+                    }
+                }
+                try await Task.sleep(for: .milliseconds(50))
+            }
+        }
+        defer { trimming.cancel() }
+        try await deletion()
+    }
+
     private func retryMessages() {
         for host in hosts {
             for partition in 0..<partitionCount { host.retryMessages(to: PartitionID(partition)) }

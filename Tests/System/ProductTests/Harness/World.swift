@@ -216,14 +216,24 @@ final class World {
         let mask = umask(0o077)
         defer { umask(mask) }
         do {
-            var command = try OperatorCommand.parseAsRoot(arguments + connection)
-            if var command = command as? any AsyncParsableCommand {
-                try await command.run()
+            if arguments.starts(with: ["actors", "delete"]) {
+                try await deployment.whileTrimmingOutboxes {
+                    try await Self.runCommand(arguments + connection)
+                }
             } else {
-                try command.run()
+                try await Self.runCommand(arguments + connection)
             }
         } catch {
             throw Violation("apus \(arguments.prefix(2).joined(separator: " ")) succeeds", "\(error)")
+        }
+    }
+
+    private static func runCommand(_ arguments: [String]) async throws {
+        var command = try OperatorCommand.parseAsRoot(arguments)
+        if var command = command as? any AsyncParsableCommand {
+            try await command.run()
+        } else {
+            try command.run()
         }
     }
 }

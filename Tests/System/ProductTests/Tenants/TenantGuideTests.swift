@@ -54,7 +54,7 @@ struct TenantGuideTests {
             try await shell("diff -r org-1-export/actors from-backup/actors")
             try await checkExportOptions()
 
-            try await shell(blocks[2])
+            try await deployment.whileTrimmingOutboxes { try await shell(blocks[2]) }
             try await shell(
                 "apus actors export --key '*' later; apus actors export --from backups --key '*' restored")
             for place in ["backups", "later", "restored"] {
