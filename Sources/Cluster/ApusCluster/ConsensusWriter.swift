@@ -8,7 +8,6 @@ import Synchronization
 final class ConsensusWriter: Sendable {
     private struct WorkQueue {
         var writes: [Raft.Write] = []
-        var isWorking = false
         var hasFailed = false
     }
 
@@ -33,12 +32,12 @@ final class ConsensusWriter: Sendable {
     }
 
     func append(_ writes: [Raft.Write]) {
-        let mustWake = workQueue.withLock { workQueue in
-            workQueue.writes += writes
-            defer { workQueue.isWorking = true }
-            return !workQueue.isWorking
+        let isScheduled = workQueue.withLock { workQueue in
+            defer { workQueue.writes += writes }
+            return !workQueue.writes.isEmpty
         }
-        if mustWake { queue.async { [self] in drainWrites() } }
+        // Each transaction is a separate work item, so that constant writes cannot starve `perform`.
+        if !isScheduled { queue.async { [self] in storeQueuedWrites() } }
     }
 
     /// Runs `body` on the writer's serial queue. Use it for disk I/O that must not block the mesh event loop.
@@ -54,25 +53,23 @@ final class ConsensusWriter: Sendable {
         }
     }
 
-    private func drainWrites() {
-        while true {
-            let writes = workQueue.withLock { workQueue in
-                if workQueue.writes.isEmpty || workQueue.hasFailed { workQueue.isWorking = false }
-                defer { workQueue.writes = [] }
-                return workQueue.hasFailed ? [] : workQueue.writes
-            }
-            guard let last = writes.last else { return }
-            do {
-                try store.withLock { store in
-                    guard let store else { throw ControlFailure.stopped }
-                    for write in writes { try store.apply(write) }
-                }
-            } catch {
-                workQueue.withLock { $0.hasFailed = true }
-                if error is ConsensusStoreError { onFailure(.consensus("\(error)")) }
-                continue
-            }
-            onPersisted(last.number)
+    /// Stores all queued writes in one transaction (D48).
+    private func storeQueuedWrites() {
+        let writes = workQueue.withLock { workQueue in
+            let writes = exchange(&workQueue.writes, with: [])
+            return workQueue.hasFailed ? [] : writes
         }
+        guard let last = writes.last else { return }
+        do {
+            try store.withLock { store in
+                guard let store else { throw ControlFailure.stopped }
+                try store.apply(writes)
+            }
+        } catch {
+            workQueue.withLock { $0.hasFailed = true }
+            if error is ConsensusStoreError { onFailure(.consensus("\(error)")) }
+            return
+        }
+        onPersisted(last.number)
     }
 }

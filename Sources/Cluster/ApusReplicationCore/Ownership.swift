@@ -84,6 +84,8 @@ package struct Progress: Sendable {
     var waitingSince: UInt64?
     /// The time since which the replica has lagged without progress, or nil if it is up to date.
     var behindSince: UInt64?
+    /// The time of the last acknowledgement, including one that only repeats a position.
+    var lastAcknowledgedAt: UInt64?
     /// The position that the replica must reach next: the end of the owner's log at `targetSetAt`. A replica
     /// that keeps reaching this position in time counts as caught up, even though under load it never has the
     /// latest record.

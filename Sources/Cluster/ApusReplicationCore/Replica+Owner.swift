@@ -316,8 +316,10 @@ extension Replica {
                 self.owner?.peers[index].isJoining = false
                 continue
             }
-            // The waiting period keeps a slow replica from rejoining at once. A new replica needs none (D81).
-            let isReady: Bool = peer.isNew && peer.match >= needed || isCaughtUp(peer, now)
+            // The waiting period keeps a slow replica from rejoining at once. A new replica needs none (D81),
+            // and neither does a replica without which nothing can be committed (D48).
+            let mayJoinAtOnce: Bool = peer.isNew || lacksMinimum(owner, now)
+            let isReady: Bool = (mayJoinAtOnce && peer.match >= needed) || isCaughtUp(peer, now)
             guard isReady, !peer.needsSnapshot, let process = peer.process else { continue }
             // If the learner is still behind, hold back further commits until it has caught up.
             self.owner?.peers[index].isJoining = peer.match < needed
@@ -325,9 +327,21 @@ extension Replica {
         }
     }
 
+    /// Returns whether too few members of the in-sync set work for the partition to commit.
+    private func lacksMinimum(_ owner: Ownership, _ now: UInt64) -> Bool {
+        if let configuration, owner.inSync.count + 1 < configuration.inSyncMin { return true }
+        return owner.peers.contains { isBlocking($0, now) && isNeededForMinimum($0.replica) }
+    }
+
     /// Returns whether a member of the in-sync set prevents commits or reads.
     private func isBlocking(_ peer: Progress, _ now: UInt64) -> Bool {
-        let isStuck: Bool = peer.behindSince.map { now >= $0 &+ settings.shrinkAfterMicros } ?? false
+        // A replica that still responds gets more time, because a record may wait for two slow syncs. Its
+        // removal could leave no replica to take over (D48).
+        let isResponding: Bool =
+            peer.lastAcknowledgedAt.map { now < $0 &+ settings.shrinkAfterMicros / 2 } ?? false
+        let lagMicrosMax: UInt64 =
+            isResponding ? settings.shrinkAfterMicros * 3 / 2 : settings.shrinkAfterMicros
+        let isStuck: Bool = peer.behindSince.map { now >= $0 &+ lagMicrosMax } ?? false
         // On a partition without writes, a replica that answers no read confirmations never appears to lag.
         let blocksReads: Bool = (owner?.reads ?? []).contains {
             now >= $0.requestedAt &+ settings.shrinkAfterMicros && $0.awaitedReplicas.contains(peer.replica)
@@ -414,6 +428,7 @@ extension Progress {
 
     /// Records that the replica has acknowledged `position`. `end` is the end of the owner's log.
     mutating func advance(to position: LogPosition, end: LogPosition, _ now: UInt64) {
+        lastAcknowledgedAt = now
         if position > match {
             match = position
             behindSince = position < end ? now : nil

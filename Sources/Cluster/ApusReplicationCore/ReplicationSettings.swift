@@ -1,6 +1,7 @@
 /// The limits and timeouts of replication. Times are in microseconds of a monotonic clock.
 package struct ReplicationSettings: Hashable, Sendable {
-    /// How long an in-sync replica may lag without progress before the owner requests its removal (R2).
+    /// How long an in-sync replica may lag without progress before the owner requests its removal (R2). A
+    /// replica that still responds may lag 50% longer.
     package var shrinkAfterMicros: UInt64 = 1_500_000
     /// The delay before the owner retries an in-sync set change whose outcome is unknown.
     package var proposeAgainAfterMicros: UInt64 = 100_000

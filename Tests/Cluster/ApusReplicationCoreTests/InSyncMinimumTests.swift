@@ -112,6 +112,42 @@ import Testing
         #expect(pair.requests(after: 20_000).first?.change == .drop(Pair.instance(2, 1).replica))
     }
 
+    @Test(
+        "D48: a member that responds may lag for two slow syncs, and a silent member may not",
+        arguments: [(false, 1_500_000), (true, 2_250_000)] as [(Bool, UInt64)])
+    func respondingMemberMayLagLonger(isResponding: Bool, expectedMicros: UInt64) {
+        var pair = Pair(ReplicationSettings())
+        let member = Pair.instance(2, 1)
+        let synced = pair.end.position
+        pair.acknowledge(as: member, synced)
+        setInSync(&pair, true)
+        pair.append()
+        let start = pair.now
+        while pair.requests(after: 125_000).isEmpty, pair.now < start + 10_000_000 {
+            if isResponding { pair.acknowledge(as: member, synced) }
+        }
+        #expect(pair.now - start == expectedMicros)
+    }
+
+    @Test("A slow learner joins if no record can be committed without it", arguments: [false, true])
+    func slowLearnerJoinsIfNeeded(hasSilentMember: Bool) {
+        var pair = hasSilentMember ? pairWithLostFollower() : Pair(inSyncMin: 2)
+        let learner = Pair.instance(hasSilentMember ? 3 : 2, 1)
+        // A learner that was in the previous epoch is not new, so it normally has to keep up for a while.
+        pair.configuration.epoch = Epoch(rawValue: 2)
+        pair.configuration.revision += 1
+        pair.handle(.configured(pair.configuration))
+        var changes: [InSyncChange] = []
+        // The owner keeps appending, and the learner acknowledges each record a second later.
+        for _ in 0..<10 {
+            let synced = pair.end.position
+            pair.append()
+            pair.acknowledge(as: learner, synced)
+            changes += pair.requests(after: 500_000).map(\.change)
+        }
+        #expect(changes.first == .add(learner))
+    }
+
     @Test("R31: a damaged member is removed even below the minimum")
     func damagedMemberIsRemoved() {
         var pair = pairWithLostFollower()

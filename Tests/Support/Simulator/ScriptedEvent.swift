@@ -13,6 +13,8 @@ package struct ScriptedEvent: Hashable, Sendable {
         case suspend(Int, micros: UInt64)
         /// Multiplies the machine's sync latency, which is normally 0.7 ms on average.
         case slowDisk(Int, factor: UInt64)
+        /// Adds a constant delay to each sync of the machines.
+        case delaySyncs([Int], micros: UInt64)
         /// Starts the processes simultaneously.
         case start([Int])
         /// Trims the applied records from the journals.
@@ -66,6 +68,8 @@ extension Simulation {
         case .pause(let index): machines[index].process?.pausedUntil = settings.faultyMicros
         case .suspend(let index, let micros): machines[index].process?.pausedUntil = now + micros
         case .slowDisk(let index, let factor): machines[index].latencyFactor = factor
+        case .delaySyncs(let indices, let micros):
+            for index in indices { machines[index].syncDelayMicros = micros }
         case .start(let indices):
             for index in indices where machines[index].process == nil { try start(index) }
         case .trim(let indices): for index in indices { trim(index) }

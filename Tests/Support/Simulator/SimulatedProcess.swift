@@ -23,7 +23,8 @@ final class SimulatedProcess {
     var instance: NodeIncarnation?
     /// The unsynced writes of the Raft log.
     var raftWrites: [Raft.Write] = []
-    var isRaftSyncing = false
+    /// The number of writes in the transaction that is being synced.
+    var syncingRaftWriteCount: Int = 0
     /// The unsynced journal batches.
     var journalWrites: [(batch: UInt64, writes: [(partition: PartitionID, write: LogWrite)])] = []
     var isJournalSyncing = false
@@ -72,6 +73,8 @@ final class SimulatedMachine {
     var upgradedFormats: FormatVersions?
     /// The multiplier for sync latency.
     var latencyFactor: UInt64 = 1
+    /// The constant delay of each sync.
+    var syncDelayMicros: UInt64 = 0
     var freeSpace: FreeSpace = .ample
     /// A saved copy of the disk, which the `rollback` fault restores.
     var image: SimulatedDisk?

@@ -198,6 +198,7 @@ extension Simulation {
         healNetwork()
         for machine in machines {
             machine.latencyFactor = 1
+            machine.syncDelayMicros = 0
             machine.freeSpace = .ample
             machine.process?.pausedUntil = now
             if machine.process == nil { events.schedule(.start(machine: machine.index), at: now + 1) }

@@ -107,8 +107,10 @@ extension Simulation {
         } else if process.isJournalSyncing, randomBool(50) {
             storeJournal(index, process, process.journalWrites.count / 2 + 1)
         }
-        if process.isRaftSyncing, randomBool(50), let write = process.raftWrites.first {
-            machines[index].disk.raft.apply(write)
+        if process.syncingRaftWriteCount > 0, randomBool(50) {
+            for write in process.raftWrites.prefix(process.syncingRaftWriteCount) {
+                machines[index].disk.raft.apply(write)
+            }
         }
         for other in machines.indices where other != index { resetLink(index, other) }
         network.reset(index, index)
@@ -154,12 +156,14 @@ extension Simulation {
         performEffects(process.client.handle(.applied(map)), at: index)
     }
 
+    /// Stores the queued writes as `ConsensusStore` does: in one transaction, which takes two syncs.
     private func syncRaft(_ index: Int, _ process: SimulatedProcess) {
-        guard !process.isRaftSyncing, !process.raftWrites.isEmpty else { return }
-        process.isRaftSyncing = true
+        guard process.syncingRaftWriteCount == 0, !process.raftWrites.isEmpty else { return }
         let count = process.raftWrites.count
+        process.syncingRaftWriteCount = count
         events.schedule(
-            .raftSynced(machine: index, process: process.number, count: count), at: now + syncMicros(index))
+            .raftSynced(machine: index, process: process.number, count: count),
+            at: now + syncMicros(index, syncCount: 2))
     }
 
     func raftSynced(_ index: Int, _ number: Int, _ count: Int, _ event: EventQueue.Event) {
@@ -170,7 +174,7 @@ extension Simulation {
             last = write.number
         }
         process.raftWrites.removeFirst(count)
-        process.isRaftSyncing = false
+        process.syncingRaftWriteCount = 0
         performOutput(process.server.handle(.persisted(last), time: time), at: index)
         syncRaft(index, process)
     }
@@ -184,7 +188,7 @@ extension Simulation {
             case .persistIncarnation(let instance):
                 events.schedule(
                     .identitySynced(machine: index, process: process.number, instance),
-                    at: now + syncMicros(index))
+                    at: now + syncMicros(index, syncCount: 2))
             case .registered(let instance):
                 discovery.followMap(machines[index], process)
                 startIncarnation(instance, index, process)
@@ -355,7 +359,13 @@ extension Simulation {
         return last
     }
 
-    func syncMicros(_ index: Int) -> UInt64 { draw(200...1_200) * machines[index].latencyFactor }
+    /// Returns the duration of a durable write. A slow disk delays each of the write's syncs.
+    func syncMicros(_ index: Int, syncCount: UInt64 = 1) -> UInt64 {
+        let healthyMicros = draw(200...1_200)
+        let machine = machines[index]
+        let delayMicros = healthyMicros * (machine.latencyFactor - 1) + machine.syncDelayMicros
+        return healthyMicros + syncCount * delayMicros
+    }
 
     // MARK: Packets
 

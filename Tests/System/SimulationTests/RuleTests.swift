@@ -16,7 +16,7 @@ import Testing
 
     static let cases = [
         Case(rule: "R1", firstSeed: 7, seedCount: 20), Case(rule: "R2", firstSeed: 23, seedCount: 150),
-        Case(rule: "R3", firstSeed: 84, seedCount: 150),
+        Case(rule: "R3", firstSeed: 96, seedCount: 150),
         Case(rule: "R4", firstSeed: 26, seedCount: 60), Case(rule: "R5", firstSeed: 191, seedCount: 700),
         Case(rule: "R6", firstSeed: 7, seedCount: 20),
         Case(rule: "R7", firstSeed: 51, seedCount: 150), Case(rule: "R8", firstSeed: 1_226, seedCount: 900),
@@ -25,7 +25,7 @@ import Testing
         Case(rule: "R16", firstSeed: 10, seedCount: 60), Case(rule: "R17", seedCount: 20),
         Case(rule: "R18", firstSeed: 606, seedCount: 900), Case(rule: "R19", firstSeed: 188, seedCount: 600),
         Case(rule: "R20", firstSeed: 39, seedCount: 120),
-        Case(rule: "raft-answers-before-write", firstSeed: 16, seedCount: 400),
+        Case(rule: "raft-answers-before-write", firstSeed: 29, seedCount: 400),
         Case(rule: "raft-votes-twice", firstSeed: 72, seedCount: 500),
         Case(rule: "raft-votes-for-shorter-logs", firstSeed: 6, seedCount: 50),
         Case(rule: "raft-ignores-stores", firstSeed: 33, seedCount: 600),

@@ -135,11 +135,11 @@ import Testing
     @Test("D47: a slow node takes replicas again when another node fails")
     func slowNodeReplacesFailedNode() throws {
         let failure = 30 * Self.second
-        let script = Slowness.disk.script(2, from: Self.faultStart, to: 49 * Self.second)
+        let script = Slowness.disk.script(2, from: Self.faultStart, to: 55 * Self.second)
         let report = try Simulation.run(
-            Self.settings(seed: 4, seconds: 50, script + [ScriptedEvent(.stop([1]), atMicros: failure)]))
+            Self.settings(seed: 4, seconds: 56, script + [ScriptedEvent(.stop([1]), atMicros: failure)]))
         #expect(Self.times(report, .lostReplica, of: 2).contains { $0 < failure })
-        #expect(Self.times(report, .gainedReplica, of: 2).count { $0 < 49 * Self.second } == 8)
+        #expect(Self.times(report, .gainedReplica, of: 2).count { $0 < 55 * Self.second } == 8)
     }
 
     @Test("A slow node and random faults together break no invariant", arguments: 0..<8 as Range<UInt64>)

@@ -5,6 +5,7 @@ struct Persistence: Sendable {
         /// The last log index that this write makes durable. The index is lowered if the log is truncated
         /// while the write is in flight.
         var lastIndex: Raft.Index
+        var issuedAtTick: Int
     }
 
     private struct HeldMessage: Sendable {
@@ -16,6 +17,8 @@ struct Persistence: Sendable {
     private(set) var durableIndex: Raft.Index
     private var lastIssuedWrite: UInt64 = 0
     private var lastCompletedWrite: UInt64 = 0
+    private var lastHardStateWrite: UInt64 = 0
+    private var ticks: Int = 0
     private var inFlight: [PendingWrite] = []
     private var heldMessages: [HeldMessage] = []
     /// The messages held back during the current event. They move to `heldMessages` once the event's write
@@ -32,6 +35,17 @@ struct Persistence: Sendable {
 
     /// The number that the current event's write will have.
     var nextWriteNumber: UInt64 { lastIssuedWrite + 1 }
+
+    /// Whether the current term and vote are synced to disk.
+    var isHardStateDurable: Bool { !hardStateChanged && lastHardStateWrite <= lastCompletedWrite }
+
+    /// The age of the oldest unfinished write, or 0 if there is none.
+    var pendingTicks: Int { inFlight.first.map { ticks - $0.issuedAtTick } ?? 0 }
+
+    /// Whether a write has been unfinished for at least one whole tick.
+    var isSlow: Bool { pendingTicks > 1 }
+
+    mutating func tick() { ticks += 1 }
 
     mutating func changeHardState() { hardStateChanged = true }
 
@@ -65,12 +79,15 @@ struct Persistence: Sendable {
         }
         lastIssuedWrite += 1
         var write = Raft.Write(number: lastIssuedWrite)
-        if hardStateChanged { write.hardState = hardState }
+        if hardStateChanged {
+            write.hardState = hardState
+            lastHardStateWrite = lastIssuedWrite
+        }
         if snapshotChanged { write.snapshot = snapshot }
         write.removeFrom = removeFrom
         write.removeThrough = removeThrough
         if let from = unwrittenFrom { write.entries = Array(log.entries(from...log.last.index)) }
-        inFlight.append(PendingWrite(number: lastIssuedWrite, lastIndex: log.last.index))
+        inFlight.append(PendingWrite(number: lastIssuedWrite, lastIndex: log.last.index, issuedAtTick: ticks))
         (hardStateChanged, snapshotChanged) = (false, false)
         (removeFrom, removeThrough, unwrittenFrom) = (nil, nil, nil)
         return write

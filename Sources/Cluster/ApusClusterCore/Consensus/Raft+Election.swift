@@ -5,6 +5,8 @@ struct Ballot: Sendable {
     /// The number of the disk write that stores the candidate's vote for itself. The vote counts only after
     /// this write completes.
     var selfVoteWrite: UInt64 = 0
+    /// The extra time that a candidate with a slow disk gives the other voters to sync their votes.
+    var graceTicks: Int = 0
 
     mutating func recordVote(_ member: Raft.Member, granted isGranted: Bool) {
         guard !votesFor.contains(member), !votesAgainst.contains(member) else { return }
@@ -16,11 +18,30 @@ extension Raft {
     enum Campaign { case preElection, election, transfer }
 
     mutating func tick() {
+        persistence.tick()
         guard role != .leader else { return tickLeader() }
+        if isSyncingVote {
+            // Rivals may have started in the same term meanwhile. None of them must time out before the
+            // deciding voter has synced its vote, so allow for a disk that is twice as slow as this one.
+            if role == .candidate {
+                ballot.graceTicks = min(2 * persistence.pendingTicks, Settings.writeTicksMax)
+            }
+            return
+        }
+        if isAwaitingSlowVotes {
+            ballot.graceTicks -= 1
+            return
+        }
         electionElapsed += 1
         guard electionElapsed >= electionDeadline, configuration.isVoter(id) else { return }
         campaign(mutations.contains(.noPreVote) ? .election : .preElection)
     }
+
+    /// Whether a slow disk is holding back this replica's vote or its vote requests. Until they are sent, the
+    /// replica neither starts nor supports another election, which would make them obsolete (D48).
+    private var isSyncingVote: Bool { leader == nil && persistence.isSlow && !persistence.isHardStateDurable }
+
+    private var isAwaitingSlowVotes: Bool { role == .candidate && ballot.graceTicks > 0 }
 
     /// Picks a random deadline between one and two election timeouts, which makes split votes rare.
     mutating func restartElectionTimer() {
@@ -33,6 +54,7 @@ extension Raft {
 
     mutating func campaign(_ kind: Campaign) {
         leader = nil
+        if role != .preCandidate { timedOutBallot = role == .candidate ? ballot : nil }
         ballot = Ballot()
         restartElectionTimer()
         let others = configuration.voters.filter { $0 != id }
@@ -73,6 +95,7 @@ extension Raft {
     }
 
     mutating func receivePreVote(_ last: Position, from candidate: Member, term candidacy: Term) {
+        guard !isSyncingVote, !isAwaitingSlowVotes else { return }
         let isGranted = candidacy > term && isUpToDate(last) && hasConfiguration
         // A granted pre-vote carries the proposed term. A rejection carries this replica's term, so that the
         // candidate can catch up.
@@ -106,6 +129,14 @@ extension Raft {
     mutating func receiveBallot(from member: Member, granted: Bool) {
         ballot.recordVote(member, granted: granted)
         tallyVotes()
+    }
+
+    /// Counts a vote that arrives after the election has timed out (D48). The vote is still valid, because a
+    /// pre-candidate has the same term, vote and log as it had as a candidate.
+    mutating func receiveLateVote(from member: Member) {
+        timedOutBallot?.recordVote(member, granted: true)
+        guard let votes = timedOutBallot?.votesFor else { return }
+        if configuration.voters.count(where: votes.contains) >= configuration.quorum { becomeLeader() }
     }
 
     /// Counts the votes. With a majority, a pre-candidate starts the real election and a candidate becomes

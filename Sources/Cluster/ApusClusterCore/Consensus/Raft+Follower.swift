@@ -64,5 +64,17 @@ extension Raft {
     /// because the entries may not be synced yet (R10).
     mutating func sendAppendResponse(_ leader: Member, _ result: AppendResponse.Result, _ round: UInt64) {
         send(.appendResponse(AppendResponse(result: result, round: round)), to: leader, afterSync: true)
+        if case .accepted(let match) = result { acknowledgeDurablePrefix(of: match, to: leader, round) }
+    }
+
+    /// Acknowledges the entries that are already durable while a slow disk holds back the full response. The
+    /// leader would otherwise step down for lack of a quorum (D48). A disk that has stopped does not count
+    /// toward that quorum.
+    private mutating func acknowledgeDurablePrefix(of match: Index, to leader: Member, _ round: UInt64) {
+        let hasStopped = persistence.pendingTicks > Settings.writeTicksMax
+        guard persistence.isSlow, !hasStopped, persistence.isHardStateDurable else { return }
+        let response = AppendResponse(
+            result: .accepted(match: min(match, persistence.durableIndex)), round: round)
+        send(.appendResponse(response), to: leader, afterSync: false)
     }
 }

@@ -17,8 +17,11 @@ extension Raft {
         case .vote(let last, _):
             receiveVote(last, from: message.from)
         case .voteResponse(let granted):
-            guard role == .candidate else { return }
-            receiveBallot(from: message.from, granted: granted)
+            if role == .candidate {
+                receiveBallot(from: message.from, granted: granted)
+            } else if role == .preCandidate, granted {
+                receiveLateVote(from: message.from)
+            }
         case .append(let append):
             guard acceptLeader(message.from) else { return }
             receive(append, from: message.from)

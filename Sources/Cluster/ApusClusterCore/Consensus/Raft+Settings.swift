@@ -6,6 +6,9 @@ extension Raft {
         package var electionTicks = 10
         /// The interval between the leader's heartbeats.
         package var heartbeatTicks = 1
+        /// The longest time for which a slow disk may delay a write (D48). Syncs of one second delay it by up
+        /// to 80 ticks, because it may wait for the previous transaction, and each transaction syncs twice.
+        static let writeTicksMax: Int = 120
 
         package var commandBytesMax = 1 << 20
         /// The maximum total size of uncommitted entries. Further proposals are rejected.

@@ -22,8 +22,8 @@ import ApusBase
 ///
 /// Pass each event to `handle`, and process the output as follows:
 ///
-/// 1. Store `write` in one synced transaction, in order, and then send `persisted`. Other events may be
-///    handled in between.
+/// 1. Store `write` in a synced transaction, in order, and then send `persisted`. Other events may be handled
+///    in between. Store all queued writes together, so that a slow disk does not build up a backlog.
 /// 2. Send `messages` immediately. They may be lost, duplicated or reordered. This type holds back any
 ///    message that depends on an unfinished write.
 /// 3. Pass `snapshotToRestore` and `committedEntries` to the state machine, in that order.
@@ -55,6 +55,8 @@ package struct Raft: Sendable {
     var electionElapsed = 0
     var electionDeadline = 0
     var ballot = Ballot()
+    /// On a pre-candidate, the votes of its election in the current term, if that election has timed out.
+    var timedOutBallot: Ballot?
     var leadership = Leadership()
     var incomingSnapshot: IncomingSnapshot?
     /// A received snapshot that is passed to the state machine once it is durable.

@@ -18,12 +18,14 @@ struct ControlRequests: Sendable {
         var purpose: Purpose
         var request: ControlRequest
         var ticksLeft: Int
+        var ageTicks: Int = 0
         /// The recipient, or nil if the request waits to be sent to another voter at the next tick.
         var peer: ControlPeer?
         var wasRedirected = false
     }
 
-    /// The ticks after which a request times out and the client switches to another voter.
+    /// The ticks without a reply from a request's voter after which the request times out, and the client
+    /// switches to another voter.
     static let replyTimeoutTicks = 30
     static let mapTimeoutTicks = 60
     /// The maximum number of pending requests.
@@ -52,8 +54,9 @@ struct ControlRequests: Sendable {
     mutating func tick(_ effects: inout [Effect]) {
         for id in pending.keys.sorted() {
             pending[id]?.ticksLeft -= 1
+            pending[id]?.ageTicks += 1
             guard let request = pending[id] else { continue }
-            if request.ticksLeft <= 0 {
+            if request.ticksLeft <= 0 || request.ageTicks >= Raft.Settings.writeTicksMax {
                 abandon(id, &effects)
             } else if request.peer == nil {
                 send(id, &effects)
@@ -72,9 +75,20 @@ struct ControlRequests: Sendable {
             pending[reply.id] = nil
             voterSelector.switchVoter(from: peer)
             fail(request.purpose, &effects)
-        case .map, .votersChanged, .outcomes: return pending.removeValue(forKey: reply.id)?.purpose
+        case .map:
+            extendTimeouts(at: peer)
+            return pending.removeValue(forKey: reply.id)?.purpose
+        case .votersChanged, .outcomes: return pending.removeValue(forKey: reply.id)?.purpose
         }
         return nil
+    }
+
+    /// Keeps waiting for a voter that responds to the long poll for the map, which it does every second. Its
+    /// commits may be waiting for a slow disk, and a repeated request would wait just as long (D48).
+    private mutating func extendTimeouts(at peer: ControlPeer) {
+        for (id, request) in pending where request.peer == peer {
+            pending[id]?.ticksLeft = max(request.ticksLeft, Self.replyTimeoutTicks)
+        }
     }
 
     mutating func send(_ purpose: Purpose, _ body: ControlRequest.Body, _ effects: inout [Effect]) {

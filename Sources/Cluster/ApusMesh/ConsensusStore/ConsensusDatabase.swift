@@ -28,7 +28,7 @@ final class ConsensusDatabase {
                 CREATE TABLE entries("index" INTEGER PRIMARY KEY, record BLOB NOT NULL);
                 PRAGMA user_version=\(format);
                 """)
-            try store(write, seal: seal, to: connection)
+            try store([write], seal: seal, to: connection)
             // The checkpoint syncs the file, and closing the connection removes the write-ahead log.
             try connection.checkpoint()
         } catch {
@@ -63,10 +63,10 @@ final class ConsensusDatabase {
 
     // MARK: Writing
 
-    /// Stores a write in one transaction, which is durable on return.
-    func commit(_ write: EncodedRaftWrite, seal: Seal) throws(ConsensusStoreError) {
+    /// Stores writes in one transaction, which is durable on return.
+    func commit(_ writes: [EncodedRaftWrite], seal: Seal) throws(ConsensusStoreError) {
         do {
-            try Self.store(write, seal: seal, to: connection)
+            try Self.store(writes, seal: seal, to: connection)
         } catch {
             throw ConsensusStoreError(error, path: path)
         }
@@ -81,7 +81,7 @@ final class ConsensusDatabase {
     var logBytes: Int { connection.logPages * 4_096 }
 
     private static func store(
-        _ write: EncodedRaftWrite, seal: Seal, to connection: Connection
+        _ writes: [EncodedRaftWrite], seal: Seal, to connection: Connection
     ) throws(SQLiteError) {
         try connection.transaction { () throws(SQLiteError) in
             func run(_ sql: String, _ number: UInt64, _ bytes: ArraySlice<UInt8>? = nil) throws(SQLiteError) {
@@ -93,22 +93,24 @@ final class ConsensusDatabase {
                     try statement.run()
                 }
             }
-            if let record = write.hardState {
-                try run("INSERT OR REPLACE INTO hard_state VALUES(?1, ?2)", 1, record[...])
-            }
-            if let record = write.snapshot {
-                try run("DELETE FROM snapshot WHERE number >= ?1", 0)
-                for start in stride(from: 0, to: record.count, by: chunkBytes) {
-                    let chunk = record[start..<min(start + chunkBytes, record.count)]
-                    try run("INSERT INTO snapshot VALUES(?1, ?2)", UInt64(start / chunkBytes), chunk)
+            for write in writes {
+                if let record = write.hardState {
+                    try run("INSERT OR REPLACE INTO hard_state VALUES(?1, ?2)", 1, record[...])
                 }
-            }
-            if let from = write.removeFrom { try run("DELETE FROM entries WHERE \"index\" >= ?1", from) }
-            if let through = write.removeThrough {
-                try run("DELETE FROM entries WHERE \"index\" <= ?1", through)
-            }
-            for (index, record) in write.entries {
-                try run("INSERT INTO entries VALUES(?1, ?2)", index, record[...])
+                if let record = write.snapshot {
+                    try run("DELETE FROM snapshot WHERE number >= ?1", 0)
+                    for start in stride(from: 0, to: record.count, by: chunkBytes) {
+                        let chunk = record[start..<min(start + chunkBytes, record.count)]
+                        try run("INSERT INTO snapshot VALUES(?1, ?2)", UInt64(start / chunkBytes), chunk)
+                    }
+                }
+                if let from = write.removeFrom { try run("DELETE FROM entries WHERE \"index\" >= ?1", from) }
+                if let through = write.removeThrough {
+                    try run("DELETE FROM entries WHERE \"index\" <= ?1", through)
+                }
+                for (index, record) in write.entries {
+                    try run("INSERT INTO entries VALUES(?1, ?2)", index, record[...])
+                }
             }
             try run("INSERT OR REPLACE INTO seal VALUES(?1, ?2)", 1, seal.encoded()[...])
         }

@@ -109,14 +109,14 @@ package final class ConsensusStore {
         try ConsensusFile.syncDirectory(directory)
     }
 
-    /// Persists a write atomically, with the semantics of `Raft.PersistentState.apply`.
+    /// Persists writes in order and in one transaction, with the semantics of `Raft.PersistentState.apply`.
     ///
-    /// After an error, the write's outcome is unknown and the process must stop (R14). All later calls throw
+    /// After an error, the outcome is unknown and the process must stop (R14). All later calls throw
     /// the same error.
-    package func apply(_ write: Raft.Write) throws(ConsensusStoreError) {
+    package func apply(_ writes: [Raft.Write]) throws(ConsensusStoreError) {
         if let failure { throw failure }
         do throws(ConsensusStoreError) {
-            let recorded = EncodedRaftWrite(write)
+            let recorded = writes.map { EncodedRaftWrite($0) }
             let next = try sealBuilder.applying(recorded)
             try database.commit(recorded, seal: next.seal)
             try commitMarker.write(next.seal)

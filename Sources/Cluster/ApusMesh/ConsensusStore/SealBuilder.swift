@@ -78,10 +78,10 @@ struct SealBuilder {
         seal.entryCount = UInt64(hashes.count)
     }
 
-    /// Returns a copy of the builder that includes `write` as the next transaction.
-    func applying(_ write: EncodedRaftWrite) throws(ConsensusStoreError) -> SealBuilder {
+    /// Returns a copy of the builder that includes `writes` as the next transaction.
+    func applying(_ writes: [EncodedRaftWrite]) throws(ConsensusStoreError) -> SealBuilder {
         var next = self
-        try next.apply(write)
+        for write in writes { try next.apply(write) }
         next.seal.sequence += 1
         return next
     }

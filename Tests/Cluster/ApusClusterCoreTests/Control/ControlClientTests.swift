@@ -61,6 +61,27 @@ import Testing
         #expect(client.map?[instance.node]?.isUp == true)
     }
 
+    @Test(
+        "D48: a proposal waits for a slow commit only while its voter responds, and for at most six seconds",
+        arguments: [(false, 30), (true, 120)])
+    func proposalWaitsWhileVoterResponds(isResponding: Bool, expectedTicks: Int) {
+        var requests = ControlRequests(voters: InMemoryVoterGroup.peers, firstID: 1)
+        var effects: [ControlClient.Effect] = []
+        requests.send(.command(7), .commands([]), &effects)
+        var ticks = 0
+        while !effects.contains(.unknown(token: 7)), ticks < 1_000 {
+            if ticks.isMultiple(of: ControlServer.watchTicks) {
+                requests.send(.map, .map(after: MapVersion(rawValue: 0)), &effects)
+                if isResponding, case .send(let poll, let voter)? = effects.last {
+                    _ = requests.receive(ControlReply(id: poll.id, body: .map([])), voter, &effects)
+                }
+            }
+            requests.tick(&effects)
+            ticks += 1
+        }
+        #expect(ticks == expectedTicks)
+    }
+
     /// A client considers itself isolated only after a prolonged loss of contact with the majority.
     @Test("A node detects the loss of the majority")
     func nodeDetectsLossOfMajority() throws {

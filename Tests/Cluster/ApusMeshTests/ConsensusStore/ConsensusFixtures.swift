@@ -47,6 +47,10 @@ extension ConsensusStore.Limits {
     }
 }
 
+extension ConsensusStore {
+    func apply(_ write: Raft.Write) throws(ConsensusStoreError) { try apply([write]) }
+}
+
 let replica1 = ReplicaID(1)
 let initialState = Raft.PersistentState(founding: Raft.Configuration(voters: [replica1])!, state: [1, 2, 3])
 

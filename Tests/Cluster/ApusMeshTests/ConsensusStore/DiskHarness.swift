@@ -101,17 +101,21 @@ final class DiskHarness {
 
     private func write() throws -> Bool {
         guard let store, let state else { return false }
-        let write = makeWrite(after: state)
+        var writes: [Raft.Write] = []
         var next = state
-        next.apply(write)
+        for _ in 0..<Int.random(in: 1...3, using: &random) {
+            let write = makeWrite(after: next)
+            next.apply(write)
+            writes.append(write)
+        }
         attemptedState = next
         do throws(ConsensusStoreError) {
-            try store.apply(write)
+            try store.apply(writes)
         } catch {
             trace.append("stopped: \(error)".replacing(disk.root, with: ""))
             guard disk.hasFailed else { throw makeViolation("stopped on a sound disk: \(error)") }
             // Check that the store rejects further writes after an error (R14).
-            if (try? store.apply(write)) != nil { throw makeViolation("continues after an error") }
+            if (try? store.apply(writes)) != nil { throw makeViolation("continues after an error") }
             return false
         }
         writeCount += 1

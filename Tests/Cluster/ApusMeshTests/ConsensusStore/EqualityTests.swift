@@ -25,10 +25,17 @@ import Testing
                 creating: group.disks[number], limits: limits
             ).store
         }
+        var queued = [[Raft.Write]](repeating: [], count: stores.count)
+        func flush(_ number: Int) throws { try stores[number]?.apply(exchange(&queued[number], with: [])) }
         for _ in 0..<5_000 {
-            for (number, write) in group.step() { try stores[number]?.apply(write) }
+            for (number, write) in group.step() {
+                queued[number].append(write)
+                // The seed determines how many writes share a transaction.
+                if queued[number].count >= seed * seed { try flush(number) }
+            }
             guard Int.random(in: 0..<100, using: &group.random) == 0 else { continue }
             let number = Int.random(in: stores.indices, using: &group.random)
+            try flush(number)
             stores[number] = nil
             let (store, state) = try ConsensusStore.open(
                 directory: scratch.subpath("\(number)"), replica: group.members[number], limits: limits)
@@ -36,6 +43,7 @@ import Testing
             stores[number] = store
             try group.restart(number)
         }
+        for number in stores.indices { try flush(number) }
         stores.removeAll()
         for (number, disk) in group.disks.enumerated() {
             #expect(try contents(scratch.subpath("\(number)"), group.members[number]) == disk)
