@@ -68,9 +68,9 @@ struct ActionWarnings {
         warnOnce(
             about: "interrupted call",
             """
-            a failover or a stop has interrupted the call of \(action.subject) to \(name) of \(target), which \
-            may have taken effect; a retry, which can be automatic, executes that call again; use `turn.call` \
-            or `workflow.call` for a call that must take effect once
+            a failover or a stop has interrupted the call of \(action.subject) to \(name) of \(target), \
+            which may have taken effect; a retry, which can be automatic, executes that call again; use \
+            `turn.call` or `workflow.call` for a call that must take effect once
             """)
     }
 }
