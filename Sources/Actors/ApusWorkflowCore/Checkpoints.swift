@@ -41,15 +41,16 @@ package struct Checkpoints {
         return sequence(of: last) > sequence(of: operation) ? last : nil
     }
 
-    /// Finds a pending rollback in `scope` whose operation precedes a deadline with a checkpoint in its body.
-    package func rollbackBeforeDeadline(
+    /// Finds a pending rollback in `scope` whose operation precedes a deadline or a `run(until:)` with a
+    /// checkpoint in its body.
+    package func rollbackBeforeBody(
         under scope: Node, where isSelected: (Node) -> Bool
     ) -> (rollback: Node, checkpoint: Node)? {
         for checkpoint in all(under: scope) {
-            guard let deadline = DeadlineScopes(in: history).deadline(ofBody: branch(of: checkpoint)) else {
+            guard let race = DeadlineScopes(in: history).operation(ofBody: branch(of: checkpoint)) else {
                 continue
             }
-            var child: Node = deadline
+            var child: Node = race
             while child != scope, let parent = history.parent(of: child) {
                 let earlier: Node? = rollback(before: child, in: parent, where: isSelected)
                 if let earlier { return (earlier, checkpoint) }

@@ -20,7 +20,14 @@ package struct DeadlineScopes {
     }
 
     /// Returns the deadline whose body is `scope`, or nil for any other scope.
-    package func deadline(ofBody scope: Node) -> Node? {
+    package func deadline(ofBody scope: Node) -> Node? { race(ofBody: scope, against: Self.timerName) }
+
+    /// Returns the deadline or the `run(until:)` whose body is `scope`, or nil for any other scope.
+    func operation(ofBody scope: Node) -> Node? {
+        deadline(ofBody: scope) ?? race(ofBody: scope, against: Self.stopName)
+    }
+
+    private func race(ofBody scope: Node, against rival: String) -> Node? {
         guard let fork = history.parent(of: scope), history.node(named: Self.bodyName, in: fork) == scope
         else { return nil }
         let names: [String]
@@ -29,6 +36,6 @@ package struct DeadlineScopes {
         case nil where history.isFork(fork.index): names = history.recordedBranches(of: fork)
         default: return nil
         }
-        return Set(names) == [Self.bodyName, Self.timerName] ? fork : nil
+        return Set(names) == [Self.bodyName, rival] ? fork : nil
     }
 }

@@ -199,6 +199,7 @@ extension ReadAdvice: ActorReader {
         let recovery: RunPlan = run.plan(.recover(by: ""))
         advice.canRetryRollback = !recovery.awaited.isEmpty
         advice.repeatsActionTurns = actions.areRepeated(by: recovery, in: run.history).nilIfFalse
+        advice.mayBeReplaced = run.record.mayBeReplaced.nilIfFalse
         if run.record.closer != .parent {
             addRepetitions(of: run, given: recovery, to: &advice)
         } else if run.isContinuableChild, recovery.recovery != nil {

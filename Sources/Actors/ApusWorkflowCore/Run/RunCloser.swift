@@ -20,6 +20,12 @@ package enum RunCloser: UInt8, Sendable {
     }
 }
 
+extension RunRecord {
+    /// Whether the run is a failed child whose parent may have continued with a fallback. The parent does not
+    /// notify every such child, but it decides about the children that it has closed.
+    package var mayBeReplaced: Bool { workflowStatus == .failed && links.parent != nil && closer != .parent }
+}
+
 extension RunCore {
     package mutating func markClosed(by closer: RunCloser) {
         record.closer = closer

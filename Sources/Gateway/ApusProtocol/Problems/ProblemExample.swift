@@ -81,8 +81,11 @@ package struct ProblemExample: Sendable {
         return remedy(purpose + warning, "runs recover", [:], at: address)
     }
 
+    private var childWarning: String { advice?.mayBeReplaced == true ? Remedy.replacedChildWarning : "" }
+
     private var restart: Remedy {
-        remedy("Or start over, which repeats every step and its external effects", "runs restart --rollback")
+        let purpose: String = "Or start over, which repeats every step and its external effects"
+        return remedy(purpose + childWarning, "runs restart --rollback")
     }
 
     private var skips: [Remedy] {
@@ -106,10 +109,11 @@ package struct ProblemExample: Sendable {
         let closing: [Remedy] =
             advice.canClose == true ? [remedy("Or close the problem, and keep the actor", "runs cancel")] : []
         if advice.canContinue, !childRecoveries.isEmpty {
-            return childRecoveries + [recovery("Then continue its parent")] + restarts + closing
+            return childRecoveries + [recovery("Then continue its parent" + childWarning)] + restarts
+                + closing
         }
         if advice.canContinue {
-            return [recovery("Fix the cause, then continue the run")] + restarts + closing
+            return [recovery("Fix the cause, then continue the run" + childWarning)] + restarts + closing
         }
         if advice.canRetryRollback {
             let retry: Remedy = recovery("Fix the cause, then retry the failed rollbacks")
@@ -119,7 +123,7 @@ package struct ProblemExample: Sendable {
         if let target = advice.rewindTarget {
             let purpose: String =
                 "Fix the cause, then rewind if the results of earlier steps, which are kept, are still usable"
-            remedies.append(remedy(purpose, "runs rewind --rollback", ["--to": target]))
+            remedies.append(remedy(purpose + childWarning, "runs rewind --rollback", ["--to": target]))
         }
         remedies += restarts
         guard closing.isEmpty, !advice.hasUnfinishedWork else { return remedies + closing }

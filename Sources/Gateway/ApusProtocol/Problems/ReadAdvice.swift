@@ -13,6 +13,8 @@ package struct ReadAdvice: ReadOperation {
         package var canRetryRollback: Bool = false
         /// Whether `recover` repeats a call that may be for an asynchronous action.
         package var repeatsActionTurns: Bool?
+        /// Whether the run is a failed child whose parent may have continued with a fallback.
+        package var mayBeReplaced: Bool?
         /// Whether `restart --rollback` is accepted.
         package var canRestart: Bool = false
         /// The operation to which a rolled-back run can be rewound, if that repeats less than a restart.

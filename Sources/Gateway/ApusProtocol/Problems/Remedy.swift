@@ -3,6 +3,9 @@ package struct Remedy: Codable, Hashable, Sendable {
     /// The clause for a command that repeats a failed call.
     package static let repeatedTurnsWarning: String =
         "; a called asynchronous action repeats the turns that it has already committed"
+    /// The clause for a command that continues or repeats a failed child run.
+    package static let replacedChildWarning: String =
+        "; its parent may have replaced its work with a fallback, so check the parent"
     /// The clause for `schedules run`, whose firing is not a retry of the failed one.
     package static let newFiringWarning: String = """
         ; an asynchronous action gets a new idempotency key, and repeats the turns and external calls of a \

@@ -65,6 +65,20 @@ struct CompensationWarningTests {
     }
 
     @Test(
+        "A compensation of work before a checkpoint in `run(until:)` warns", arguments: [false, true])
+    func reversalBeforeStoppableWorkWarns(isChargeFinal: Bool) throws {
+        let lines: [String] = try warnings(with: "season/work/week") { workflow, provider in
+            try await workflow.pay(provider)
+            if isChargeFinal { try await workflow.rollbackCheckpoint("installed") }
+            try await workflow.run("season", until: \.stops) { work in
+                try await work.rollbackCheckpoint("week")
+                try await work.use("ship", of: provider)
+            }
+        }
+        #expect(lines.count == (isChargeFinal ? 0 : 1))
+    }
+
+    @Test(
         "A cancelled branch that returns a message from before a checkpoint warns", arguments: [false, true])
     func returnedMessageWarns(isTakenFirst: Bool) throws {
         let lines: [String] = try warnings(with: "checkout/work/paid") { workflow, provider in

@@ -184,7 +184,9 @@ struct RecoveryCommands {
 
     private func consequences(of plan: RunPlan, _ actions: RepeatedActions) -> String {
         let repeatsTurns: Bool = actions.areRepeated(by: plan, in: shared.core.history)
+        let continuesChild: Bool = plan.recovery != nil && shared.core.record.mayBeReplaced
         return PlanText(plan).recoveryConsequences + (repeatsTurns ? Remedy.repeatedTurnsWarning : "")
+            + (continuesChild ? Remedy.replacedChildWarning : "")
     }
 
     private var will: String { isPreview ? "would" : "will" }

@@ -62,7 +62,7 @@ struct CompensationWarnings {
         {
             return
         }
-        let found = Checkpoints(in: history).rollbackBeforeDeadline(under: scope) { rollback in
+        let found = Checkpoints(in: history).rollbackBeforeBody(under: scope) { rollback in
             guard let selection else { return true }
             return history.sequence(of: rollback).map(selection.contains) == true
         }
@@ -72,8 +72,8 @@ struct CompensationWarnings {
             about: "checkpoint in a deadline",
             """
             "\(operation)" is rolled back although checkpoint "\(history.path(of: found.checkpoint))" \
-            follows it, because a checkpoint in a deadline's body applies only to that body; call \
-            `rollbackCheckpoint` after `withDeadline` has returned
+            follows it, because a checkpoint in the body of a deadline or of `run(until:)` applies only to \
+            that body; call `rollbackCheckpoint` after `withDeadline` has returned, or before `run(until:)`
             """)
     }
 
