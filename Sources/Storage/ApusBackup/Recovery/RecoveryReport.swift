@@ -37,6 +37,7 @@ package struct RecoveryReport: Sendable {
     mutating func addOmissions(from sources: [RecoverySource]) {
         for source in sources {
             guard let names = phrase(where: { $0.divergentSources.contains(source.path) }) else { continue }
+            if source.kind == .backup { addMixture(with: source) }
             let command: String = source.onlyPartition == nil ? "apus cluster recover" : "apus salvage"
             omissions.append(
                 """
@@ -53,6 +54,17 @@ package struct RecoveryReport: Sendable {
                 unproven.formUnion(partitions.keys)
             }
         }
+    }
+
+    /// A backup has only committed changes, so one that contradicts another source is from another history.
+    private mutating func addMixture(with backup: RecoverySource) {
+        guard let names = phrase(where: { $0.usedSources.contains(backup.path) }) else { return }
+        omissions.append(
+            """
+            the result mixes two histories, because \(backup.path) contradicts the other sources but was \
+            used for \(names); changes that an earlier restore discarded can return there; to avoid that, \
+            restore the backup with the --cluster and --at of that restore, and repeat the recovery
+            """)
     }
 
     private mutating func addKeptChanges(of node: RecoverySource) throws {

@@ -114,7 +114,7 @@ package struct PartitionRecovery {
         // A restore has just verified its files.
         if copy.source.kind != .backup, store.version != nil, !store.hasChecksums {
             result.warnings.append(
-                "some state stores predate page checksums, so their values cannot be verified")
+                "some state stores have no page checksums, so their values cannot be verified")
         }
     }
 
