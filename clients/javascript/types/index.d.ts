@@ -848,7 +848,7 @@ export interface Job<Progress = unknown> {
   readonly attempt: number
   /** The same for all attempts of the step. */
   readonly idempotencyKey: string
-  /** The last checkpoint of an earlier attempt. */
+  /** The last checkpoint of an earlier attempt. Passing `null` as a checkpoint keeps the previous one. */
   readonly checkpoint: any
   readonly traceparent: string | undefined
   /** Aborts when the job is cancelled or moves to another worker. */

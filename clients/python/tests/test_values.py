@@ -26,6 +26,13 @@ def documented_map():
     return PartitionMap.parse(json.loads(re.search(r"```vectors map\n(.*)\n", page)[1]))
 
 
+def test_blob_as_plain_json_is_explained():
+    blobs = apus.Client("http://127.0.0.1:22499").actor("files", "a").blobs
+    for operation in (blobs.read, blobs.read_parts, blobs.delete):
+        with pytest.raises(TypeError, match=r"returns=apus\.Blob"):
+            operation({"id": "a" * 32, "kind": "files", "key": ["a"], "size": 1})
+
+
 def test_partitions_match_the_shared_vectors():
     vectors = json.loads((ROOT / "clients/routing-vectors.json").read_text())
     document = vectors | {"cluster": "c", "version": 1, "nodes": [], "entries": []}

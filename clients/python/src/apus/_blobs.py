@@ -146,7 +146,14 @@ class AsyncBlobs(AsyncBlobTransfers):
 
 
 def _locate(blob: Blob | str) -> tuple[Address | None, str]:
-    return (None, blob) if isinstance(blob, str) else (Address.of(blob.kind, blob.key), blob.id)
+    if isinstance(blob, str):
+        return None, blob
+    if not all(hasattr(blob, name) for name in ("kind", "key", "id")):
+        raise TypeError(
+            f"expected a Blob or a blob's ID, but got {type(blob).__name__}; "
+            "to receive a result as a Blob, pass returns=apus.Blob"
+        )
+    return Address.of(blob.kind, blob.key), blob.id
 
 
 async def _pieces(content: Content) -> AsyncGenerator[bytes, None]:

@@ -106,6 +106,7 @@ class AsyncJob(_JobFacts, Generic[Progress]):
     """One attempt of a remote step, for an `async` handler. Cancelling the job cancels the handler's task.
 
     `idempotency_key` is the same for all attempts, and `checkpoint` is the last one of an earlier attempt.
+    `checkpoint=None` saves nothing, so the previous checkpoint remains.
     With an annotation such as `AsyncJob[int]`, type checkers verify the values that you emit.
     """
 
