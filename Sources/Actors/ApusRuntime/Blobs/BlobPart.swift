@@ -222,6 +222,18 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
         }
     }
 
+    /// Returns the operations that publish those of `ids` that the holders have uploaded completely.
+    func publish(_ ids: Set<String>, heldBy holders: Set<String>, _ host: any PartHost) -> [TurnOperation] {
+        pendingRecords { ids.contains($0.id) && $0.isComplete(andHeldBy: holders) }
+            .flatMap { publish($0, host) }
+    }
+
+    /// Whether a blob is published, or `publish(_:heldBy:_:)` would publish it.
+    func isAvailable(_ id: String, to holders: Set<String>) throws -> Bool {
+        guard let record = try record(of: id) else { return false }
+        return record.stage == .published || record.isComplete(andHeldBy: holders)
+    }
+
     func hasBlobs(heldBy holder: String) -> Bool { !pendingRecords { $0.holder == holder }.isEmpty }
 
     // MARK: Items
@@ -278,6 +290,12 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
         let items = try actor.storage.items(from: prefix.itemID(""), through: prefix.lastID, in: .blob)
         let isUploading: Bool = try items.contains { try BlobRecord.decode($0.body).expiresAt != nil }
         return isUploading ? ExpiryBlocker(.upload) : nil
+    }
+}
+
+extension BlobRecord {
+    fileprivate func isComplete(andHeldBy holders: Set<String>) -> Bool {
+        stage == .held && holder.map(holders.contains) == true
     }
 }
 

@@ -94,6 +94,78 @@ struct RemoteStepTests {
         }
     }
 
+    @Test(
+        "An operator's result publishes the blobs of the checkpoint, and a failure keeps them",
+        arguments: ["running", "retrying", "crashed", "paused"], [false, true])
+    func settlementKeepsCheckpointBlobs(stage: String, completes: Bool) async throws {
+        try await withSteps(retry: RetryPolicy(retries: 1, initial: .hours(1))) { node in
+            try await node.create()
+            let (worker, job, _) = try await node.take(as: "w")
+            let ids = ["a", "b"].map { String(repeating: $0, count: 32) }
+            var blobs: [String] = []
+            for id in ids {
+                let write = #""op":"write","id":"\#(id)","bytes":"aGk=","size":2"#
+                blobs.append(try await node.send("blob", job, write).text)
+            }
+            try await node.send("beat", job, #""checkpoint":\#(blobs[0])"#)
+            if stage != "running" { try await node.send("finish", job, #""error":{}"#) }
+            if stage == "crashed" { node.crash() }
+            if stage == "paused" { _ = try await node.manage("lab", "a", .pause(reason: "")) }
+            let command = Steering(
+                performing: completes ? .completeStep("step-0", result: Payload("3")) : .failStep("step-0"))
+            _ = try await node.perform("lab", "a", .steer(command))
+            worker.close()
+            if stage == "paused" { _ = try await node.manage("lab", "a", .resume) }
+            try await node.expect("a", completes ? "completed" : "failed")
+            node.crash()
+            let list = try await node.perform("lab", "a", .blob(.list(after: ""))).blobOutput.text
+            #expect(ids.filter(list.contains) == (completes ? [ids[0]] : []))
+            guard !completes else { return }
+            _ = try await node.manage("lab", "a", .recover)
+            #expect(try await node.take(as: "next").start["checkpoint"]?.text == blobs[0])
+        }
+    }
+
+    @Test(
+        "An operator's result publishes the attempt's blobs that it names, and reports a deleted blob",
+        arguments: [false, true], [false, true])
+    func operatorReturnsBlob(isRemote: Bool, hasFailed: Bool) async throws {
+        try await runLive { workflow, effects in
+            let retry = RetryPolicy(retries: 1, initial: .hours(1))
+            if isRemote {
+                try await workflow.step("work", on: RemoteTask<Int, Blob>("render"), input: 0, retry: retry)
+                return
+            }
+            _ = try await workflow.step("work", retry: retry, timeout: nil) { attempt -> Blob in
+                let blob: Blob = try await attempt.blobs.store([1, 2])
+                effects.record(Payload(encoding: blob).text)
+                if !hasFailed { try await Task.sleep(for: .days(1)) }
+                throw RetryAfter(.hours(1))
+            }
+        } _: { node in
+            try await node.create()
+            let blob: Payload
+            if isRemote {
+                let job = try await node.take(as: "w").job
+                let write = #""op":"write","id":"\#(Blob.randomID())","bytes":"aGk=","size":2"#
+                blob = try await node.send("blob", job, write)
+                if hasFailed { try await node.send("finish", job, #""error":{}"#) }
+            } else {
+                try await node.waitFor("the blob is stored") { !node.effects.entries.isEmpty }
+                if hasFailed { try await node.idle() }
+                blob = Payload(node.effects.entries[0].name)
+            }
+            let id: String = try #require(blob["id"]?.string)
+            let reply = try await node.perform(
+                "lab", "a", .steer(Steering(performing: .completeStep("work", result: blob))))
+            #expect(reply.blobOutput.text.contains(id) == hasFailed)
+            try await node.expect("a", "completed")
+            let list = try await node.perform("lab", "a", .blob(.list(after: ""))).blobOutput.text
+            #expect(list.contains(id) == !hasFailed)
+            return true
+        }
+    }
+
     @Test("After three lost workers, a worker can decline the job without using an attempt")
     func repeatedLossesMakeASuspect() async throws {
         try await withSteps { node in

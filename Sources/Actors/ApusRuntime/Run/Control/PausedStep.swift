@@ -54,9 +54,12 @@ struct PausedStep {
     }
 
     /// Records the result together with the step's commit turn. Changes nothing if that turn throws.
-    func complete(_ request: StepRequest, with result: RecordedValue, detail: String) throws {
+    func complete(
+        _ request: StepRequest, with result: RecordedValue, blobs: SettledBlobs, detail: String
+    ) throws {
         let turn: RecordableTurn = try commit(request, result)
         var operations: [TurnOperation] = end(as: .completed(value: result.bytes), failure: nil)
+        operations += blobs.publish(for: result)
         if request.rollback != nil { operations += run.compensations.add(to: node) }
         record(turn, operations, detail: detail)
     }
@@ -86,12 +89,10 @@ struct PausedStep {
         }
     }
 
-    /// Ends the step, and returns the operations that store its entry and delete the blobs of its checkpoint.
+    /// Ends the step, and returns the operations that store its entry.
     private func end(as state: StepState, failure: FailureRecord?) -> [TurnOperation] {
-        let holder: String = JobRecord.blobHolder(run.steps.attempt(1, at: node).idempotencyKey)
         let ended: HistoryEntry? = shared.core.overrule(stoppedStep: node, as: state, failure, at: host.now)
-        let blobs: [TurnOperation] = host.blobs.release(heldBy: holder, publishing: false, host)
-        return (ended.map { [TurnOperation($0)] } ?? []) + blobs
+        return ended.map { [TurnOperation($0)] } ?? []
     }
 
     private func record(_ turn: RecordableTurn, _ operations: [TurnOperation], detail: String) {

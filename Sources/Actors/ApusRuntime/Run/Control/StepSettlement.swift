@@ -103,8 +103,11 @@ struct StepSettlement {
         // The shard can serve other work while the user's decoder runs.
         guard host.isAwake, run.steps[step.ticket] === step else { throw ActorError.moved }
         let subject: String = subject(step.node)
-        let effects: String = describeRunningAttempt(of: step)
+        let blobs = SettledBlobs(ofStep: step.node, execution: step, in: run)
+        let effects: String = try describeRunningAttempt(of: step) + blobs.describeMissingBlob(in: json)
         if steering.isPreview { return .previewed(detail: "\(subject) would be completed" + effects) }
+        // Publish even if the commit turn then fails, because a recovery repeats it with this result.
+        host.addToCommit(blobs.publish(for: result))
         stopAttempts(of: step, with: nil)
         let attempts: UInt64 = shared.core.steps[step.ticket]?.attempts ?? 0
         step.log(steering.describe("completed"), level: .notice, attempt: attempts)
@@ -127,17 +130,18 @@ struct StepSettlement {
 
     private func complete(_ step: PausedStep, with json: Payload?) throws -> RunCommandResult {
         let subject: String = subject(step.node)
+        let blobs = SettledBlobs(ofStep: step.node, execution: nil, in: run)
+        let notes: String = try blobs.describeMissingBlob(in: json) + Self.pauseNote
         guard !steering.isPreview else {
             // Checking the result needs a replay, which changes the run's record.
-            return .previewed(
-                detail: "\(subject) would be completed if the result has its type" + Self.pauseNote)
+            return .previewed(detail: "\(subject) would be completed if the result has its type" + notes)
         }
         guard let request = try step.declaration() else { return repeatCommand() }
         let result: RecordedValue = try host.runUserCode(.value) { try request.decodeResult(json) }
         guard host.isAwake, shared.core.record.status == .paused,
             shared.core.history.entry(at: step.node) == step.entry
         else { throw ActorError.moved }
-        try step.complete(request, with: result, detail: "\(subject) was completed" + Self.pauseNote)
+        try step.complete(request, with: result, blobs: blobs, detail: "\(subject) was completed" + notes)
         return .recorded
     }
 
