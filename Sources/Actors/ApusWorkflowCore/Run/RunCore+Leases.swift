@@ -29,9 +29,11 @@ extension RunCore {
     }
 
     /// Begins an attempt on a worker, and makes the step wait for it.
+    /// - Parameter earlierInput: The input of an earlier attempt, if the step's rollback needs it.
     /// - Returns: The entry to store, or nil if the step has ended or is already leased.
     package mutating func lease(
-        _ ticket: Ticket, to worker: String, origin: JobOrigin? = nil, at time: Timestamp
+        _ ticket: Ticket, to worker: String, origin: JobOrigin? = nil, earlierInput: [UInt8]? = nil,
+        at time: Timestamp
     ) -> HistoryEntry? {
         guard var step = steps[ticket], step.attemptState != .leased else { return nil }
         assert(step.isRemote, "only a remote step is leased")
@@ -40,6 +42,7 @@ extension RunCore {
         // The lease counts toward the number of attempts that an entry can store.
         step.log.makeRoomForAttempt()
         step.log.origin = origin
+        step.log.input = earlierInput
         steps[ticket] = step
         let entry = recordLease(of: step, to: worker, at: time)
         _ = wait(for: .job, at: step.scope, until: nil, as: ticket)
@@ -80,7 +83,10 @@ extension RunCore {
         step.endAttempt()
         if isSuccess {
             step.log.checkpoint = nil
-            if !keepsInput { step.log.origin?.input = nil }
+            if !keepsInput {
+                step.log.origin?.input = nil
+                step.log.input = nil
+            }
         }
         steps[ticket] = step
         waits[ticket] = nil

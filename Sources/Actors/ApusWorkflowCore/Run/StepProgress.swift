@@ -62,7 +62,8 @@ package struct StepProgress: Hashable, Sendable {
         case .step(let state, let attempts, let log, let startedAt):
             self.attempts = attempts
             self.log = log
-            if isRemote { self.log.input = nil }
+            // A rollback needs the input of the local attempts, if the step has had any.
+            if isRemote, attempts == 0 { self.log.input = nil }
             self.startedAt = startedAt
             restore(state)
         default: break

@@ -177,7 +177,9 @@ struct RollbackRunner {
     private func request(
         for handler: CompensationTable.StepHandler, at node: Node, reversing step: Node, in scope: Node
     ) -> StepRequest {
-        let reversed: ReversedOperation = describe(step, computedInput: computedInput(of: handler, at: step))
+        let reversed: ReversedOperation =
+            describeTwoInputs(of: handler, at: step)
+            ?? describe(step, computedInput: computedInput(of: handler, at: step))
         // After a failed commit, an attempt repeats only the commit.
         let isReversed: Mutex<Bool> = Mutex(Rollbacks(in: shared.core.history).hasReversedEffect(node))
         var commit: StepRollback.Commit?
@@ -197,6 +199,31 @@ struct RollbackRunner {
         return StepRequest(compensating: handler.name, in: scope, limit: limit, commit: commit) {
             if isReversed.withLock({ $0 }) { return }
             try await reversed.duringEffect(handler.body)
+        }
+    }
+
+    /// Describes a step that has recorded two inputs under its idempotency key, or returns nil for any other
+    /// step. Either input may have taken effect, so reading the input throws unless they are equal (W120).
+    private func describeTwoInputs(
+        of handler: CompensationTable.StepHandler, at step: Node
+    ) -> ReversedOperation? {
+        guard case .step(_, _, let log, _)? = shared.core.history.recordedOperation(at: step),
+            let one = log.input, let other = log.origin?.input, one != other
+        else { return nil }
+        let key: String = steps.attempt(1, at: step).idempotencyKey
+        return ReversedOperation(
+            path: recorder.path(of: step).description, idempotencyKey: key, recordedInput: nil
+        ) { [name = handler.name, job = handler.job, input = handler.input, rollback = handler.rollback] in
+            let areEqual: Bool = [one, other].allSatisfy { recorded in
+                job?.matchesInput(recorded) ?? input?.isEqual(to: recorded) ?? false
+            }
+            if areEqual { return try rollback.computedInput() }
+            throw Unretryable(
+                """
+                the attempts of step "\(name)" received different inputs, and either may have taken effect: \
+                \(AuditedJSON.excerpt(one, differingFrom: other)) and \
+                \(AuditedJSON.excerpt(other, differingFrom: one)); reverse the step by hand
+                """)
         }
     }
 

@@ -24,6 +24,8 @@ struct CompensationTable {
         let isReversible: Bool
         /// Nil if the step is local.
         let job: RemoteJob?
+        /// Nil if the step is remote or has no input.
+        let input: StepInput?
         let rollback: StepRollback
         /// Calls the rollback's effect with the step's result.
         let body: @Sendable () async throws -> Void

@@ -81,6 +81,10 @@ struct ReplayReview {
         guard shared.core.rollbackCause == nil,
             case .step(let state, let attempts, let log, _) = entry(name, in: scope)
         else { return }
+        switch state {
+        case .started, .retrying, .leased: compareInputs(of: request, named: name, with: log)
+        case .completed, .failed, .uncommitted, .commitPending: break
+        }
         let uncounted: UInt64
         switch state {
         case .retrying(_, let interruptions): uncounted = interruptions
@@ -99,6 +103,12 @@ struct ReplayReview {
         compareJob(of: request, named: name, with: log, in: state)
     }
 
+    /// Reports a step whose next attempt would receive another input than an earlier one.
+    private func compareInputs(of request: StepRequest, named name: String, with log: AttemptLog) {
+        let isReplaced: Bool = host.runUserCode(.value) { request.replacedInput(in: log) != nil }
+        if isReplaced { doubt(name, request.replacedInputEffect) }
+    }
+
     /// Reports a running job or a checkpoint that a changed task or input would discard.
     private func compareJob(
         of request: StepRequest, named name: String, with log: AttemptLog, in state: StepState
@@ -113,6 +123,10 @@ struct ReplayReview {
             let reason = "\"\(name)\" changes its input, but keeps the input of its first job"
             check.report(DeployFinding(reason, .warning, advice: "rewind to the step to use the new input"))
             return
+        }
+        // Before format version 7, a job stored only the hash of its input.
+        if changesTask, origin.input == nil, origin.inputHash != inputHash {
+            doubt(name, "keeps its idempotency key, but its next job and any rollback get a changed input")
         }
         let change = "changes its \(changesTask ? "task" : "input")"
         let isLeased: Bool =

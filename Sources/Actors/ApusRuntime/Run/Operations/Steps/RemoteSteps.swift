@@ -203,6 +203,7 @@ struct RemoteSteps {
     /// Leases the step's next attempt to a worker. One record stores the history entry and the claim.
     private func beginAttempt(of step: StepExecution, claim: StepClaim, on worker: String) throws {
         let origin = origin(of: step, on: worker)
+        let earlierInput: [UInt8]? = reviewEarlierInput(of: step)
         // The epoch can end while the user's code runs.
         guard claim.phase != .removed else { throw ActorError.moved }
         guard var job = claim.record.job else { throw ActorError.leaseLost }
@@ -210,7 +211,8 @@ struct RemoteSteps {
             let isSameWork = previous.task == origin?.task && previous.inputHash == origin?.inputHash
             if !isSameWork { discardCheckpoint(of: step) }
         }
-        let entry = shared.core.lease(step.ticket, to: worker, origin: origin, at: host.now)
+        let entry = shared.core.lease(
+            step.ticket, to: worker, origin: origin, earlierInput: earlierInput, at: host.now)
         guard let entry else { throw ActorError.leaseLost }
         (job.idempotencyKey, job.attempt) = adoptLatestAttempt(of: step)
         job.worker = worker
@@ -220,6 +222,14 @@ struct RemoteSteps {
         host.claims?.lease(claim, storing: job)
         host.report(.attemptStarted)
         recordStatus(with: [recorder.put(entry, at: step.node)] + compensations.addBeforeAttempt(of: step))
+    }
+
+    /// Warns if the next job replaces an earlier attempt's input. Returns the input to keep for the rollback.
+    private func reviewEarlierInput(of step: StepExecution) -> [UInt8]? {
+        guard let log = shared.core.steps[step.ticket]?.log else { return nil }
+        let replaced: [UInt8]? = StepInputs(context: context).reportReplacedInput(of: step.request, in: log)
+        guard step.request.rollback != nil else { return nil }
+        return keptOrigin(of: step) == nil ? replaced : log.input
     }
 
     /// Describes a step's next job, or returns nil if the format version cannot store that.

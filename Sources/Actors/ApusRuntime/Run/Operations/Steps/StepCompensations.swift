@@ -69,7 +69,8 @@ struct StepCompensations {
         }
         let handler = CompensationTable.StepHandler(
             name: request.name, limit: request.limit, hasCommit: request.commit != nil,
-            isReversible: request.isReversible, job: request.job, rollback: rollback, body: body)
+            isReversible: request.isReversible, job: request.job, input: request.input, rollback: rollback,
+            body: body)
         table.register(.step(handler), for: step)
     }
 

@@ -62,7 +62,7 @@ struct StepRunner {
         do {
             if let former = request.formerName { try reserve(former, for: request) }
             if let input = request.input {
-                try inputs.check(input, ofStep: name(of: request), in: request.scope)
+                try inputs.check(input, of: request, named: name(of: request))
             }
             let (node, recorded) = try recorder.visit(name(of: request), kind: .step, in: request.scope)
             replayOrOpen(request, at: node, recorded: recorded, resuming: continuation)
