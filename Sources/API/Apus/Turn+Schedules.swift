@@ -16,9 +16,8 @@ import Foundation
 extension Turn {
     /// Schedules an action to run once after a delay, and replaces any schedule with the same name.
     ///
-    /// If an asynchronous action that was scheduled under this name is still running, the new schedule waits
-    /// for it. The schedule is skipped instead if it has the same action and input and no delay, unless that
-    /// action sets it.
+    /// If an asynchronous action that was scheduled under this name is still running at the due time, the
+    /// schedule is skipped. If that action has set the schedule itself, the schedule waits for it instead.
     /// - Returns: The schedule's name, for `cancelSchedule`.
     @discardableResult
     public mutating func schedule<Output>(

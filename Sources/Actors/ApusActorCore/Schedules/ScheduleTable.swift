@@ -81,25 +81,16 @@ package struct ScheduleTable: Sendable {
         return [.put(id: Self.id(schedule.name), schedule.encoded())]
     }
 
-    /// Returns whether a new one-time schedule asks for work that is already in progress: it is due at once,
-    /// and an unfinished firing has its name, action and input. `onWake` causes this after a crash.
-    /// - Parameter origin: The due time of the firing that sets the schedule. A firing can set its successor.
-    package func isDuplicate(
-        _ schedule: Schedule, setByFiringDueAt origin: Timestamp?, at now: Timestamp
-    ) -> Bool {
-        guard schedule.isOneTime, schedule.nextDueTime <= now, self[schedule.name] == nil else {
-            return false
-        }
-        return runnableFirings(of: schedule.name).contains {
-            $0.invocation == schedule.invocation && $0.dueTime != origin
-        }
-    }
-
-    /// Records a duplicate as a skipped firing, instead of setting it.
-    package mutating func skipDuplicate(_ schedule: Schedule, at now: Timestamp) -> [Change] {
-        let firing: Firing = makeFiring(
-            of: schedule, dueAt: schedule.nextDueTime, at: now, includingWorkID: false)
-        return cancel(schedule.name) + end(firing, .skipped, at: now)
+    /// Like `set`, for a turn of the firing that was due at `origin`.
+    ///
+    /// If a firing sets a one-time schedule with its own name, that successor waits for the firing. To skip
+    /// it would end the series.
+    package mutating func set(_ schedule: Schedule, byFiringDueAt origin: Timestamp?) -> [Change] {
+        let isSuccessor: Bool =
+            schedule.isOneTime && runnableFirings(of: schedule.name).contains { $0.dueTime == origin }
+        var adjusted: Schedule = schedule
+        if isSuccessor { adjusted.overlap = .queue }
+        return set(adjusted)
     }
 
     /// Removes a schedule and returns the changes to store, which are empty if the schedule does not exist.
@@ -230,16 +221,15 @@ package struct ScheduleTable: Sendable {
 
     /// Returns whether the schedule's next time stays due until its unfinished firings have ended.
     ///
-    /// A one-time schedule has no later time that could replace a skipped one. For other schedules, a time
-    /// that was due before the running attempt began was missed, and did not overlap that attempt. Later
-    /// times wait behind it, because the schedule does not advance meanwhile.
+    /// A recurring time that was due before the running attempt began was missed, and did not overlap that
+    /// attempt. Later times wait behind it, because the schedule does not advance meanwhile. A one-time
+    /// schedule may ask for the work of the unfinished firing again, as `onWake` does after a crash.
     private func waitsForPreviousFiring(_ schedule: Schedule) -> Bool {
         switch schedule.overlap {
         case .allow: return false
         case .queue: return isRunning(schedule.name)
-        case .skip where schedule.isOneTime: return isRunning(schedule.name)
         case .skip:
-            guard schedule.missedPolicy != .none else { return false }
+            guard schedule.missedPolicy != .none, !schedule.isOneTime else { return false }
             return runnableFirings(of: schedule.name).contains { firing in
                 guard let start = firingList.attemptStart(of: firing) else { return true }
                 return schedule.nextDueTime <= start
@@ -295,9 +285,21 @@ package struct ScheduleTable: Sendable {
         }
         let firing: Firing = makeFiring(of: schedule, dueAt: time, at: now, includingWorkID: includingWorkID)
         if schedule.overlap == .skip, isRunning(schedule.name), !waitsForPreviousFiring(schedule) {
+            if schedule.isOneTime { warnings.append(.skippedOneTime(schedule: schedule.name)) }
             return .pass(changes + end(firing, .skipped, at: now))
         }
+        if schedule.overlap == .skip, schedule.missedPolicy == .all, growsBacklog(firing) {
+            warnings.append(.growingBacklog(schedule: schedule.name))
+        }
         return .fire(firing, changes)
+    }
+
+    /// Whether a firing was already due when its predecessor began, and begins even later than that one did.
+    private func growsBacklog(_ firing: Firing) -> Bool {
+        guard let last = lastFiring(of: firing.schedule), firing.dueTime <= last.startedAt,
+            last.dueTime < firing.dueTime
+        else { return false }
+        return firing.startedAt.since(firing.dueTime) > last.startedAt.since(last.dueTime)
     }
 
     private func makeFiring(

@@ -1,9 +1,13 @@
 import ApusBase
 
-/// Scheduled work that `ScheduleTable` has given up, and that no problem reports.
+/// Scheduled work that `ScheduleTable` has given up or delays, and that no problem reports.
 package enum ScheduleWarning: Hashable, Sendable {
     /// `onWake` has replaced a schedule with more missed times than the table can queue.
     case droppedTimes(schedule: String, from: Timestamp)
     /// The outcome of a one-time schedule has replaced the failure of other work with the same name.
     case replacedFailure(schedule: String, dueTime: Timestamp)
+    /// A one-time schedule was due while a firing with its name was unfinished.
+    case skippedOneTime(schedule: String)
+    /// The action of a schedule that is catching up takes longer than its interval.
+    case growingBacklog(schedule: String)
 }

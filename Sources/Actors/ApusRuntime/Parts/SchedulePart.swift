@@ -39,7 +39,8 @@ final class SchedulePart: ActorPart {
     private var hasReportedFailure: Bool = false
     /// The UTF-8 names that were set by the last turn that changed schedules.
     private var lastDeclaredNames: Set<[UInt8]> = []
-    private var hasWarnedOfDuplicate: Bool = false
+    /// The warnings that would otherwise repeat with each firing.
+    private var loggedWarnings: Set<ScheduleWarning> = []
 
     var wakeTime: Timestamp? { table.isEmpty ? nil : table.wakeTime }
 
@@ -101,15 +102,10 @@ final class SchedulePart: ActorPart {
         turn.hasSchedules = !effects.schedules.isEmpty
         guard turn.hasSchedules else { return }
         lastDeclaredNames = []
-        // Find duplicates first, because a schedule that the turn cancels and sets again is not new.
-        let duplicates: Set<Schedule> = duplicates(in: effects, at: host.now)
         for change in effects.schedules {
             switch change {
-            case .set(let schedule, _) where duplicates.contains(schedule):
-                turn.operations += table.skipDuplicate(schedule, at: host.now).operations
-                warnOfDuplicate(schedule, host)
-            case .set(let schedule, _):
-                turn.operations += table.set(schedule).operations
+            case .set(let schedule, let origin):
+                turn.operations += table.set(schedule, byFiringDueAt: origin).operations
                 lastDeclaredNames.insert(Array(schedule.name.utf8))
             case .cancel(let name):
                 turn.operations += (table.cancel(name) + table.endBlockedFirings(of: name)).operations
@@ -119,24 +115,6 @@ final class SchedulePart: ActorPart {
         for case .cancel(let name) in effects.schedules {
             turn.operations += update { $0.removeStatus(ofCancelled: name) }
         }
-    }
-
-    private func duplicates(in effects: TurnEffects, at now: Timestamp) -> Set<Schedule> {
-        var duplicates: Set<Schedule> = []
-        for case .set(let schedule, let origin) in effects.schedules
-        where table.isDuplicate(schedule, setByFiringDueAt: origin, at: now) {
-            duplicates.insert(schedule)
-        }
-        return duplicates
-    }
-
-    private func warnOfDuplicate(_ schedule: Schedule, _ host: any PartHost) {
-        guard !exchange(&hasWarnedOfDuplicate, with: true) else { return }
-        host.logger.warning(
-            """
-            schedule "\(schedule.name)" of \(host.address) was skipped, because its unfinished firing has \
-            the same action and input; to run the action again, set a delay or omit the schedule's name
-            """)
     }
 
     private func logWarnings(_ host: any PartHost) {
@@ -156,8 +134,27 @@ final class SchedulePart: ActorPart {
                     \(time.rawValue.instant.text ?? "") is no longer listed as a problem, because a firing \
                     with another action or input has ended; give separate work separate schedule names
                     """)
+            case .skippedOneTime(let name):
+                guard isFirst(warning) else { continue }
+                host.logger.warning(
+                    """
+                    one-time schedule "\(name)" of \(host.address) was skipped, because a firing with its \
+                    name is unfinished; give separate work separate schedule names
+                    """)
+            case .growingBacklog(let name):
+                guard isFirst(warning) else { continue }
+                host.logger.warning(
+                    """
+                    schedule "\(name)" of \(host.address) is falling further behind, because its action \
+                    takes longer than its interval; to skip the backlog, declare it with `missed: .once`
+                    """)
             }
         }
+    }
+
+    private func isFirst(_ warning: ScheduleWarning) -> Bool {
+        if loggedWarnings.count == ScheduleTable.schedulesMax { loggedWarnings = [] }
+        return loggedWarnings.insert(warning).inserted
     }
 
     /// Cancels a schedule. Returns the operations to record, which are empty if the schedule does not exist.
@@ -248,6 +245,7 @@ final class SchedulePart: ActorPart {
             return
         }
         host.touch()
+        logWarnings(host)
         switch due {
         case .pass(let changes): host.record(changes.operations) {}
         case .fire(let firing, let changes):

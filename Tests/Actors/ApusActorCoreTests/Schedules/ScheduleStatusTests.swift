@@ -30,7 +30,7 @@ struct ScheduleStatusTests {
             let rule: ScheduleRule = seconds.map { .every(.seconds($0), from: now) } ?? .once(at: next)
             let schedule = Schedule(
                 name: name, action: "bill", input: [49], rule: rule, missed: missed,
-                overlap: seconds == nil ? .skip : overlap, next: next)
+                overlap: overlap, next: next)
             let earlier = table.schedules
             apply { $0.set(schedule) + $0.preserveDueTimes(of: earlier, at: $1) }
         }

@@ -27,8 +27,8 @@ private struct Lease: DurableActor {
         let pay: AsyncAction<String, NoOutput> = AsyncAction { context, month in
             try await context.turn { turn in
                 turn.state.began.append(month)
-                guard month == "again", turn.state.began.count < 3 else { return }
-                turn.schedule(after: .zero, named: "rent") { $0.pay(month) }
+                guard let minutes = Int(month), turn.state.began.count < 3 else { return }
+                turn.schedule(after: .minutes(minutes), named: "rent") { $0.pay(month) }
             }
             if try await context.wait(within: .minutes(10), until: { $0.isBankDown }) {
                 throw ActorError("bank_down", "the bank is down")
@@ -41,8 +41,9 @@ private struct Lease: DurableActor {
     let options: ActorOptions = ActorOptions(actionTimeout: .days(1))
 
     func onWake(_ turn: inout Turn<Self>) {
-        guard turn.key.parts[0] == "deposit", turn.state.paid.isEmpty else { return }
-        turn.schedule(after: .zero, named: "rent") { $0.pay("deposit") }
+        guard let minutes = Int(turn.key.parts[0]), turn.state.paid.isEmpty else { return }
+        let deposit: String = "deposit \(turn.state.began.count)"
+        turn.schedule(after: .minutes(minutes), named: "rent", missed: .all) { $0.pay(deposit) }
     }
 }
 
@@ -50,6 +51,7 @@ private struct Leases: Registry { let lease: Lease = Lease() }
 
 @Suite("One-time schedules that share a name")
 struct InstalmentTests {
+    private static let skipWarning: String = "was skipped, because"
     private static let path: String = "lease/a"
     private let node: SteppedNode
 
@@ -77,47 +79,46 @@ struct InstalmentTests {
         try node.json("state", member, of: path)
     }
 
-    @Test("The next one waits for the unfinished firing", arguments: ["jan", "feb"], [false, true])
-    func nextOneWaits(month: String, hasOutage: Bool) throws {
+    private func restart(after outage: Duration) {
+        node.store.crash()
+        node.clock.advance(by: outage)
+        node.restart()
+    }
+
+    @Test("One that is due during the unfinished firing is skipped and logged", arguments: [0, 1, 20])
+    func overlapIsSkipped(minutes: Int) throws {
         try plan("jan", in: 1)
         try node.run(for: .minutes(2))
-        try plan(month, in: 1)
-        if hasOutage {
-            node.store.crash()
-            node.clock.advance(by: .days(1))
-            node.restart()
-        }
-        try node.run(for: .minutes(5))
-        #expect(try list("began") == #"["jan"]"#)
+        try plan("feb", in: minutes)
         try node.run(for: .hours(1))
-        #expect(try list("paid") == #"["jan","\#(month)"]"#)
+        let overlaps: Bool = minutes < 9
+        #expect(try list("paid") == (overlaps ? #"["jan"]"# : #"["jan","feb"]"#))
+        #expect(node.logLines(with: Self.skipWarning).count == (overlaps ? 1 : 0))
     }
 
-    @Test("An action can schedule itself again without a delay")
-    func actionSchedulesItself() throws {
-        try plan("again", in: 0)
-        try node.run(for: .hours(1))
-        #expect(try list("paid") == #"["again","again","again"]"#)
-    }
-
-    @Test("Asking for the unfinished firing again without a delay starts no second one, and is logged")
-    func duplicateIsSkipped() throws {
-        for month in ["jan", "jan", "jan", "feb"] {
-            try plan(month, in: 0)
-            try node.run(for: .minutes(1))
-        }
-        try node.run(for: .hours(1))
-        #expect(try list("paid") == #"["jan","feb"]"#)
-        #expect(node.logLines(with: "has the same action and input").count == 1)
-    }
-
-    @Test("A declaration in `onWake` does not double the firing that a crash has interrupted")
-    func wakeHookDoesNotDoubleFiring() throws {
-        try node.perform(.getOrCreate(input: nil), on: "lease/deposit")
+    @Test("The successor that a firing sets waits for it", arguments: ["0", "5", "60"], [false, true])
+    func successorWaits(delay: String, hasOutage: Bool) throws {
+        try plan(delay, in: 0)
         try node.run(for: .minutes(2))
-        node.restart()
+        if hasOutage { restart(after: .days(1)) }
+        try node.run(for: .minutes(5))
+        #expect(try list("began") == #"["\#(delay)"]"#)
+        try node.run(for: .hours(3))
+        #expect(try list("paid") == #"["\#(delay)","\#(delay)","\#(delay)"]"#)
+        #expect(node.logLines(with: Self.skipWarning).isEmpty)
+    }
+
+    @Test(
+        "A declaration in `onWake` does not double the firing that a crash has interrupted",
+        arguments: ["lease/0", "lease/1"], [1, 2])
+    func wakeHookDoesNotDoubleFiring(path: String, crashCount: Int) throws {
+        try node.perform(.getOrCreate(input: nil), on: path)
+        for _ in 0..<crashCount {
+            try node.run(for: .minutes(2))
+            restart(after: .hours(1))
+        }
         try node.run(for: .hours(1))
-        #expect(try list("paid", of: "lease/deposit") == #"["deposit"]"#)
+        #expect(try list("paid", of: path) == #"["deposit 0"]"#)
     }
 
     @Test("`run` repeats the failed one, and leaves the next one for its time")

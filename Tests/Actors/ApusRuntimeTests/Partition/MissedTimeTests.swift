@@ -77,6 +77,14 @@ struct MissedTimeTests {
         #expect(try node.json("state", "concurrency", of: path) == "1")
     }
 
+    @Test("The node warns of a backlog that grows", arguments: [45, 90])
+    func growingBacklogWarns(minutes: Int) throws {
+        let node: SteppedNode = try node(with: "meter/\(minutes)")
+        restart(node, after: .hours(3))
+        try node.run(for: .hours(10))
+        #expect(node.logLines(with: "falling further behind").count == (minutes > 60 ? 1 : 0))
+    }
+
     @Test("A time that becomes due during an attempt is still skipped")
     func overlapIsSkipped() throws {
         let node: SteppedNode = try node(with: "meter/90")
