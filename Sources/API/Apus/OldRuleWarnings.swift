@@ -32,7 +32,8 @@ package enum OldRule: Sendable {
         return switch self {
         case .movedValue:
             "guard such a change with `version`; a run that starts with \(declaration) stalls instead"
-        case .repeatedWait: "to keep the outcomes of the action's waits, name them"
+        case .repeatedWait:
+            "to keep the outcomes of the action's waits, name them while none of its requests can be retried"
         case .unusedBranch, .blockingRollback, .prunedRollback, .middlewareError, .wakeError, .toolErrorBody:
             "to change this behavior, add \(declaration) to the registry"
         }

@@ -91,7 +91,9 @@ extension FuzzTarget {
     }
 
     private static let waitsOfEachForm: [ActionTurn.Wait] = {
-        let ids: [ActionWaitID] = [.named("a"), .ordinal(1), .located(2, location: 3), .committing(turn: 4)]
+        let ids: [ActionWaitID] = [
+            .named("a"), .ordinal(1), .located(2, location: 3), .committing(5, turn: 4),
+        ]
         return ids.map { ActionTurn.Wait(name: $0.encoded, wasMet: false) }
     }()
 

@@ -7,11 +7,17 @@ package enum ActionWaitID: Hashable, Sendable {
     case ordinal(UInt64)
     /// An unnamed wait in a program without an edition, with a hash of its source location.
     case located(UInt64, location: UInt64)
-    /// An unnamed wait with `commit:`, by the position of its turn.
-    case committing(turn: UInt64)
+    /// An unnamed wait with `commit:`, which the position of its turn identifies.
+    case committing(UInt64, turn: UInt64)
 
-    /// Releases only compare these bytes with those of their own waits, so 0.10 finds no outcome for the
-    /// last two forms, and evaluates those waits again.
+    /// The identifier by which release 0.10 finds this wait, if that is another one.
+    fileprivate var alias: ActionWaitID? {
+        switch self {
+        case .named, .ordinal: nil
+        case .located(let position, _), .committing(let position, _): .ordinal(position)
+        }
+    }
+
     package var encoded: [UInt8] {
         var writer = ByteWriter(capacity: 16)
         switch self {
@@ -21,8 +27,9 @@ package enum ActionWaitID: Hashable, Sendable {
             writer.byte(2)
             writer.varint(position)
             writer.fixed(location)
-        case .committing(let turn):
+        case .committing(let position, let turn):
             writer.byte(3)
+            writer.varint(position)
             writer.varint(turn)
         }
         return writer.bytes
@@ -36,7 +43,7 @@ package enum ActionWaitID: Hashable, Sendable {
             case 0: self = .ordinal(try reader.varint())
             case 1: self = .named(String(decoding: bytes.dropFirst(), as: UTF8.self))
             case 2: self = .located(try reader.varint(), location: try reader.fixed())
-            case 3: self = .committing(turn: try reader.varint())
+            case 3: self = .committing(try reader.varint(), turn: try reader.varint())
             default: return nil
             }
         } catch {
@@ -44,10 +51,14 @@ package enum ActionWaitID: Hashable, Sendable {
         }
     }
 
-    /// This identifier without its source location. It is encoded, so that names are compared by their bytes.
+    /// The part of this identifier by which a retry finds the wait. It is encoded, so that names are compared
+    /// by their bytes.
     fileprivate var key: [UInt8] {
-        guard case .located(let position, _) = self else { return encoded }
-        return ActionWaitID.ordinal(position).encoded
+        switch self {
+        case .named, .ordinal: encoded
+        case .located(let position, _): ActionWaitID.ordinal(position).encoded
+        case .committing(_, let turn): ActionWaitID.committing(0, turn: turn).encoded
+        }
     }
 }
 
@@ -64,10 +75,23 @@ package struct RecordedWaits: Sendable {
 
     package init() {}
 
+    /// Returns the entries that a turn stores for its waits. As far as there is room, they include each
+    /// outcome under its alias, so that a node of 0.10 does not evaluate the wait again.
+    package static func addingAliases(to waits: [ActionTurn.Wait]) -> [ActionTurn.Wait] {
+        let aliases: [ActionTurn.Wait] = waits.compactMap { wait in
+            guard let alias = ActionWaitID(encoded: wait.name)?.alias else { return nil }
+            return ActionTurn.Wait(name: alias.encoded, wasMet: wait.wasMet)
+        }
+        return waits + aliases.suffix(ActionTurn.waitsMax - waits.count)
+    }
+
     package mutating func add(_ waits: [ActionTurn.Wait], of turn: ActionTurn.Name) {
-        for wait in waits {
-            guard let id = ActionWaitID(encoded: wait.name) else { continue }
-            records[id.key, default: []].append(Record(id: id, turn: turn, wasMet: wait.wasMet))
+        let stored: [Record] = waits.compactMap { wait in
+            ActionWaitID(encoded: wait.name).map { Record(id: $0, turn: turn, wasMet: wait.wasMet) }
+        }
+        let aliases: Set<ActionWaitID> = Set(stored.compactMap(\.id.alias))
+        for record in stored where !aliases.contains(record.id) {
+            records[record.id.key, default: []].append(record)
         }
     }
 

@@ -57,7 +57,7 @@ struct ActionProgress {
         if request.commit != nil { wait.turn = try turns.next(request.name, of: "turn") }
         switch (name, wait.turn) {
         case (.given(let name), _): wait.id = .named(name)
-        case (.ordinal, .ordinal(let turn)?): wait.id = .committing(turn: turn)
+        case (.ordinal(let position), .ordinal(let turn)?): wait.id = .committing(position, turn: turn)
         case (.ordinal(let position), _) where hasEdition: wait.id = .ordinal(position)
         case (.ordinal(let position), _): wait.id = request.location.map { .located(position, location: $0) }
         }
@@ -77,7 +77,9 @@ struct ActionProgress {
         endedWaits.append(ActionTurn.Wait(name: id.encoded, wasMet: wasMet))
     }
 
-    mutating func takeEndedWaits() -> [ActionTurn.Wait] { Array(exchange(&endedWaits, with: [])) }
+    mutating func takeEndedWaits() -> [ActionTurn.Wait] {
+        RecordedWaits.addingAliases(to: Array(exchange(&endedWaits, with: [])))
+    }
 }
 
 /// The error thrown when an action uses the same name for two turns, or for two waits.

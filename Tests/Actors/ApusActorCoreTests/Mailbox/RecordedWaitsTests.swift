@@ -15,7 +15,7 @@ struct RecordedWaitsTests {
     func identifiersHaveGoldenBytes() {
         let golden: [(ActionWaitID, [UInt8])] = [
             (.ordinal(5), [0, 5]), (.named("a"), [1, 97]),
-            (.located(5, location: 7), [2, 5, 7, 0, 0, 0, 0, 0, 0, 0]), (.committing(turn: 5), [3, 5]),
+            (.located(5, location: 7), [2, 5, 7, 0, 0, 0, 0, 0, 0, 0]), (.committing(2, turn: 5), [3, 2, 5]),
         ]
         for (id, bytes) in golden { #expect(id.encoded == bytes && ActionWaitID(encoded: bytes) == id) }
         #expect(ActionWaitID(encoded: [4, 5]) == nil && ActionWaitID(encoded: [2, 5]) == nil)
@@ -40,6 +40,27 @@ struct RecordedWaitsTests {
         let waits = recorded([(.named("caf\u{E9}"), true, "a")])
         #expect(waits.outcome(of: .named("caf\u{E9}")) { _ in false } == true)
         #expect(waits.outcome(of: .named("cafe\u{301}")) { _ in false } == nil)
+    }
+
+    @Test("A turn also stores each outcome as 0.10 does, and this release ignores those entries")
+    func aliasesServeOnlyTheOlderRelease() {
+        let ids: [ActionWaitID] = [.committing(1, turn: 4), .named("a"), .located(2, location: 7)]
+        let waits = ids.map { ActionTurn.Wait(name: $0.encoded, wasMet: false) }
+        let stored: [ActionTurn.Wait] = RecordedWaits.addingAliases(to: waits)
+        #expect(stored == waits + [[0, 1], [0, 2]].map { ActionTurn.Wait(name: $0, wasMet: false) })
+        var recorded = RecordedWaits()
+        recorded.add(stored, of: .given("end"))
+        #expect(recorded.outcome(of: .committing(3, turn: 4)) { _ in false } == false)
+        #expect(recorded.outcome(of: .ordinal(1)) { _ in false } == nil)
+        #expect(!recorded.hasTimeout(at: 2) { _ in false })
+    }
+
+    @Test("The entries for 0.10 never exceed the limit of a turn", arguments: [512, 513, 1_024])
+    func aliasesFitTheLimit(count: UInt64) {
+        let ids: [ActionWaitID] = (1...count).map { .located($0, location: 7) }
+        let waits = ids.map { ActionTurn.Wait(name: $0.encoded, wasMet: true) }
+        let stored: [ActionTurn.Wait] = RecordedWaits.addingAliases(to: waits)
+        #expect(stored.count == ActionTurn.waitsMax && stored.starts(with: waits))
     }
 
     @Test("A committing wait keeps a timeout that 0.10 has recorded by its position")
