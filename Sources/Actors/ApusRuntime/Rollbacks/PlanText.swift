@@ -1,3 +1,4 @@
+import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
@@ -25,8 +26,37 @@ struct PlanText {
         return totals
     }
 
-    /// The clauses that follow the outcome of a cancellation, a restart or a rewind.
-    var consequences: String {
+    /// Returns the clauses that follow the outcome of a cancellation, a restart or a rewind.
+    func consequences(for kind: any ActorKindDefinition) -> String {
+        // Only a chat's queue has a cleanup hook.
+        guard kind.queues.values.contains(where: { $0 is any CleanupHook }) else { return consequences }
+        // The transcript decides which operations of a chat run again, and a plan cannot read it.
+        var certain: RunPlan = plan
+        let effects: [HistoryPath] =
+            Self.removeChatPaths(from: &certain.repeatedEffects)
+            + Self.removeChatPaths(from: &certain.repeatedLoops)
+            + Self.removeChatPaths(from: &certain.restartedChildren)
+        let turns: [HistoryPath] = Self.removeChatPaths(from: &certain.repeatedTurns)
+        let clauses: [String?] = [
+            Self.clause(
+                """
+                a chat continues from its transcript and may not repeat these external effects, so confirm a \
+                duplicate before you reverse it
+                """, effects),
+            Self.clause("these turns of the chat keep their changes and may run again", turns),
+        ]
+        return PlanText(certain).consequences + Self.joined(clauses)
+    }
+
+    /// Removes and returns the paths that belong to the loop of `Workflow.chat`.
+    private static func removeChatPaths(from paths: inout [HistoryPath]) -> [HistoryPath] {
+        func isInChat(_ path: HistoryPath) -> Bool { path.components.contains(.name("chat")) }
+        let removed: [HistoryPath] = paths.filter(isInChat)
+        paths.removeAll(where: isInChat)
+        return removed
+    }
+
+    private var consequences: String {
         let clauses: [String?] = [
             Self.clause(
                 "these operations are rolled back first",

@@ -73,7 +73,7 @@ struct MessageSkip {
             .skip(numbers, iteration: iteration, abandons: steering.options.contains(.abandon)))
         let steps = InterruptedSteps(in: stored.history.entries)
         let consequences: String =
-            PlanText(plan).consequences + rollbackWarnings(for: plan) + release
+            PlanText(plan).consequences(for: host.kind) + rollbackWarnings(for: plan) + release
             + steps.summary(runName: host.runName(record.lineage), lineage: record.lineage)
         if steering.isPreview {
             return commands.preview("the run would skip \(list(selected))" + consequences, of: plan) {

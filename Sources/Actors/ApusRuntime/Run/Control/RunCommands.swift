@@ -347,7 +347,8 @@ struct RunCommands {
     private func describe(_ plan: RunPlan, interrupting steps: InterruptedSteps) -> String {
         let lineage: RunLineage = shared.core.record.lineage
         let text =
-            steps.summary(runName: host.runName(lineage), lineage: lineage) + PlanText(plan).consequences
+            steps.summary(runName: host.runName(lineage), lineage: lineage)
+            + PlanText(plan).consequences(for: host.kind)
         guard status == .stalled, !plan.awaited.isEmpty else { return text }
         return text + """
             ; if the run stalls again, the command waits until you fix the cause; `cancel` and \
