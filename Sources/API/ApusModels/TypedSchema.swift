@@ -64,7 +64,10 @@ public struct TypedSchema<Value: Codable>: Sendable {
     /// Decodes the arguments of a tool call.
     /// - Throws: ``SchemaMismatch`` if the arguments do not match or the call is truncated.
     public func decode(_ call: ToolCall) throws(SchemaMismatch) -> Value {
-        guard !call.isTruncated else { throw SchemaMismatch("the output limit cut the arguments short") }
+        // A chat also marks the invalid arguments of a tool with an approval rule as truncated.
+        guard !call.isTruncated else {
+            throw SchemaMismatch("the arguments are malformed, or the output limit cut them short")
+        }
         return try decode(call.arguments)
     }
 

@@ -151,7 +151,8 @@ struct ChatTests {
         }
         let exchange = try await node.ask("Go")
         #expect(exchange.answer.text == "No luck.")
-        #expect(exchange.toolUses.map(\.output) == ["the budget of 3 model calls is exhausted"])
+        let result: String = "the budget of 3 model calls is exhausted. The call may have had an effect."
+        #expect(exchange.toolUses.map(\.output) == [result])
         #expect(exchange.answer.usage.steps == 3)
         #expect(Set(helper.requests).count == 1)
     }

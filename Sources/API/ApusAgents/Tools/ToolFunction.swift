@@ -109,6 +109,17 @@ struct ToolOutput: Codable, Sendable {
         isWithheld = isPublic ? nil : true
     }
 
+    init(_ failure: ChatFailure, mayHaveHadEffect: Bool) {
+        guard mayHaveHadEffect else {
+            self.init(error: failure.text, isPublic: failure.isPublic)
+            return
+        }
+        // Leave room for the warning within the limit of an error.
+        let reason: String = failure.text.truncated(to: 7 << 10)
+        let separator: String = reason.hasSuffix(".") ? " " : ". "
+        self.init(error: "\(reason)\(separator)The call may have had an effect.", isPublic: failure.isPublic)
+    }
+
     /// Converts a tool's return value. A value that cannot be encoded becomes an error result.
     init(_ value: some Encodable) {
         if let value = value as? ToolContent {

@@ -2,6 +2,7 @@ import Apus
 import ApusBase
 import ApusModels
 import ApusTracing
+import ApusWorkflowCore
 
 /// The tools of one answer. Running a call through the toolbox always yields exactly one result.
 struct Toolbox<Definition: DurableActor>: Sendable {
@@ -176,10 +177,9 @@ struct Toolbox<Definition: DurableActor>: Sendable {
                 if let output = try await supervisor(&workflow, work) { return output }
                 return try await fail(.stopped, site, in: &workflow)
             } catch let failure as StepFailure {
-                let warning = failure.timedOut ? ". The call may have had an effect." : ""
                 workflow.logToolFailure(failure, of: call)
                 let visible: ChatFailure = workflow.failure(failure, of: call)
-                let output = ToolOutput(error: visible.text + warning, isPublic: visible.isPublic)
+                let output = ToolOutput(visible, mayHaveHadEffect: failure.hasUnknownOutcome)
                 return try await fail(output, site, in: &workflow)
             }
         }
@@ -201,7 +201,8 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         case .failure(let error): failure = workflow.failure(error, of: call)
         }
         try await endDelegation?(&workflow, site)
-        let output = ToolOutput(error: failure.text, isPublic: failure.isPublic)
+        // A sub-agent's finished calls can stay in effect, and the caller's model has not seen them.
+        let output = ToolOutput(failure, mayHaveHadEffect: functions[call.name]?.isAgent == true)
         return try await fail(output, site, since: start, in: &workflow)
     }
 
@@ -269,6 +270,13 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             }
         }
         return output
+    }
+}
+
+extension StepFailure {
+    /// Whether the last attempt ended without a response, so that it may have had its effect.
+    fileprivate var hasUnknownOutcome: Bool {
+        timedOut || record.value?.original?.decoded(as: ErrorSummary.self)?.isResponseLost == true
     }
 }
 
