@@ -74,6 +74,16 @@ extension Workflow {
             RemovedOperation.allCases.first { $0.kind == kind }
         }
     }
+
+    /// Runs a turn that makes the earlier operations of this scope final. Unlike `rollbackCheckpoint`, it
+    /// records the same entry as any other turn.
+    package mutating func finalTurn(
+        _ name: String, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void
+    ) async throws {
+        var request = TurnRequest(name: name, scope: scope, body: erasure.voidTurn(body))
+        request.finalizesScope = true
+        _ = try await driver.turn(request)
+    }
 }
 
 extension ActionCall {
@@ -117,9 +127,12 @@ package enum CountedEvent: Sendable {
 extension Turn {
     package var address: ActorAddress { get throws { try instance.address } }
 
-    /// Calls an action of the actor at an address after the turn commits, and discards its result.
+    /// Calls an action of the actor at an address after the turn commits, and discards its result. Not even
+    /// a rollback waits for this call.
     package mutating func call<Output>(_ call: ActionCall<Output>, at target: ActorAddress) throws {
-        effects.posts.append(OutgoingPost(oneWay: try OutgoingCall(call, of: target)))
+        var post = OutgoingPost(oneWay: try OutgoingCall(call, of: target))
+        post.isAwaitedByRollback = false
+        effects.posts.append(post)
     }
 
     /// Increments the metric for `event` if the turn succeeds.

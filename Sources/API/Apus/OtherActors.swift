@@ -94,6 +94,8 @@ package struct OutgoingPost: Sendable {
     /// The name of the queue, or of the action if `isCall` is true.
     package var queue: String
     package var isCall: Bool = false
+    /// Whether a rollback whose turn makes this call waits for the response.
+    package var isAwaitedByRollback: Bool = true
     package var body: [UInt8]
     package var bodyType: Any.Type?
     package var delay: Duration

@@ -309,6 +309,8 @@ package struct TurnRequest: Sendable {
     /// If set, the turn's result is sent as the reply to this message.
     package var messageToComplete: (message: TakenMessage, node: WorkflowCore.Node, index: Int)?
     package var rollback: TurnCompensation?
+    /// Whether the turn's record also discards the pending rollbacks of its scope.
+    package var finalizesScope: Bool = false
     package let failsIfOversized: Bool = OversizedTurn.shouldFail
 }
 

@@ -140,6 +140,14 @@ struct UsageLedger {
             }
     }
 
+    /// Returns the IDs of the unsettled budget grants of one answer.
+    func answerGrantIDs(ofExchange number: Int) throws -> [String] {
+        let answer: String = Self.scope(ofExchange: number)
+        return try answerGrantIDs().filter { id in
+            try lineage(of: Self.scope(ofGrant: id)).contains { $0.name == answer }
+        }
+    }
+
     /// Adds usage to a scope and its ancestors. If the scope no longer exists, adds it only to the actor's
     /// total.
     func charge(_ usage: Usage, to scope: String) throws {

@@ -30,15 +30,22 @@ extension Workflow {
 
     mutating func reserveBudget(
         _ name: String, upTo limit: Budget, id: String, shares: Int,
-        granted: @escaping @Sendable (inout Turn<Definition>, _ scope: String) throws -> Void = { _, _ in }
+        granted: @escaping @Sendable (inout Turn<Definition>, _ scope: String) throws -> Void = { _, _ in },
+        rollback: (@Sendable (inout Turn<Definition>) throws -> Void)? = nil
     ) async throws -> BudgetGrant {
         let toolScope = UsageLedger.toolScope
-        let reservation: UsageLedger.Reservation = try await turn(name) { turn in
+        let reserve: @Sendable (inout Turn<Definition>) throws -> UsageLedger.Reservation = { turn in
             let ledger = UsageLedger(db: turn.db)
             let scope = try ledger.enclosingScope(toolScope)
             let reservation = try ledger.reserve(limit, shares: shares, as: id, in: scope)
             if case .granted = reservation { try granted(&turn, scope) }
             return reservation
+        }
+        let reservation: UsageLedger.Reservation
+        if let rollback {
+            reservation = try await turn(name, reserve) { turn, _ in try rollback(&turn) }
+        } else {
+            reservation = try await turn(name, reserve)
         }
         switch reservation {
         case .granted(let budget): return BudgetGrant(id: id, budget: budget)

@@ -108,6 +108,8 @@ extension Turn where Definition: ChatAgent {
         guard row.status == .running else { return }
         signal(.stopped(exchange: row.number))
         for call in calls { signal(.callStopped(id: call.id)) }
+        // The run cannot stop the sub-agents while it is paused or stalled.
+        try stopSubAgents()
     }
 
     /// Approves or denies a tool call. Repeating a decision has no effect.

@@ -61,12 +61,20 @@ extension Turn {
     /// Stops the sub-agents of all answers with messages, which unlike schedules survive this actor's
     /// deletion.
     mutating func stopSubAgents() throws {
-        for id in try UsageLedger(db: db).answerGrantIDs() {
-            guard let link = try SubAgentLink.load(id, from: db),
-                let target = ActorAddress(path: link.address)
-            else { continue }
-            try call(SubAgentRequest.status(id: id, caller: "\(try address)", stops: true).call, at: target)
-        }
+        for id in try UsageLedger(db: db).answerGrantIDs() { try stopSubAgent(id) }
+    }
+
+    /// Stops a task whose result the run will not use. A chat also fetches and charges the task's usage.
+    mutating func abandonTask(_ id: String) throws {
+        guard try UsageLedger(db: db).grantBudget(id) != nil else { return }
+        try stopSubAgent(id)
+        scheduleRequest(.poll(id: id, stops: true))
+    }
+
+    private mutating func stopSubAgent(_ id: String) throws {
+        guard let link = try SubAgentLink.load(id, from: db), let target = ActorAddress(path: link.address)
+        else { return }
+        try call(SubAgentRequest.status(id: id, caller: "\(try address)", stops: true).call, at: target)
     }
 
     /// Notifies the step's stream readers that a tool call has changed. If this chat is a sub-agent and the

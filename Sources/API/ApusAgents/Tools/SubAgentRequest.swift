@@ -21,12 +21,16 @@ enum SubAgentRequest: Sendable, InternalMessage, CreationDecidingInput {
         /// The calls that await approval, or have received a decision.
         var uses: [ToolUse] = []
         var usage: Usage = .init()
+        /// True if `usage` still lacks the usage of the task's own sub-agents.
+        var isUsageIncomplete: Bool?
     }
 
     static let actionName: String = "chat-sub-agent"
     /// The maximum number of retries of a request. The delay doubles each time, so they span about three
     /// days.
     fileprivate static let failuresMax: Int = 18
+    /// The number of retries, about one minute, after which a stopped task's incomplete usage is charged.
+    fileprivate static let incompleteUsageRetriesMax: Int = 6
 
     var call: ActionCall<Status> { ActionCall(Self.actionName, self) }
 
@@ -93,7 +97,7 @@ extension ActionContext where Definition: ChatAgent {
             try await turn { try $0.expireAnswer(exchange) }
         case .poll(let id, let stops, let failures):
             do {
-                try await poll(id, stops: stops)
+                try await poll(id, stops: stops, failures: failures)
             } catch is ActorError {
                 try await retry(.poll(id: id, stops: stops, failures: failures + 1), after: failures)
             }
@@ -158,20 +162,25 @@ extension ActionContext where Definition: ChatAgent {
         return try await Asker(ofExchange: call.message.exchange, in: self)
     }
 
-    private func poll(_ id: String, stops: Bool) async throws {
+    private func poll(_ id: String, stops: Bool, failures: Int) async throws {
         guard let link = try await link(id) else { return }
         let asker = try await asker(of: link)
         let status = try await send(
             .status(id: id, caller: "\(try address)", stops: stops, asker: asker), to: link.address)
+        let awaitsUsage: Bool =
+            stops && status.isUsageIncomplete == true && failures < SubAgentRequest.incompleteUsageRetriesMax
         do {
             try await turn("store") { turn in
                 if let call = link.call { try turn.relay(status.uses, of: id, beside: call) }
-                if stops { try turn.endTask(id, charging: status.usage) }
+                if stops, !awaitsUsage { try turn.endTask(id, charging: status.usage) }
             }
         } catch let failure as AnnouncementFailure {
             try await turn("fail") { try $0.failAnswer(after: failure) }
             // The node logs the error of an action.
             throw failure
+        }
+        if awaitsUsage {
+            try await retry(.poll(id: id, stops: true, failures: failures + 1), after: failures)
         }
     }
 
@@ -203,12 +212,14 @@ extension Turn where Definition: ChatAgent {
         try asker.store(forPrompt: row.id, in: db)
     }
 
-    /// Marks a task as stopped and charges its usage, unless another request has done so.
+    /// Marks a task as stopped and replaces its grant with its usage, unless another request has done so.
     fileprivate func endTask(_ id: String, charging usage: Usage) throws {
         guard var link = try SubAgentLink.load(id, from: db), link.isStopped != true else { return }
         link.isStopped = true
         try db.execute("UPDATE agent_links SET link = \(link) WHERE id = \(id)")
-        try UsageLedger(db: db).charge(usage, to: link.scope)
+        let ledger = UsageLedger(db: db)
+        try ledger.charge(usage, to: link.scope)
+        try ledger.release(grant: id)
     }
 
     fileprivate mutating func failAnswer(after failure: AnnouncementFailure) throws {
@@ -247,7 +258,10 @@ extension Turn where Definition: ChatAgent {
             uses[index].output = nil
             uses[index].files = nil
         }
-        return SubAgentRequest.Status(uses: uses, usage: try transcript.answer(of: row).usage)
+        let grants: [String] = try UsageLedger(db: db).answerGrantIDs(ofExchange: row.number)
+        let hasOpenTasks: Bool = try grants.contains { try SubAgentLink.load($0, from: db) != nil }
+        return SubAgentRequest.Status(
+            uses: uses, usage: try transcript.answer(of: row).usage, isUsageIncomplete: hasOpenTasks)
     }
 
     fileprivate mutating func relay(_ uses: [ToolUse], of link: String, beside call: CallKey) throws {

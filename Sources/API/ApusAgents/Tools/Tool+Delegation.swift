@@ -65,18 +65,23 @@ where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
         _ task: String, _ site: ToolCallContext<Definition>, _ workflow: inout Workflow<Definition>
     ) async throws -> String {
         let id = site.delegationID
-        let grant = try await workflow.reserveBudget(
-            "reserve", upTo: budget, id: id, shares: site.delegationCount
-        ) { turn, scope in
+        let addLink: @Sendable (inout Turn<Definition>, String) throws -> Void = { turn, scope in
             let address = try ActorAddress.of(kind, [key ?? id])
             try turn.add(
                 SubAgentLink(
                     address: "\(address)", scope: scope, call: site.key, sharesApprovals: sharesApprovals),
                 id: id)
         }
+        // A chat ends its own calls with `stop`. A call of `generate` can be in a branch or a run that is
+        // cancelled, where only a rollback still runs.
+        let abandon: @Sendable (inout Turn<Definition>) throws -> Void = { try $0.abandonTask(id) }
+        let grant = try await workflow.reserveBudget(
+            "reserve", upTo: budget, id: id, shares: site.delegationCount, granted: addLink,
+            rollback: site.key == nil ? abandon : nil)
         let prompt = Prompt(task, id: id, budget: grant.budget)
         let answer = try await workflow.request("ask", prompt, to: \.chat.prompts, of: kind, key ?? id)
-        try await workflow.settleBudget("settle", grant, usage: answer.usage)
+        // Discard the rollback, which a loop would otherwise keep, and owe once it is pruned.
+        try await workflow.finalTurn("settle") { try UsageLedger(db: $0.db).settle(grant: id, answer.usage) }
         guard answer.status == .completed else {
             throw ToolError(answer.error ?? "the sub-agent's answer was \(answer.status)")
         }

@@ -63,7 +63,8 @@ struct RunTurns {
             let completion = try taken.markCompleted(message, with: value.bytes)
             if let completion { reply = completion }
         }
-        let compensation = compensations.add(request.rollback, named: request.name, to: node)
+        var compensation = request.finalizesScope ? compensations.removeAll(under: request.scope) : []
+        compensation += compensations.add(request.rollback, named: request.name, to: node)
         host.record(turn, also: [entry] + compensation + reply.operations, reply.onCommit)
         if !turn.posts.isEmpty { outbox.refresh() }
         if let audited { audit?.endTurn(audited, result: value.bytes, recorder: recorder) }

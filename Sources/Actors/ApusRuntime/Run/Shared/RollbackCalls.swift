@@ -33,7 +33,7 @@ struct RollbackCalls {
             // Post the other messages here too, so that they keep their order.
             remainder.posts = []
             for (number, post) in turn.posts.enumerated() {
-                guard post.callsAction else {
+                guard post.isAwaited else {
                     operations.append(host.post(host.message(post)).operation)
                     continue
                 }
@@ -65,7 +65,7 @@ struct RollbackCalls {
 
     private func awaitsCalls(of turn: RecordableTurn, at rollback: Node) -> Bool {
         guard host.formatVersion.supports(.rollbackCalls), !turn.destroysActor,
-            turn.posts.contains(where: \.callsAction)
+            turn.posts.contains(where: \.isAwaited)
         else {
             return false
         }
@@ -88,6 +88,6 @@ struct RollbackCalls {
 }
 
 extension OutgoingPost {
-    /// Whether this calls a declared action, instead of creating or destroying its target.
-    fileprivate var callsAction: Bool { isCall && !queue.hasPrefix("apus:") }
+    /// Whether a rollback waits for the response. It does not wait to create or destroy an actor.
+    fileprivate var isAwaited: Bool { isCall && isAwaitedByRollback && !queue.hasPrefix("apus:") }
 }
