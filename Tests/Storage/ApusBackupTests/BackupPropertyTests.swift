@@ -400,6 +400,39 @@ struct BackupPropertyTests {
         #expect(Set(before).isSubset(of: history.folder.names))
     }
 
+    @Test(
+        "An idle cluster's records expire, and it then takes no more base backups", arguments: [false, true])
+    func idleRecordsExpire(handsOver: Bool) async throws {
+        let history = try await BackupHistory()
+        history.advance(seconds: 10)
+        for partition in BackupHistory.partitions { try await history.write(partition) }
+        try await history.ship()
+        history.advance(seconds: 100)
+        try await history.ship()
+        if handsOver { try await history.handOver(1, to: 0) }
+        let timeline: Timeline = history.nodes[0].timeline
+        var hasRecords = true
+        // Base backups run in the background, so the number of rounds varies.
+        for _ in 0..<200 where hasRecords {
+            history.advance(seconds: 400)
+            try await history.ship()
+            try await audit(history.nodes)
+            hasRecords = false
+            for name in try await timeline.generations() where !hasRecords {
+                hasRecords = try await !timeline.segments(of: name).isEmpty
+            }
+        }
+        #expect(!hasRecords)
+        #expect(try await history.restore(from: history.folder).records == history.model)
+        func generations() -> [Generation.Name?] { history.nodes.map { $0.shipped?.0 } }
+        let settled: [Generation.Name?] = generations()
+        for _ in 0..<20 {
+            history.advance(seconds: 400)
+            try await history.ship()
+        }
+        #expect(generations() == settled)
+    }
+
     @Test("D65: a time in the future, or after the last upload, is rejected")
     func laterTimesAreRejected() async throws {
         let history = try await BackupHistory()

@@ -62,6 +62,9 @@ struct Shipper {
     private var publishingDue: ContinuousClock.Instant = .now
     private var baseFailures: Int = 0
     private var bytesSinceBases: Int = 0
+    /// The time of the newest segment, or the end of the newest generation with data that has to expire.
+    /// Retention keeps that data until every base backup is more than `Timeline.skewMax` newer.
+    private var expiringDataTime: UInt64 = 0
     private var nextFolderCheck: ContinuousClock.Instant = .now
     /// The time of the next heartbeat, or nil if no heartbeat has announced the current generation yet.
     private var nextHeartbeat: ContinuousClock.Instant?
@@ -221,6 +224,7 @@ struct Shipper {
             generation: generation.name, sequence: sequence, start: start, end: lastFileTime)
         uploads.append(Upload(file: timeline.file(name), bytes: next.encoded(), segment: name))
         sequence += 1
+        expiringDataTime = lastFileTime
         bytesSinceBases += batch.usedBytes
         return batch.isFull
     }
@@ -341,6 +345,7 @@ struct Shipper {
         lastFileTime += 1
         let name = Generation.Name(time: lastFileTime, node: node)
         uploads.append(Upload(file: timeline.file(name), bytes: Array(try JSONEncoder().encode(next))))
+        if leavesDataToExpire(before: next) { expiringDataTime = name.time }
         ended = [:]
         generationClock = clock
         nextHeartbeat = nil
@@ -348,6 +353,14 @@ struct Shipper {
         needsGeneration = false
         logEnds = [:]
         sequence = 0
+    }
+
+    /// Whether the current generation has segments, or base files that `next` does not list. After a restart
+    /// or a change of ownership, a generation of another process may have them.
+    private func leavesDataToExpire(before next: Generation) -> Bool {
+        guard let current = generation?.contents, sequence == 0 else { return true }
+        let hasSamePartitions: Bool = current.entries.mapValues(\.epoch) == next.entries.mapValues(\.epoch)
+        return !hasSamePartitions || !Set(next.files).isSuperset(of: current.files)
     }
 
     /// Whether the offset between the clocks differs from the one that the current generation predicts.
@@ -385,6 +398,7 @@ struct Shipper {
         let damaged = repair?.partitions ?? []
         let selected = entries.filter { partition, entry in
             if entry.base == nil || damaged.contains(partition) || hasManyRecordsToReplay { return true }
+            if let base = entry.base, delaysExpiry(base, at: now) { return true }
             // Include partitions that will be due soon, so that they share one round and one generation.
             return isAnyBaseOld && entry.hasBase(agedAtLeast: interval / 2, at: now)
         }
@@ -394,6 +408,14 @@ struct Shipper {
         baseRound = round
         publishingDue = .now + Self.basePublishingInterval
         tasks.addTask { await round.run(selected, replacing: repair?.files ?? []) }
+    }
+
+    /// Whether an idle partition needs a newer base backup, so that retention can delete older data. The new
+    /// one reuses all files, so it leaves nothing to expire, and causes no further round.
+    private func delaysExpiry(_ base: Generation.Base, at now: UInt64) -> Bool {
+        let interval = UInt64(backup.settings.baseInterval.wholeMicroseconds)
+        let due: UInt64 = expiringDataTime + Timeline.skewMax + interval
+        return now >= due && base.time < due
     }
 
     /// Adds finished base backups to the entries, when their round ends and each minute until then.
