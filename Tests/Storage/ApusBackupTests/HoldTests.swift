@@ -165,6 +165,19 @@ final class HoldTests {
         try await wait(on: node) { await describe("visitor/a", node) == nil }
     }
 
+    @Test("An erasure during a hold advises releasing the hold")
+    func erasureDuringHoldAdvisesRelease() async throws {
+        try await backUpPendingWork()
+        try await BackupCommand.Restore.parse([folder.path, "--data", directory + "/copy", "--hold"]).run()
+        let node = try await start("copy")
+        let command = try ActorsCommand.Delete.parse(["--key", "nobody/%", "--until-gone", "--yes"])
+        let failure = await #expect(throws: OperatorFailure.self) {
+            try await command.run(on: self.connection(to: node))
+        }
+        #expect("\(String(describing: failure))".contains("apus backup release"))
+        try await node.stop()
+    }
+
     @Test("D310: nothing starts during a hold, also after a crash, and everything starts after its release")
     func holdStopsAllWorkUntilRelease() async throws {
         try await backUpPendingWork()

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusProtocol
 import ApusTransport
 
 /// The actors that match a deletion's keys after the deleted actors' messages have arrived (A404).
@@ -14,6 +15,8 @@ struct ErasureReview {
     /// The reason why further actors may still appear.
     private let doubt: String?
     private let isRestricted: Bool
+    /// Whether the deployment is on hold, so that no message can be delivered.
+    private let isOnHold: Bool
 
     init(
         of report: DeletionReport, _ selection: ActorSelection, _ subAgents: SubAgentErasure?,
@@ -27,6 +30,8 @@ struct ErasureReview {
         let deleted: Set<ActorAddress> = Set(report.deletedTargets.map(\.address))
         recreated = matches.map(\.address).filter(deleted.contains)
         isRestricted = node.omittedKinds.isRestricted
+        let status: StatusDocument? = doubt == nil ? nil : try? await node.fetch(NodeAPI.status.request())
+        isOnHold = status?.hold != nil
     }
 
     /// Waits for the messages in transit, and returns the reason if their arrival cannot be confirmed.
@@ -55,7 +60,10 @@ struct ErasureReview {
             for finding in findings { Console.printError("warning: \(finding)") }
         }
         guard !failures.isEmpty else { return }
-        let advice: String = "stop the clients that use these keys, and repeat the command with --until-gone"
+        let remedy: String =
+            isOnHold
+            ? "after `apus backup release`," : "stop the clients that use these keys, and"
+        let advice: String = "\(remedy) repeat the command with --until-gone"
         throw .ended((["the deletion is incomplete:"] + failures + [advice]).joined(separator: "\n  "))
     }
 }
