@@ -137,7 +137,7 @@ struct ImageRestore: ActorProcedure {
         }
         // The image has its own copies of the older messages that the run has just returned.
         let outdated = parts.queues.removeMessages(originatingThrough: last, limit: .max)
-        run.replaceRecord(by: restored)
+        run.replaceRecord(by: preservingPause(in: restored))
         parts.streams.runReplaced(actor)
         // Keep the retention items, so that an actor that is exempt from its retention policy stays exempt.
         let deletions = ActorImage.spaces.filter { $0 != .retention && $0 != .message }.map {
@@ -148,6 +148,17 @@ struct ImageRestore: ActorProcedure {
         let attributes = actor.admission.version.supports(.search) ? [AttributePart.operation(nil)] : []
         return returned + outdated + deletions + attributes
             + [.set(.state, head.state), .set(.input, head.input)]
+    }
+
+    /// Pauses the restored run if the current one is paused, because only an operator ends a pause.
+    private func preservingPause(in restored: RunRecord) -> RunRecord {
+        let current: RunRecord = run.record
+        guard current.workflowStatus == .paused, !restored.status.hasEnded else { return restored }
+        // During a retry of owed rollbacks, the record's detail describes that retry.
+        let detail: String = current.status == .paused ? current.detail : "paused before a restore"
+        var core = RunCore(restored, wake: .never)
+        core.pause(detail, at: actor.now)
+        return core.record
     }
 }
 

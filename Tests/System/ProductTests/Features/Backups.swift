@@ -90,9 +90,18 @@ struct Backups: Feature {
         case .restoreActor(let index):
             guard !backup.actors.isEmpty else { return }
             let key = backup.actors[index % backup.actors.count]
+            // A parent can restart its paused child at any time.
+            let staysPaused: Bool = world.actor(key).status == "paused" && key != ActorKeys.child
             try await world.runCLI(
                 ["actors", "restore", "subject", key, "--from", backup.folder, "--yes"] + backup.options,
                 port: deployment.ports[0])
+            if staysPaused {
+                let status: String? = try await world.get(world.actor(key).path).body["run"]?["status"]?
+                    .string
+                try verify(
+                    ["paused", "completed", "failed", "cancelled"].contains(status),
+                    "a restore does not resume a paused run", status ?? "no status")
+            }
             if let model = backup.models[key] { world.actor(key).restoreModel(from: model, .actor) }
         case .pruneFromOtherCluster where !world.isReference && backup.options.isEmpty:
             try await prune(backup.folder, world)
