@@ -111,6 +111,13 @@ package struct ActorRestore: Sendable {
         return try await source.image(selecting: timeline, warn: warn)
     }
 
+    /// Whether this deployment's last restore or undo of the actor has finished, and has saved an image.
+    package func hasFinishedRestore() async throws(OperatorFailure) -> Bool {
+        let images: ReplacedImages = try await replacedImages()
+        guard try await images.count() > 0 else { return false }
+        return try await images.unfinishedRestore() == nil
+    }
+
     private func fetchStatus() async throws(OperatorFailure) -> StatusDocument {
         try await node.fetch(NodeAPI.status.request())
     }

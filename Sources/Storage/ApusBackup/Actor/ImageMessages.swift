@@ -11,12 +11,12 @@ struct ImageMessages {
         var body: [UInt8]
     }
 
-    private let queuedMessages: [QueuedMessage]
+    let queuedMessages: [QueuedMessage]
     private let history: [HistoryEntry]
-    private let run: RunRecord?
+    let run: RunRecord?
     /// The highest message number that the image covers. A restore replaces all messages up to and including
     /// this number. It is 0 for an actor that does not exist.
-    private let lastNumber: UInt64
+    let lastNumber: UInt64
 
     /// Skips items that cannot be decoded, because a damaged actor must remain restorable.
     init(_ image: ActorImage) {
@@ -26,6 +26,13 @@ struct ImageMessages {
         history = image.items.filter { $0.space == .history }.compactMap { try? HistoryEntry.decode($0.body) }
         run = image.run
         lastNumber = image.head.map { QueuedMessage.lastNumber(at: $0.position) } ?? 0
+    }
+
+    init(_ current: CurrentRun) {
+        queuedMessages = current.queuedMessages
+        history = current.entries
+        run = current.record
+        lastNumber = 0
     }
 
     /// Counts the unprocessed messages that are newer than `backup` but that restoring it would delete.
@@ -41,10 +48,16 @@ struct ImageMessages {
         return unprocessed.count { $0.number <= backup.lastNumber && !known.contains($0) }
     }
 
-    private var heldMessages: [TakenMessage] {
+    /// The history since the run's last restart.
+    var currentEntries: [HistoryEntry] {
+        let firstSequence: UInt64 = run?.lineage.firstSequence ?? 0
+        return history.filter { $0.sequence >= firstSequence }
+    }
+
+    var heldMessages: [TakenMessage] {
         guard let run, !run.hasWorkflowEnded else { return [] }
         var core = run.emptyHistory
-        core.restore(all: history.filter { $0.sequence >= run.lineage.firstSequence })
+        core.restore(all: currentEntries)
         return HeldMessages(in: core).all
     }
 

@@ -68,9 +68,15 @@ extension ActorsCommand {
                         Console.printError("warning: \($0)")
                     }
                 }
-            let source = name.map { "backup \($0)" } ?? "the copy saved before its last restore"
+            let source = name.map { "backup \($0)" } ?? RestoreReview.undoSource
             if !common.json { Console.print(["\(address) in \(source):"] + image.summary) }
             var report = RestoredActorReport(address, image, from: point)
+            let review = await RestoreReview(
+                restoring: image, to: address, isUndo: undo,
+                followsRestore: try await restore.hasFinishedRestore(), at: node)
+            let warnings: [String] = review.warnings.map { "warning: \($0)" }
+            for warning in warnings { Console.printError(warning) }
+            report.plan += warnings
             guard yes, !preview else {
                 let advice: String = "pass --yes\(preview ? " without --preview" : "") to restore the actor"
                 Console.print(report, asJSON: common.json, or: ["nothing was changed; \(advice)"])
@@ -80,8 +86,10 @@ extension ActorsCommand {
                 image, from: source, createdAt: name.flatMap(BackupFolder.time(of:)), isUndo: undo)
             report.changed = true
             report.parked = isParked
-            let outcome: String = "\(address) was restored\(isParked ? " and is still parked" : "")"
-            let advice: String = undo ? "its last restore is reverted" : "revert with --undo"
+            var outcome: String = "\(address) was restored\(isParked ? " and is still parked" : "")"
+            if let pause = await review.describePause() { outcome += "; \(pause)" }
+            let reverted: String = review.revertsUndo ? "--undo" : "restore"
+            let advice: String = undo ? "its last \(reverted) is reverted" : "revert with --undo"
             Console.print(report, asJSON: common.json, or: ["\(outcome); \(advice)"])
         }
     }

@@ -1,0 +1,23 @@
+import ApusActorCore
+import ApusWorkflowCore
+import Foundation
+
+/// The run that a restore would replace, decoded from the response to `ReadSavedRun`. Unlike an image, it can
+/// be read without parking the actor. Items that cannot be decoded are skipped.
+package struct CurrentRun: Decodable, Sendable {
+    private let run: Data?
+    private let history: [Data]
+    /// The oldest messages of each queue. Nodes of early releases omit them.
+    private let messages: [Data]?
+
+    package var record: RunRecord? { run.flatMap { try? RunRecord.decode(Array($0)) } }
+    var entries: [HistoryEntry] { history.compactMap { try? HistoryEntry.decode(Array($0)) } }
+    var queuedMessages: [QueuedMessage] {
+        (messages ?? []).compactMap { try? QueuedMessage.decode(Array($0)) }
+    }
+}
+
+extension RunRecord {
+    /// The most recent restore or undo, unless later commands have displaced it from the record.
+    package var lastRestore: CommandRecord? { recentCommands.last { $0.command == "restore" } }
+}
