@@ -74,7 +74,7 @@ struct Backups: Feature {
             if let timeline { writers.insert(timeline) }
             latest = Backup(of: world, in: folder, options: options)
             destination = (folder, options)
-            if !world.isReference {
+            if !world.isReference, deployment.formatVersion.supports(.exports) {
                 try await compareExports(of: world, backup: ["--from", folder] + options)
             }
             return
