@@ -27,8 +27,8 @@ extension HTTPCallError: SummarizedError {
     package var summary: String {
         switch self {
         case .unreachable: "cannot connect to the service"
-        case .brokenOff: ErrorSummary.brokenOff
-        case .timedOut: ErrorSummary.timedOut
+        case .brokenOff: "the connection closed before the response arrived"
+        case .timedOut: description
         }
     }
 

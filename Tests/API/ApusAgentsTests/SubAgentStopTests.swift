@@ -1,7 +1,6 @@
 #if SYSTEM_TIER
 import ApusAgents
 import ApusClient
-import ApusHTTP
 import ApusTesting
 import TestTiers
 import Testing
@@ -43,7 +42,6 @@ private struct Agency: Registry {
                     try await scope.sleep("wait", for: .minutes(10))
                     try await scope.step("pay") { effects.perform("pay") }
                 },
-                .step("lose", "", retry: .never) { (_: Job) -> Void in throw HTTPCallError.brokenOff("EOF") },
                 .step("guarded", "", needsApproval: true) { (_: Job) -> Void in },
             ]
             try await workflow.chat(model: model, tools: tools + Agency.remoteTools())
@@ -198,9 +196,7 @@ struct SubAgentStopTests {
         #expect(try await chat.usage().attempts == model.requests.count)
     }
 
-    @Test(
-        "The result of a failed sub-agent or a lost response warns of effects",
-        arguments: ["remote", "local", "lose"])
+    @Test("The result of a failed sub-agent warns of effects", arguments: ["remote", "local"])
     func failureWarnsOfEffects(tool: String) async throws {
         let lead = ScriptedModel { request in
             guard request.messages.first == .user("Go") else {

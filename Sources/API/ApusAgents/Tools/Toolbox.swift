@@ -2,7 +2,6 @@ import Apus
 import ApusBase
 import ApusModels
 import ApusTracing
-import ApusWorkflowCore
 
 /// The tools of one answer. Running a call through the toolbox always yields exactly one result.
 struct Toolbox<Definition: DurableActor>: Sendable {
@@ -179,7 +178,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             } catch let failure as StepFailure {
                 workflow.logToolFailure(failure, of: call)
                 let visible: ChatFailure = workflow.failure(failure, of: call)
-                let output = ToolOutput(visible, mayHaveHadEffect: failure.hasUnknownOutcome)
+                let output = ToolOutput(visible, mayHaveHadEffect: failure.timedOut)
                 return try await fail(output, site, in: &workflow)
             }
         }
@@ -270,13 +269,6 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             }
         }
         return output
-    }
-}
-
-extension StepFailure {
-    /// Whether the last attempt ended without a response, so that it may have had its effect.
-    fileprivate var hasUnknownOutcome: Bool {
-        timedOut || record.value?.original?.decoded(as: ErrorSummary.self)?.isResponseLost == true
     }
 }
 
