@@ -84,6 +84,15 @@ extension Workflow {
         request.finalizesScope = true
         _ = try await driver.turn(request)
     }
+
+    /// Like the other `finalTurn`, but returns the result of `body`.
+    package mutating func finalTurn<Value: Codable & Sendable>(
+        _ name: String, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
+    ) async throws -> Value {
+        var request = TurnRequest(name: name, scope: scope, body: erasure.turn(body))
+        request.finalizesScope = true
+        return try recordReader(for: name).value(of: try await driver.turn(request), as: Value.self)
+    }
 }
 
 extension ActionCall {

@@ -51,7 +51,8 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
         let output = try await toolbox.run(site, in: &workflow) { [watchesForStop] scope, work in
             watchesForStop ? try await Self.runUntilStopped(key, work, &scope) : try await work(&scope)
         }
-        // Add a checkpoint, so that a later rollback does not compensate a call whose result is stored.
+        // The result's turn discards the call's rollbacks, except in the histories of earlier releases. The
+        // checkpoint covers those, and makes the call's use of messages final.
         if pending.isWorkflow, output != nil { try await workflow.rollbackCheckpoint("result-stored") }
     }
 

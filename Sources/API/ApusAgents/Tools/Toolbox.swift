@@ -187,12 +187,15 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         let start = workflow.now
         let result = try await workflow.attempt("call", rollback: true) { scope in
             let output = try await supervisor(&scope, work)
-            return try await scope.turn("result") { turn -> ToolOutput in
+            let store: @Sendable (inout Turn<Definition>) throws -> ToolOutput = { turn in
                 guard let output else { throw ToolError(ToolOutput.stopped.content) }
                 try site.storeOrThrow(output, in: &turn)
                 TraceSpan.startToolCall(call, elapsed: turn.now.since(start))?.end()
                 return output
             }
+            guard site.key != nil else { return try await scope.turn("result", store) }
+            // A chat's transcript outlives a rollback of the run, so the same record discards the rollbacks.
+            return try await scope.finalTurn("result", store)
         }
         let failure: ChatFailure
         switch result {
