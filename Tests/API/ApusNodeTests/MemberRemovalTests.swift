@@ -54,6 +54,7 @@ private struct Board: DurableActor {
     }
 
     func onConnect(_ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: NoInput) {
+        if turn.key.parts[0].hasPrefix("renamed") { connection.user = "Guest" }
     }
 
     func onRequest(
@@ -82,6 +83,8 @@ private struct Boards: Registry { let board = Board() }
 private enum View: CaseIterable {
     case connection, subscription, changes, stream, streamingAction, run
     case httpEvents, httpChanges, httpStream, httpStreamingAction, httpRun, onRequest
+    /// A connection whose `user` is not the name of the caller.
+    case renamedConnection
 
     var awaitsRun: Bool { self == .run || self == .httpRun }
 }
@@ -96,7 +99,7 @@ private enum Moment: CaseIterable {
 /// One user's view of a new board.
 private final class Viewer: Sendable {
     let membership = Membership()
-    private let key = UUID().uuidString
+    private let key: String
     private let view: View
     private let node: BoardNode
     private let socket: ApusConnection
@@ -104,6 +107,7 @@ private final class Viewer: Sendable {
     private let hasEnded = Atomic(false)
 
     init(_ view: View, on node: BoardNode) {
+        key = (view == .renamedConnection ? "renamed" : "") + UUID().uuidString
         self.view = view
         self.node = node
         var configuration = ClientConfiguration()
@@ -149,7 +153,7 @@ private final class Viewer: Sendable {
 
     private func read() async throws {
         switch view {
-        case .connection: try await readStream("apus:connect", Payload(#"{"number":1}"#))
+        case .connection, .renamedConnection: try await readStream("apus:connect", Payload(#"{"number":1}"#))
         case .subscription: try await readEvents("note")
         case .changes: try await readEvents("@changes")
         case .stream: try await readStream("apus:stream", Payload(#"{"name":"record"}"#))

@@ -182,6 +182,11 @@ package struct ConnectionDraft: Sendable {
         }
     }
 
+    /// Requests a new authorization of the connections that a caller has opened under another `user`.
+    package mutating func reauthorize(caller: String) {
+        if count > 0 { output.append(.reauthorize(caller: caller)) }
+    }
+
     package mutating func end(_ id: ConnectionID, _ reason: DisconnectReason) {
         guard var record = self[id] else { return }
         record.disconnectReason = reason

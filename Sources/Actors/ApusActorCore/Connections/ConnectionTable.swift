@@ -13,6 +13,9 @@ package enum ConnectionChange: Hashable, Sendable {
     case trim(through: UInt64)
     /// A transient signal, which is delivered but not stored.
     case signal(Payload, to: Recipients)
+    /// Makes the clients with this subject or token name resume their connections, which `authorize` must
+    /// allow. It is not stored.
+    case reauthorize(caller: String)
 
     /// Returns the storage ID of a connection. The first byte distinguishes connections from events, which
     /// share the same item space.
@@ -25,7 +28,7 @@ package enum ConnectionChange: Hashable, Sendable {
         case .remove(let ordinal): .delete(.connection, id: Self.recordID(ordinal))
         case .append(let event): .put(.connection, id: Self.eventID(event.number), event.encoded())
         case .trim(let last): .deleteRange(.connection, from: Self.eventID(0), through: Self.eventID(last))
-        case .signal: nil
+        case .signal, .reauthorize: nil
         }
     }
 
@@ -35,7 +38,7 @@ package enum ConnectionChange: Hashable, Sendable {
         case .put(let record): 32 + record.encoded().count
         case .append(let event): 32 + event.byteCount
         case .remove, .trim: 48
-        case .signal: 0
+        case .signal, .reauthorize: 0
         }
     }
 }
@@ -141,7 +144,7 @@ package struct ConnectionTable: Sendable {
             while let first = events.first, first.number <= last {
                 eventBytes -= events.removeFirst().byteCount
             }
-        case .signal: break
+        case .signal, .reauthorize: break
         }
     }
 

@@ -31,6 +31,9 @@ final class ConnectionGroup: @unchecked Sendable {
             ordinal = record.ordinal
         }
 
+        /// The subject or the token name with which the client has authenticated.
+        var caller: String? { request.request.context?.subject ?? request.request.context?.name }
+
         func send(_ value: Payload, _ table: ConnectionTable) {
             request.yield(.value(value, position: cursor.takePosition(in: table)))
         }
@@ -39,6 +42,11 @@ final class ConnectionGroup: @unchecked Sendable {
     /// The pause between presence batches grows by this much for each receiving client. This bounds the time
     /// that the shard spends on presence: 10,000 clients get five batches a second.
     private static let flushDelayPerReader = Duration.microseconds(20)
+
+    /// Every released client resumes after this error. `moved` would not do, because a forwarding node
+    /// repeats such a request itself, without `authorize`.
+    private static let needsAuthorization: ActorError = ActorError(
+        .nodeUnavailable, "the node must confirm the caller's access again; resume the connection")
 
     let address: ActorAddress
     let actor: ActorID
@@ -163,6 +171,7 @@ final class ConnectionGroup: @unchecked Sendable {
                 table.apply(change)
             case .append(let event): deliver(event)
             case .signal(let value, let recipients): send(signal: value, to: recipients)
+            case .reauthorize(let caller): interruptReaders(of: caller)
             case .remove: table.apply(change)
             case .trim: trim = change
             }
@@ -207,6 +216,18 @@ final class ConnectionGroup: @unchecked Sendable {
         if reader.isCaughtUp { reader.cursor.skip(through: lastDeliveredEvent) }
         while let value = reader.cursor.nextEvent(in: table) { reader.send(value, table) }
         reader.request.reply(.failure(reason.error))
+    }
+
+    /// Ends the replies of a caller's open connections, so that their clients must resume them (A232). A
+    /// connection that the same turn has closed is skipped, because its client must receive the reason.
+    private func interruptReaders(of caller: String) {
+        let matching: [Reader] = readers.values.filter {
+            $0.caller?.exact == caller.exact && table.openRecords[$0.id]?.ordinal == $0.ordinal
+        }
+        for reader in matching.sorted(by: { $0.ordinal < $1.ordinal }) {
+            detach(reader.ordinal)?.request.reply(.failure(Self.needsAuthorization))
+            startGrace(reader.id)
+        }
     }
 
     func close(with error: ActorError) {
