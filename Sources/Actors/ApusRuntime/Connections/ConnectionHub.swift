@@ -66,7 +66,9 @@ final class ConnectionHub {
             return true
         case .connect where call.position == nil: return false
         case .connect:
-            guard let actor = partition.actors[address] else { throw try storedReason(for: call).error }
+            guard let actor = partition.actors.loadedActor(at: address) else {
+                throw try storedReason(for: call).error
+            }
             let table = actor.run.record.status == .destroyed ? nil : actor.parts.connections?.table
             let reason = table?.closureReason(for: call.key) ?? .actorDestroyed
             shard.replyToRead(request, with: .failure(reason.error))
@@ -154,7 +156,7 @@ final class ConnectionHub {
     // MARK: Loading
 
     private func group(at address: ActorAddress) throws -> ConnectionGroup? {
-        if groups[address] == nil, partition.actors[address] == nil,
+        if groups[address] == nil, partition.actors.loadedActor(at: address) == nil,
             let stored = try shard.store.actor(at: address, in: partition.id)
         {
             add(try table(of: stored), of: address, stored.id)

@@ -207,7 +207,7 @@ final class Observers {
 
     private func view(of address: ActorAddress) throws -> ActorView {
         var view = ActorView(now: partition.now(shard.reading).rawValue)
-        let actor = partition.actors[address]
+        let actor = partition.actors.loadedActor(at: address)
         if let actor {
             guard actor.run.record.status != .destroyed else { return view }
             // Record pending operations now. They cannot be reported until they are recorded.
@@ -235,7 +235,7 @@ final class Observers {
         view.runName = LiveActor.runName(shard.store.identity, address, id, lineage)
         view.history = { [self] in
             if let cachedHistory, cachedHistory.id == id { return cachedHistory.history }
-            // The history is not in memory if the run has ended or the actor is still loading.
+            // The history is not in memory if the run has ended.
             if let actor, actor.run.history.entryCount > 0 {
                 return HistoryChanges(history: Self.recordedHistory(of: actor))
             }

@@ -151,7 +151,7 @@ final class Subscriptions {
     private func retainedEvents(
         _ event: String, _ count: Int, of address: ActorAddress
     ) -> (actorID: UInt64, events: [(number: UInt64, payload: [UInt8])]) {
-        if let actor = partition.actors[address] {
+        if let actor = partition.actors.loadedActor(at: address) {
             guard actor.run.record.status != .destroyed else { return (0, []) }
             return (actor.id.rawValue, actor.parts.events.retainedEvents.last(event, count: count))
         }

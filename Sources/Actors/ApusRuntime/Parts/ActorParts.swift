@@ -31,6 +31,8 @@ final class ActorParts {
     let connections: ConnectionPart?
     /// The position after the last chunk that `ImageRestore` has read.
     var imageCursor: ImageCursor?
+    /// Whether the parts are still empty, because the state of the stored actor is being decoded.
+    var awaitsRestore: Bool = false
 
     /// The earliest wake time of any part, cached by `refreshTimes` because each step reads it.
     private(set) var wakeTime: Timestamp?

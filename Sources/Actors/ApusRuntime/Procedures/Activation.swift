@@ -133,7 +133,9 @@ struct Activation: ActorProcedure {
         if !shard.store.formatVersion.supports(.versionedStorage) {
             actor.commit.storedFeature = try storedFeature(stored)
         }
+        parts.awaitsRestore = true
         loadInstance(stored)
+        parts.awaitsRestore = false
         if !run.status.hasEnded { try run.loadHistory() }
         try parts.restore(actor)
         guard !actor.isParked else { return wake(after: backoff) }

@@ -208,7 +208,7 @@ extension Shard {
     /// Finds an actor without loading it.
     private func lookUp(_ address: ActorAddress, in partition: OwnedPartition) throws -> DescribedActor {
         _ = try kind(address)
-        if let actor = partition.actors[address] { return .live(actor) }
+        if let actor = partition.actors.loadedActor(at: address) { return .live(actor) }
         guard let stored = try store.actor(at: address, in: partition.id), !stored.isTombstone else {
             throw ActorError.notFound(address)
         }

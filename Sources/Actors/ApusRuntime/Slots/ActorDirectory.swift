@@ -53,6 +53,13 @@ final class ActorDirectory {
     }
     subscript(id: ActorID) -> LiveActor? { slotsByID[id]?.actor }
 
+    /// Returns the actor if a read can use its data in memory. The shard serves reads during a slow load, and
+    /// they must use the store until the actor's history and parts are restored.
+    func loadedActor(at address: ActorAddress) -> LiveActor? {
+        guard let actor = self[address], !actor.parts.awaitsRestore else { return nil }
+        return actor
+    }
+
     /// The actors in memory, sorted by ID so that user code observes a deterministic order.
     var sortedActors: [LiveActor] { slotsByID.sorted { $0.key < $1.key }.compactMap(\.value.actor) }
     var allSlots: [ActorSlot] { Array(slots.values) }

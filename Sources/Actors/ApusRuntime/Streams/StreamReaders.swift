@@ -211,7 +211,7 @@ final class StreamReaders {
                     .map { ($0.id, $0.body) }
             }
         }
-        if let actor = partition.actors[address] {
+        if let actor = partition.actors.loadedActor(at: address) {
             guard actor.run.record.status != .destroyed else { throw ActorError.notFound(address) }
             let part = actor.parts.streams
             let fetch = fetch(actor.id)

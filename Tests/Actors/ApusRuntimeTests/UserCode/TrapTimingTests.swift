@@ -13,7 +13,15 @@ import WorkflowTrials
 
 /// An actor that blocks or traps at points that the test selects.
 private struct FaultInjectingActor: DurableActor {
-    struct State: DurableState { var count = 0 }
+    struct SlowValue: Codable {
+        var number = 0
+        init() {}
+        init(from decoder: any Decoder) { FaultInjectingActor.blockIfRequested("decode") }
+    }
+    struct State: DurableState {
+        var count = 0
+        var slow = SlowValue()
+    }
     struct Events: Declarations { let created = Event<Int>(retained: 1) }
     struct Actions: Declarations {
         let add = Action<Int, Int> { turn, amount in
@@ -161,6 +169,35 @@ struct TrapTimingTests {
         #expect(events.all.isEmpty)
         #expect(changes.all.allSatisfy { !$0.contains("createdAt") }, "\(changes.all)")
         FaultInjectingActor.set()
+        node.host.abandon()
+    }
+
+    @Test("A40: reads and subscribers see the stored data of an actor that is loading")
+    func loadingActorIsReadFromStore() async throws {
+        FaultInjectingActor.set()
+        let node = try node()
+        await node.acquirePartition()
+        #expect(try await perform(node, .add()) == "1")
+        node.store.standDown(node.partition)
+        FaultInjectingActor.set(holds: ["decode"])
+        await node.acquirePartition()
+        try node.submit("wake", .add(), kind: "troubled")
+        try await waitUntil("the decoding", every: .milliseconds(1)) {
+            FaultInjectingActor.reachedPoints.withLock { $0.contains("decode") }
+        }
+        let events = MovingNode.Replies()
+        let changes = MovingNode.Replies()
+        let address = try MovingNode.address("a", kind: "troubled")
+        _ = try node.host.subscribe(to: "created", of: address) { events.note($0.payload.text) }
+        _ = try node.host.subscribe(to: ClientWire.changesEvent, of: address) {
+            changes.note($0.payload.text)
+        }
+        // The shard handles the subscriber before the observer.
+        try await waitUntil("the initial state", every: .milliseconds(1)) { !changes.all.isEmpty }
+        FaultInjectingActor.set()
+        #expect(try await perform(node, .add()) == "3")
+        #expect(events.all == ["1"])
+        #expect(changes.all.first?.contains(#""awake":true"#) == false, "\(changes.all)")
         node.host.abandon()
     }
 
