@@ -128,8 +128,8 @@ export const commands = {
   },
   completeRollback: {
     title: "Complete rollback",
-    says: "Records that you have reversed the operation by hand. The rollback's commit then updates the "
-      + "actor's state.",
+    says: "Records that you have reversed the operation's external effects by hand. The rollback's turn or "
+      + "commit then updates the actor's state, so do not correct the state yourself.",
     fields: ["resume", "reason", "by"], fits: [], isGrave: true, hasPlan: true,
     valuesFor: ({ step }, run, entries) => retriesOf(entries.find(({ path }) => path === step), run?.status),
     perform: completeRollback,

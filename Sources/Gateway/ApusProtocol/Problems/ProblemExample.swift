@@ -238,9 +238,11 @@ package struct ProblemExample: Sendable {
                 "Reverse the operation by hand, correct the actor's state, and record that", "runs resolve",
                 ["--id": "\(id)", "--reason": "reversed by hand"], at: address)
         }
-        return remedy(
-            "If you have reversed the operation by hand, record that", "runs complete",
-            ["--step": "\(operation)/#0"], at: address)
+        let purpose: String = """
+            If you have reversed the operation's external effects by hand, record that; this runs the \
+            rollback's turn or commit, so do not correct the actor's state yourself
+            """
+        return remedy(purpose, "runs complete", ["--step": "\(operation)/#0"], at: address)
     }
 
     private func remedy(

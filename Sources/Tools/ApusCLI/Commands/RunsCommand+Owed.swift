@@ -119,7 +119,7 @@ extension ListOwedRollbacks.Rollback {
             "retry": canRetry == true
                 ? "possible until a restart or a rewind discards the operation"
                 : "impossible, because a replay cannot reach the operation",
-            "settle": settlement(at: address).command,
+            "by hand": settlement(at: address).purpose, "settle": settlement(at: address).command,
         ]
         let details: [String] = facts.compactMap { title, value in
             value.map { ActorText.line(title, Phrases.oneLine($0), .automatic) }

@@ -24,7 +24,8 @@ extension RunsCommand {
             discussion: """
                 The step's body does not run again, but its commit and any later rollback do. A result of \
                 the wrong type is rejected before anything changes. A paused run stays paused. For a \
-                retrying or owed rollback, pass --step OPERATION/#0: only its `rollbackCommit:` then runs.
+                retrying or owed rollback, pass --step OPERATION/#0: only its `rollbackCommit:` then runs, \
+                or the whole rollback of a turn, so do not also correct the actor's state.
                 """)
 
         @OptionGroup var target: StepArguments

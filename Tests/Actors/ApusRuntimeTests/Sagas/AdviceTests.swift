@@ -167,6 +167,15 @@ struct AdviceTests {
         #expect(example.remedies(for: reason).map(\.command) == ["apus runs recover note/a"])
     }
 
+    @Test("The advice to settle a rollback says who corrects the actor's state", arguments: [false, true])
+    func settlementNamesStateChange(canRetry: Bool) throws {
+        let address: ActorAddress = try #require(ActorAddress(path: "note/a"))
+        let remedy: Remedy = ProblemExample.settlement(
+            ofRollback: 7, of: "charge", canRetry: canRetry, at: address)
+        #expect(remedy.purpose.contains("correct the actor's state"))
+        #expect(remedy.purpose.contains("do not correct") == remedy.arguments.contains("complete"))
+    }
+
     @Test("A preview does not postpone expiry", arguments: [false, true])
     func previewDoesNotRenewRetention(staysAwake: Bool) throws {
         let node = try SteppedNode.lockers(staysAwake: staysAwake)
