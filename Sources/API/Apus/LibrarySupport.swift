@@ -74,24 +74,28 @@ extension Workflow {
             RemovedOperation.allCases.first { $0.kind == kind }
         }
     }
+}
 
-    /// Runs a turn that makes the earlier operations of this scope final. Unlike `rollbackCheckpoint`, it
-    /// records the same entry as any other turn.
-    package mutating func finalTurn(
-        _ name: String, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void
+/// A turn that makes the earlier operations of its scope final. Unlike `rollbackCheckpoint`, it records the
+/// same entry as any other turn.
+package enum FinalTurn {
+    package static func run<Definition>(
+        _ name: String, in workflow: inout Workflow<Definition>,
+        _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void
     ) async throws {
-        var request = TurnRequest(name: name, scope: scope, body: erasure.voidTurn(body))
+        var request = TurnRequest(name: name, scope: workflow.scope, body: workflow.erasure.voidTurn(body))
         request.finalizesScope = true
-        _ = try await driver.turn(request)
+        _ = try await workflow.driver.turn(request)
     }
 
-    /// Like the other `finalTurn`, but returns the result of `body`.
-    package mutating func finalTurn<Value: Codable & Sendable>(
-        _ name: String, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
+    package static func run<Definition, Value: Codable & Sendable>(
+        _ name: String, in workflow: inout Workflow<Definition>,
+        _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
     ) async throws -> Value {
-        var request = TurnRequest(name: name, scope: scope, body: erasure.turn(body))
+        var request = TurnRequest(name: name, scope: workflow.scope, body: workflow.erasure.turn(body))
         request.finalizesScope = true
-        return try recordReader(for: name).value(of: try await driver.turn(request), as: Value.self)
+        let record = try await workflow.driver.turn(request)
+        return try workflow.recordReader(for: name).value(of: record, as: Value.self)
     }
 }
 

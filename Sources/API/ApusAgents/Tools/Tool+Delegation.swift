@@ -81,7 +81,9 @@ where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
         let prompt = Prompt(task, id: id, budget: grant.budget)
         let answer = try await workflow.request("ask", prompt, to: \.chat.prompts, of: kind, key ?? id)
         // Discard the rollback, which a loop would otherwise keep, and owe once it is pruned.
-        try await workflow.finalTurn("settle") { try UsageLedger(db: $0.db).settle(grant: id, answer.usage) }
+        try await FinalTurn.run("settle", in: &workflow) { turn in
+            try UsageLedger(db: turn.db).settle(grant: id, answer.usage)
+        }
         guard answer.status == .completed else {
             throw ToolError(answer.error ?? "the sub-agent's answer was \(answer.status)")
         }

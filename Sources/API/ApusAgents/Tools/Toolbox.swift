@@ -195,7 +195,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             }
             guard site.key != nil else { return try await scope.turn("result", store) }
             // A chat's transcript outlives a rollback of the run, so the same record discards the rollbacks.
-            return try await scope.finalTurn("result", store)
+            return try await FinalTurn.run("result", in: &scope, store)
         }
         let failure: ChatFailure
         switch result {
