@@ -1,4 +1,5 @@
 import { clientError } from "./errors.js"
+import { typeTag } from "./json.js"
 import { escapedPath, probePaths } from "./node-urls.js"
 
 /** @typedef {import("../types/index.js").BlobReference} BlobReference */
@@ -153,18 +154,26 @@ export class Blobs {
 
 /** @param {any} source @returns {AsyncGenerator<Uint8Array>} */
 async function* chunks(source) {
-  const invalid = new TypeError("the content must be a File, a Blob, a string, bytes or a stream of bytes")
   const stream = typeof source?.stream === "function" ? source.stream() : source
   // A `ReadableStream` is not iterable in every browser.
   const reader = stream?.getReader?.()
   const iterator = reader
     ? { next: () => reader.read(), return: () => reader.cancel().then(() => ({ done: true })) }
     : stream?.[Symbol.asyncIterator]?.()
-  if (!iterator) throw invalid
+  if (!iterator) {
+    throw invalid("the content must be a File, a Blob, a string, bytes or a stream of bytes", source)
+  }
   for await (const chunk of { [Symbol.asyncIterator]: () => iterator }) {
-    if (!ArrayBuffer.isView(chunk)) throw invalid
+    if (!ArrayBuffer.isView(chunk)) throw invalid("each chunk of the content must be bytes", chunk)
     yield new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength)
   }
+}
+
+/** @param {string} rule @param {unknown} value @returns {TypeError} */
+function invalid(rule, value) {
+  const type = typeTag(value)
+  const advice = ["ArrayBuffer", "SharedArrayBuffer"].includes(type) ? "; wrap it in a Uint8Array" : ""
+  return new TypeError(`${rule}, but has the type ${type}${advice}`)
 }
 
 /** @param {Uint8Array} bytes @returns {string} */

@@ -129,7 +129,7 @@ export function format(value) {
  * @param {unknown} value
  * @returns {string}
  */
-function typeTag(value) {
+export function typeTag(value) {
   return Object.prototype.toString.call(value).slice("[object ".length, -1)
 }
 

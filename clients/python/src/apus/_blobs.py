@@ -51,7 +51,7 @@ class AsyncBlobTransfers(ABC):
         try:
             async with aclosing(_pieces(content)) as pieces:
                 async for piece in pieces:
-                    pending += piece
+                    pending += _as_bytes(piece)
                     is_slow = time.monotonic() - written_at > SLOW_PART_SECONDS
                     # Keep some bytes back, because the last part must state the size.
                     while len(pending) > (PART_BYTES if is_slow else self._part_bytes_max):
@@ -156,6 +156,20 @@ def _locate(blob: Blob | str) -> tuple[Address | None, str]:
     return Address.of(blob.kind, blob.key), blob.id
 
 
+def _as_bytes(piece: Any) -> memoryview | bytes:
+    """Checks a piece of content. NumPy would treat `bytearray += piece` as arithmetic."""
+    # The memory of a NumPy value can hold pointers, padding or masked items instead of its data.
+    is_array = hasattr(piece, "dtype") and not isinstance(piece, bytes)
+    if not is_array:
+        with suppress(TypeError):
+            view = memoryview(piece)
+            return view if view.c_contiguous else view.tobytes()
+    raise TypeError(
+        f"a blob's content must be bytes, but contains {type(piece).__name__}; "
+        "convert an array with tobytes(), and text with encode()"
+    )
+
+
 async def _pieces(content: Content) -> AsyncGenerator[bytes, None]:
     if isinstance(content, str):
         raise TypeError("a blob's content must be bytes or a binary file; encode the text, or open the path")
@@ -181,4 +195,7 @@ async def _read_piece(file: Any) -> bytes:
         piece = await piece
     if isinstance(piece, str):
         raise TypeError("the file is open in text mode; open it with mode 'rb'")
+    # `bytes(3)` would be three zeros.
+    if isinstance(piece, int | None):
+        raise TypeError(f"the file's read method must return bytes, but returned {type(piece).__name__}")
     return bytes(piece)
