@@ -87,7 +87,8 @@ export class Client {
    * @param {import("../types/index.js").Handler} [handler]
    */
   work(task, options, handler) {
-    const host = { client: this, world: this.#world, urls: () => this.#baseURLs() }
+    const { places } = this.#connections
+    const host = { client: this, world: this.#world, places, urls: () => this.#baseURLs() }
     return typeof options === "function" ? new Worker(host, task, {}, options)
       : new Worker(host, task, options, handler)
   }

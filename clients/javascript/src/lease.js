@@ -11,6 +11,7 @@ import { escapedPath, probePaths } from "./node-urls.js"
  * @typedef {object} Host
  * @property {import("./client.js").Client} client
  * @property {import("./connections.js").World} world
+ * @property {import("./places.js").Places} places
  * @property {() => string[]} urls
  * @property {number} [killAfterMs] how long a cancelled handler may block the event loop before the process
  *   is killed

@@ -18,6 +18,7 @@ export class Places {
   /** By the URL for WebSocket, in the order in which they are tried. @type {Map<string, Place>} */
   #all = new Map()
   #world
+  #workerCount = 0
 
   /** @param {import("./node-urls.js").NodeURL[]} seeds @param {import("./connections.js").World} world */
   constructor(seeds, world) {
@@ -77,6 +78,13 @@ export class Places {
     for (const place of this.#all.values()) place.retryAt = 0
   }
 
+  /** Shortens the pauses for a worker. @returns {() => void} call it once when the worker has ended */
+  addWorker() {
+    this.#workerCount++
+    this.hurry()
+    return () => void this.#workerCount--
+  }
+
   /** Stops all attempts until `forgive`. @param {import("./errors.js").ApusError} error */
   deny(error) {
     for (const place of this.#all.values()) place.denial = error
@@ -91,7 +99,8 @@ export class Places {
   failed(place, wasProven) {
     const { clock, settings, random } = this.#world
     place.attempts = wasProven ? 1 : place.attempts + 1
-    const [least, most] = settings.backoff
+    const [least, usualMost] = settings.backoff
+    const most = this.#workerCount > 0 ? settings.workerBackoffMax : usualMost
     const limit = place.isSeed || place.wasReached ? most : settings.unreachable
     place.retryAt = clock.now() + backoff([least, limit], place.attempts, random())
   }

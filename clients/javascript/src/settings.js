@@ -31,6 +31,11 @@ export const settings = {
   notice: 2_000,
   /** Between attempts at one address. */
   backoff: /** @type {[number, number]} */ ([250, 30_000]),
+  /**
+   * The longest such pause while the client has a worker. A node that returns restarts the timeouts and
+   * leases of its jobs, and they must not end before the worker has reconnected.
+   */
+  workerBackoffMax: 1_000,
   /** The longest pause for an address that a map tells and that nobody has reached from here. */
   unreachable: 600_000,
   /**

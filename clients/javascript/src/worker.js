@@ -101,6 +101,7 @@ export class Worker {
 
   /** @param {number} drainTimeoutMs */
   async #run(drainTimeoutMs) {
+    const removeWorker = this.#host.places.addWorker()
     try {
       await Promise.race([this.#listen(), this.#stopped(1)])
     } finally {
@@ -111,6 +112,7 @@ export class Worker {
       for (const lease of this.#leases.values()) lease.release()
       await this.#within(releaseMs, finished)
       for (const lease of this.#leases.values()) lease.lose()
+      removeWorker()
       this.#hasEnded = true
       this.#onEnd()
       this.#stream.abort()
