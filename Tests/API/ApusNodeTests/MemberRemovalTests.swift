@@ -46,6 +46,7 @@ private struct Board: DurableActor {
             turn.append(text, to: record)
         }
         let remove = Action<String, NoOutput> { turn, user in turn.disconnect(.user(user)) }
+        let delete = Action<NoInput, NoOutput> { turn, _ in turn.destroy() }
         let tail = StreamAction<NoInput, String> { context, stream in
             for try await event in context.events(of: record) {
                 if case .value(let text, _) = event.kind { try await stream.yield(text) }
@@ -85,6 +86,9 @@ private enum View: CaseIterable {
     case httpEvents, httpChanges, httpStream, httpStreamingAction, httpRun, onRequest
     /// A connection whose `user` is not the name of the caller.
     case renamedConnection
+
+    /// The views that stay open when the actor is destroyed.
+    static let subscriptions: [View] = [.subscription, .changes, .httpEvents, .httpChanges]
 
     var awaitsRun: Bool { self == .run || self == .httpRun }
 }
@@ -251,6 +255,20 @@ private struct BoardNode {
         reading.cancel()
         await viewer.close()
     }
+
+    /// Replaces the actor, and checks that the view receives the new actor's data only for a member.
+    func checkReplacement(seenBy view: View, staysMember: Bool) async throws {
+        let viewer = Viewer(view, on: self)
+        viewer.membership.mayRespond.fulfil(())
+        try await viewer.send("actions/post", #""first""#)
+        let reading = try await viewer.open()
+        #expect(try await viewer.receives("welcome"), "\(view)")
+        try await viewer.send("actions/delete", "null")
+        viewer.membership.isMember.store(staysMember, ordering: .sequentiallyConsistent)
+        #expect(try await viewer.receives("secret") == staysMember, "\(view)")
+        reading.cancel()
+        await viewer.close()
+    }
 }
 
 @Suite("Removal of a member", .timeLimit(.minutes(5)))
@@ -262,6 +280,15 @@ struct MemberRemovalTests {
                 for moment in Moment.allCases {
                     try await node.check(view, disconnecting: moment, staysMember: staysMember)
                 }
+            }
+        }
+    }
+
+    @Test("A232: a subscription receives a new actor's data only for a member", arguments: [false, true])
+    func newActorNeedsMembership(staysMember: Bool) async throws {
+        try await BoardNode.with { node in
+            for view in View.subscriptions {
+                try await node.checkReplacement(seenBy: view, staysMember: staysMember)
             }
         }
     }

@@ -148,6 +148,17 @@ final class Subscriptions {
         }
     }
 
+    /// Makes the gateways authorize all subscribers again. Subscriptions outlast their actor, so these may
+    /// have been authorized for an earlier actor at the address (A232).
+    func reviewAccess(toNewActorAt address: ActorAddress) {
+        publish([(AccessNotice.event, AccessNotice.everyone.payload.bytes)], of: address)
+    }
+
+    /// Whether a client subscribes to the events or changes at an address.
+    func hasClients(at address: ActorAddress) -> Bool {
+        subscribers[address]?.keys.contains { $0 != AccessNotice.event } ?? false
+    }
+
     private func retainedEvents(
         _ event: String, _ count: Int, of address: ActorAddress
     ) -> (actorID: UInt64, events: [(number: UInt64, payload: [UInt8])]) {

@@ -118,9 +118,20 @@ struct Activation: ActorProcedure {
         }
         actor.id = ActorID(rawValue: actor.lastPosition.rawValue)
         parts.database.pages.setActorID(actor.id)
+        if actor.kind.authorizeRule != nil { reviewSubscribers(followsActor: tombstone != nil) }
         guard fitting.count < inherited.count else { return }
         actor.recordInBatches(Array(inherited[fitting.endIndex...]))
         actor.record([]) {}
+    }
+
+    /// Authorizes the address's subscribers again before they receive the new actor's data.
+    /// - Parameter followsActor: Whether an actor was destroyed recently, in which case a subscription that
+    ///   was authorized for it can still be opening.
+    private func reviewSubscribers(followsActor: Bool) {
+        actor.whenCommitted {
+            guard followsActor || partition.subscriptions.hasClients(at: address) else { return }
+            partition.subscriptions.reviewAccess(toNewActorAt: address)
+        }
     }
 
     // MARK: Loading
