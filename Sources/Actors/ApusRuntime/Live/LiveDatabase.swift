@@ -269,9 +269,9 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         turnTime.store(now.rawValue, ordering: .relaxed)
     }
 
-    /// Applies the pending migrations in the turn's transaction.
-    func migrate(_ migrations: [SQL]) throws(DatabaseError) {
-        _ = try withDatabase(.write, in: turnNumber) { (database) throws(DatabaseError) in
+    /// Applies the pending migrations in the turn's transaction, and returns their warnings.
+    func migrate(_ migrations: [SQL]) throws(DatabaseError) -> [String] {
+        try withDatabase(.write, in: turnNumber) { (database) throws(DatabaseError) in
             try database.migrate(migrations)
         }
     }

@@ -249,8 +249,10 @@ package final class ActorDatabase: SQLPerformer {
     package func runScript(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
         try withConnection { (connection, access) throws(DatabaseError) in
             var runner = ScriptRunner(on: connection, access: access, isMigration: false)
-            let result = try runner.run(sql)
+            let outcome: ScriptRunner.Outcome = try runner.run(sql)
             try runner.finish()
+            var result: DatabaseDocuments.Result = outcome.result
+            if outcome.isRepeated { result.warning = "the script \(ScriptRunner.repetitionWarning)" }
             return result
         }
     }

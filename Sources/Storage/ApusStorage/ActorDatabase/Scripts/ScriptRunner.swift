@@ -3,6 +3,20 @@ import ApusBase
 /// Runs migrations and operator scripts. It ensures that rebuilding a table does not delete rows through
 /// foreign key cascades, and that no foreign key is left violated.
 struct ScriptRunner {
+    /// Completes a warning that begins with the name of a script.
+    static let repetitionWarning: String = """
+        ran again without foreign keys, because it dropped a referenced table or failed with them. No ON \
+        DELETE or ON UPDATE action applied, so if it reused or changed IDs, check that each row references \
+        the right parent. If it needs no foreign keys, start it with PRAGMA foreign_keys = OFF; otherwise, \
+        rebuild tables in a separate script.
+        """
+
+    struct Outcome {
+        let result: DatabaseDocuments.Result
+        /// Whether the result is from the retry without enforcement.
+        let isRepeated: Bool
+    }
+
     private let connection: DatabaseConnection
     private let access: ActorDatabase.Access
     private let isMigration: Bool
@@ -17,9 +31,10 @@ struct ScriptRunner {
     /// Runs a script. Foreign keys are enforced, except during `DROP TABLE` or if the script disables them.
     ///
     /// Many tools assume SQLite's default, which is no enforcement. The script is therefore retried without
-    /// enforcement in two cases: a migration fails with a statement or foreign key error, or a script both
-    /// drops a referenced table and causes a cascade. The retry is kept only if it violates no foreign key.
-    mutating func run(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
+    /// enforcement in two cases: a migration fails with a statement or foreign key error, or rebuilding a
+    /// table may have caused a cascade. The retry is kept only if it violates no foreign key. That check
+    /// cannot detect a reference to the wrong row, so the caller must report a retry.
+    mutating func run(_ sql: SQL) throws(DatabaseError) -> Outcome {
         try connection.perform("SAVEPOINT apus_script")
         var session: ScriptSession
         do throws(DatabaseError) {
@@ -31,9 +46,7 @@ struct ScriptRunner {
             }
             session = repeated
         }
-        // Retry without enforcement, because the cascade may be a side effect of emptying a table to rebuild
-        // it.
-        if session.hasDroppedParent, session.hasCascaded {
+        if session.mayHaveCascadedByAccident {
             if let repeated = try repeatWithoutForeignKeys(sql) {
                 session = repeated
             } else {
@@ -43,7 +56,7 @@ struct ScriptRunner {
         }
         try connection.perform("RELEASE apus_script")
         needsForeignKeyCheck = needsForeignKeyCheck || session.needsForeignKeyCheck
-        return session.result
+        return Outcome(result: session.result, isRepeated: !session.allowsForeignKeys)
     }
 
     /// Throws if a script that ran without foreign key enforcement left a violation. Call this after the last

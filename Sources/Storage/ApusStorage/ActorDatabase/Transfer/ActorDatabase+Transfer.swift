@@ -101,7 +101,9 @@ extension ActorDatabase {
 
     /// Replaces the database with the received file, checks it and migrates it. The open transaction must be
     /// a bulk transaction that has run no statement.
-    package func replaceWithUpload(migrations: [SQL]) throws(DatabaseError) {
+    /// - Returns: the warnings of the migrations.
+    @discardableResult
+    package func replaceWithUpload(migrations: [SQL]) throws(DatabaseError) -> [String] {
         guard let upload, upload.receivedBytes == upload.size else {
             throw DatabaseError(.value, "no complete file has been received")
         }
@@ -113,17 +115,17 @@ extension ActorDatabase {
             guard problem == "ok" else {
                 throw DatabaseError(.damaged, "the database file is corrupt: \(problem)")
             }
-            try migrateImported(migrations)
+            return try migrateImported(migrations)
         } catch {
             rejectedUpload = (upload.version, error)
             throw error
         }
     }
 
-    private func migrateImported(_ migrations: [SQL]) throws(DatabaseError) {
+    private func migrateImported(_ migrations: [SQL]) throws(DatabaseError) -> [String] {
         let version = try first(Int.self, "PRAGMA user_version") ?? 0
         do {
-            try migrate(migrations)
+            return try migrate(migrations)
         } catch {
             var failure = error
             failure.message += """
