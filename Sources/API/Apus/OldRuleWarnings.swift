@@ -64,12 +64,13 @@ package final class OldRuleWarnings: Sendable {
     /// Reports that a rule took effect, and names the remedy.
     ///
     /// Does nothing if the program has an edition: a run that started earlier may still follow the old rule,
-    /// but the user has nothing left to change. A moved value is the exception, because a deploy causes it.
+    /// but the user has nothing left to change. The exceptions are a moved value, which a deploy causes, and
+    /// a repeated wait, which needs a name with the edition too.
     /// - Parameters:
     ///   - rule: The rule that took effect.
     ///   - detail: The affected actor, step or error.
     package func report(_ rule: OldRule, detail: @autoclosure () -> String) {
-        guard edition == nil || rule == .movedValue else { return }
+        guard edition == nil || rule == .movedValue || rule == .repeatedWait else { return }
         guard let handler = state.withLock({ $0.handler }) else { return }
         let isFirstReport: Bool = state.withLock { $0.reportedRules.insert(rule).inserted }
         guard isFirstReport else { return }

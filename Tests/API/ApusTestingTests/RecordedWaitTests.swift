@@ -144,6 +144,27 @@ struct RecordedWaitTests {
     }
 
     @Test(
+        "A11: without the edition, a loop's wait does not receive the approval of a skipped iteration",
+        arguments: [false, true])
+    func skippedIterationHasNoEffect(skipsApprovers: Bool) async throws {
+        let attempt: Attempt = { context in
+            var isApproved = true
+            let signed: Set<String> = try await context.state.flags
+            for name in ["vet", "owner"] {
+                if skipsApprovers, signed.contains("retry"), signed.contains(name) { continue }
+                if try await !Wait.plain.perform(name, in: context) { isApproved = false }
+            }
+            try await context.turn("end") { _ in }
+            return isApproved
+        }
+        // A retry that reaches every wait keeps the timeout, although the owner has signed since.
+        let laterFlags: Set<String> = skipsApprovers ? ["retry", "vet"] : ["retry", "vet", "owner"]
+        let isApproved: Bool = try await result(
+            hasEdition: false, flags: ["vet"], then: laterFlags, first: attempt, retry: attempt)
+        #expect(!isApproved)
+    }
+
+    @Test(
         "A11: only with the edition does a wait at another source location receive the outcome",
         arguments: [false, true])
     func movedWaitNeedsTheEdition(hasEdition: Bool) async throws {

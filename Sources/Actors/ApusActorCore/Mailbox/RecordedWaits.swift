@@ -68,6 +68,9 @@ package struct RecordedWaits: Sendable {
         let id: ActionWaitID
         let turn: ActionTurn.Name
         let wasMet: Bool
+        /// Whether the wait was met, and its turn recorded a later timeout at the same source location. If a
+        /// retry skips an iteration of that loop, the wait that timed out arrives at this position.
+        let mayHideTimeout: Bool
     }
 
     /// The records by the keys of their identifiers. Several attempts can record one position.
@@ -86,8 +89,16 @@ package struct RecordedWaits: Sendable {
     }
 
     package mutating func add(_ waits: [ActionTurn.Wait], of turn: ActionTurn.Name) {
-        let stored: [Record] = waits.compactMap { wait in
-            ActionWaitID(encoded: wait.name).map { Record(id: $0, turn: turn, wasMet: wait.wasMet) }
+        var stored: [Record] = []
+        var laterTimeouts: Set<UInt64> = []
+        for wait in waits.reversed() {
+            guard let id = ActionWaitID(encoded: wait.name) else { continue }
+            var mayHideTimeout: Bool = false
+            if case .located(_, let location) = id {
+                mayHideTimeout = wait.wasMet && laterTimeouts.contains(location)
+                if !wait.wasMet { laterTimeouts.insert(location) }
+            }
+            stored.append(Record(id: id, turn: turn, wasMet: wait.wasMet, mayHideTimeout: mayHideTimeout))
         }
         let aliases: Set<ActionWaitID> = Set(stored.compactMap(\.id.alias))
         for record in stored where !aliases.contains(record.id) {
@@ -108,7 +119,7 @@ package struct RecordedWaits: Sendable {
             switch id {
             case .named, .committing: true
             case .ordinal: !isPassed(record.turn)
-            case .located: !isPassed(record.turn) && record.id == id
+            case .located: !isPassed(record.turn) && record.id == id && !record.mayHideTimeout
             }
         }
         let outcomes = Set(matches.map(\.wasMet))

@@ -269,6 +269,7 @@ final class ActionPart: ActorPart, ActionOwner {
         let (value, turn) = try host.turns.perform(site, in: action.trace, mayExceedOutboxLimit: isOneWay) {
             try body(now)
         }
+        if action.progress.hasConfusableOutcomes { ActionWarnings(action, host).turnRecordedUnnamedWaits() }
         // Use the time at which the idempotency key was bound, so that the result expires with the key.
         let time = action.keyBoundAt ?? host.now.rawValue
         var result = ActionTurn(time: time, value: value.bytes, waits: action.progress.takeEndedWaits())

@@ -72,6 +72,14 @@ struct ActionProgress {
         return wait
     }
 
+    /// Whether the next turn records different outcomes for waits that only their order identifies.
+    var hasConfusableOutcomes: Bool {
+        let unnamed: [ActionTurn.Wait] = endedWaits.filter { wait in
+            if case .ordinal? = ActionWaitID(encoded: wait.name) { true } else { false }
+        }
+        return unnamed.contains(where: \.wasMet) && !unnamed.allSatisfy(\.wasMet)
+    }
+
     mutating func waitEnded(_ id: ActionWaitID, wasMet: Bool) {
         if endedWaits.count == ActionTurn.waitsMax { endedWaits.removeFirst() }
         endedWaits.append(ActionTurn.Wait(name: id.encoded, wasMet: wasMet))

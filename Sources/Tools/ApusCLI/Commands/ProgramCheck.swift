@@ -131,9 +131,10 @@ final class ProgramCheck {
             ? "unless the deployed program already declares the edition,"
             : "this program adds the edition, so"
         check.editionNote = """
-            \(condition) three rules apply to all actors as soon as you deploy it: an error that step \
-            middleware throws after `next` fails the attempt, an error in `onWake` parks the actor, and a \
-            model receives the body of a tool's 400 or 422 response
+            \(condition) four rules apply to all actors as soon as you deploy it: an error that step \
+            middleware throws after `next` fails the attempt, an error in `onWake` parks the actor, a model \
+            receives the body of a tool's 400 or 422 response, and a retried action matches its unnamed \
+            waits only by their order
             """
     }
 
