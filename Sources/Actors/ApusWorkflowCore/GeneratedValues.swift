@@ -51,12 +51,16 @@ package struct ValueCounter: Sendable {
     package private(set) var values: GeneratedValues = GeneratedValues()
     /// The code's own calls, without the positions that the counter has skipped or repeated.
     package private(set) var calls: GeneratedValues = GeneratedValues()
-    /// The count that precedes each later group of recorded values, in order. Nil until it is needed.
-    private var recordedStarts: ArraySlice<UInt64>?
+    /// The count that precedes each group of recorded values. Nil until it is needed.
+    private var recordedStarts: Set<UInt64>?
     /// Whether the code has generated the values of a removed operation since its last other operation.
     private var hasKeptRemovedValues: Bool = false
     /// The position of the last value that the code has received.
     private var lastPosition: UInt64 = 0
+    /// The highest position of any value that the code has received.
+    private var highestPosition: UInt64 = 0
+    /// The position of the last UUID. The count never returns below it, so no UUID is repeated (W8).
+    private var lastUUIDPosition: UInt64 = 0
     /// Whether the code has omitted values that the history has.
     package private(set) var hasOmittedValues: Bool = false
     /// Whether the code has generated values before a recorded operation that the history lacks.
@@ -76,6 +80,9 @@ package struct ValueCounter: Sendable {
         values.add(call: writer.bytes)
         calls.add(call: writer.bytes)
         lastPosition = values.count
+        assert(lastPosition > lastUUIDPosition, "the position of a UUID is never used again")
+        highestPosition = max(highestPosition, lastPosition)
+        if form == .uuid { lastUUIDPosition = lastPosition }
         return lastPosition
     }
 
@@ -139,13 +146,17 @@ package struct ValueCounter: Sendable {
     }
 
     /// Continues after an operation whose values differ from the recorded ones. The next recorded value
-    /// keeps its position. If none follows, a new value repeats neither a recorded nor an added one.
+    /// keeps its position, unless a UUID has taken it. Any other value follows all earlier ones.
+    ///
+    /// The values that the run records later must not change this decision, because a replay repeats it.
     /// - Parameter scopeValues: All recorded values of the scope.
     package mutating func resume(after recorded: GeneratedValues, scopeValues: () -> [GeneratedValues]) {
-        let starts: ArraySlice<UInt64> =
-            recordedStarts ?? scopeValues().filter { $0.newCount > 0 }.map(\.earlierCount).sorted()[...]
-        recordedStarts = starts.drop { $0 < recorded.count }
-        let count: UInt64 = recordedStarts?.first ?? max(values.count, recorded.count)
+        let starts: Set<UInt64> =
+            recordedStarts ?? Set(scopeValues().filter { $0.newCount > 0 }.map(\.earlierCount))
+        recordedStarts = starts
+        let isNextRecorded: Bool = recorded.count > 0 && starts.contains(recorded.count)
+        let reservedCount: UInt64 = isNextRecorded ? lastUUIDPosition : max(values.count, highestPosition)
+        let count: UInt64 = max(recorded.count, reservedCount)
         if count > values.count { hasOmittedValues = true }
         values = GeneratedValues(count: count, earlierCount: count, signature: recorded.signature)
         hasAddedValues = false

@@ -129,13 +129,20 @@ struct GeneratedValueTests {
         #expect(try await deploy(changed, on: node).run?.status == "completed")
     }
 
+    private typealias Draw = @Sendable (inout Workflow<Lottery>) -> String
+
+    private static let uuid: Draw = { $0.uuid() }
+    private static let number: Draw = { "\($0.random(in: 0...1 << 60))" }
+
     /// Draws `counts[n]` values before step `n`, and ends by storing all of them.
-    private static func drawing(_ counts: [Int], waitingBefore waitingStep: Int) -> Body {
+    private static func drawing(
+        _ counts: [Int], waitingBefore waitingStep: Int, by draw: @escaping Draw
+    ) -> Body {
         { workflow in
             var drawn: [String] = []
             for (step, count) in counts.enumerated() {
                 if step == waitingStep { try await workflow.sleep("wait", for: .hours(1)) }
-                for _ in 0..<count { drawn.append(workflow.uuid()) }
+                for _ in 0..<count { drawn.append(draw(&workflow)) }
                 try await workflow.turn("step \(step)") { [drawn] in $0.state.tickets = drawn }
             }
             try await workflow.pause()
@@ -145,17 +152,19 @@ struct GeneratedValueTests {
 
     /// Returns the values of a run without an edition before a deploy, and at its end.
     private func values(
-        _ old: [Int], then new: [Int], waitingBefore step: Int = .max
+        _ old: [Int], then new: [Int], waitingBefore step: Int = .max, by draw: @escaping Draw = Self.uuid
     ) async throws -> (before: [String], after: [String]) {
-        let node = try await start(Self.drawing(old, waitingBefore: step), edition: nil)
+        let node = try await start(Self.drawing(old, waitingBefore: step, by: draw), edition: nil)
         let before: [String] = try await node.client.lottery("a").snapshot().state.tickets
-        try node.deploy(
-            Lotteries(edition: nil, lottery: Lottery(body: Self.drawing(new, waitingBefore: step))))
+        let changed: Body = Self.drawing(new, waitingBefore: step, by: draw)
+        try node.deploy(Lotteries(edition: nil, lottery: Lottery(body: changed)))
         try await node.advance(by: .hours(2))
         let continued: [String] = try await node.client.lottery("a").snapshot().state.tickets
-        let snapshot = try await deploy(Self.drawing(new, waitingBefore: step), on: node)
+        let snapshot = try await deploy(changed, on: node)
         #expect(snapshot.run?.status == "completed")
-        if step < new.count { #expect(snapshot.state.tickets == continued, "a replay has changed a value") }
+        if step < new.count {
+            #expect(snapshot.state.tickets == continued, "a replay has changed a value of \(old), \(new)")
+        }
         return (before, snapshot.state.tickets)
     }
 
@@ -189,8 +198,41 @@ struct GeneratedValueTests {
 
     @Test("W8: without an edition, later values continue from their recorded positions", arguments: [1, 3])
     func laterValuesKeepTheirPositions(count: Int) async throws {
-        let (before, after) = try await values([2, 0, 1], then: [count, 0, 1])
+        let (before, after) = try await values([2, 0, 1], then: [count, 0, 1], by: Self.number)
         #expect(after.first == before.first && after.last == before.last)
+    }
+
+    @Test("W8: without an edition, added or deleted jitter moves no UUID", arguments: [false, true])
+    func jitterMovesNoUUID(isAdded: Bool) async throws {
+        func reminder(hasJitter: Bool) -> Body {
+            { workflow in
+                let first: String = workflow.uuid()
+                if hasJitter { _ = workflow.random() }
+                try await workflow.step("first", input: first) { (_: String) -> Void in }
+                try await workflow.step("second", input: workflow.uuid()) { (_: String) -> Void in }
+                try await workflow.pause()
+            }
+        }
+        let node = try await start(reminder(hasJitter: !isAdded), edition: nil)
+        #expect(try await deploy(reminder(hasJitter: isAdded), on: node).run?.status == "completed")
+    }
+
+    @Test("W8: without an edition, no change gives two calls one UUID", arguments: 0...2, 0...2)
+    func noUUIDRepeats(first: Int, second: Int) async throws {
+        for newFirst in 0...3 {
+            for newSecond in 0...2 {
+                let new: [Int] = [newFirst, newSecond, 1, 1]
+                let (_, after) = try await values([first, second, 1, 1], then: new, waitingBefore: 2)
+                #expect(Set(after).count == newFirst + newSecond + 2, "\(new)")
+            }
+        }
+    }
+
+    @Test("W8: without an edition, calls that move up past a wait count in order", arguments: [false, true])
+    func callsMovedPastWaitCountInOrder(drawsNumbers: Bool) async throws {
+        let draw: Draw = drawsNumbers ? Self.number : Self.uuid
+        let (before, after) = try await values([1, 1, 1, 1], then: [3, 0, 0, 1], waitingBefore: 2, by: draw)
+        #expect(after.starts(with: before) && Set(after).count == 4)
     }
 
     @Test("W8: without an edition, a new value repeats no added or deleted one", arguments: [1, 3])
