@@ -32,7 +32,7 @@ package struct ReopenedMessages {
     }
 
     /// Returns the scope that uses the messages of `scope`. A scope that has succeeded passes them on to the
-    /// enclosing one, whose compensation makes them dead letters (W288).
+    /// enclosing one, whose compensation can make them dead letters (W288).
     private func user(of scope: Int32) -> Int32 {
         guard scope > 0, !history.isHandler(scope) else { return scope }
         let item = history.items[Int(scope)]

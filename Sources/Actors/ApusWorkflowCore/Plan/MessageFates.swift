@@ -29,7 +29,7 @@ struct MessageFates {
     }
 
     /// Returns the messages that finished scopes have taken inside the compensated `scopes`. No code can
-    /// settle them anymore, so they become dead letters (W288).
+    /// settle them anymore, so those of an unused branch become dead letters (W288).
     func atCompensation(of scopes: [Node]) -> [PlannedMessage] {
         var planned: [PlannedMessage] = []
         var numbers: Set<UInt64> = []
@@ -166,15 +166,11 @@ struct MessageFates {
     var held: [(message: TakenMessage, scope: Node)] { heldByRun().map { ($0.message, $0.scope) } }
 
     /// - Parameter returnsOthers: Whether the other messages of the iteration owe no rollback.
-    func atSkip(of numbers: Set<UInt64>, in iteration: Node, returnsOthers: Bool) -> [PlannedMessage] {
-        let held: [Delivery] = heldByRun().filter { history.ancestors(of: $0.next).contains(iteration) }
-        let heldNumbers = Set(held.map(\.message.number))
-        let finished: [Delivery] = reversed(in: iteration).filter { !heldNumbers.contains($0.message.number) }
-        let planned: [PlannedMessage] = held.map { delivery in
+    func atSkip(of numbers: Set<UInt64>, in iteration: HistoryPath, returnsOthers: Bool) -> [PlannedMessage] {
+        heldByRun().filter { history.path(of: $0.next).isUnder(iteration) }.map { delivery in
             let returns: Bool = returnsOthers && !numbers.contains(delivery.message.number)
             return plan(delivery, returns ? .returned : .deadLetter)
         }
-        return planned + finished.map { plan($0, .deadLetter) }
     }
 
     private func plan(_ delivery: Delivery, _ fate: PlannedMessage.Fate) -> PlannedMessage {

@@ -35,7 +35,7 @@ package struct RunPlan: Sendable {
         case delete
         /// Ends a join, a race or a deadline, and cancels these branches.
         case endFork(WorkflowCore.Node, cancelling: [WorkflowCore.Node])
-        /// Compensates branches whose results are not used, failed `attempt` scopes, or handlers.
+        /// Compensates branches whose results are not used. For other scopes, the plan only causes a warning.
         case compensate([WorkflowCore.Node])
     }
 

@@ -307,7 +307,7 @@ struct RunPlanner {
         if !abandons { plan.awaited += history.deferredRollbacks(under: iteration).map(rollbacks.reference) }
         plan.owed = remainingOwed(after: plan).map(\.rollback).filter { $0.operation.isUnder(path) }
         let isReversed: Bool = due.isEmpty && plan.awaited.isEmpty && plan.owed.isEmpty
-        plan.messages = fates.atSkip(of: numbers, in: iteration, returnsOthers: isReversed)
+        plan.messages = fates.atSkip(of: numbers, in: path, returnsOthers: isReversed)
         // The next iteration begins with the same state, so it repeats the work that precedes a message.
         let entries: [HistoryEntry] = history.entries(under: path)
         let preparation: [HistoryEntry] = entries.prefix { $0.operation.kind != .next }

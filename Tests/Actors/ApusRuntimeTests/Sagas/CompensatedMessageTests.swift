@@ -90,7 +90,11 @@ struct CompensatedMessageTests {
     }
 
     /// The scope that is compensated after its inner scope has taken the order.
-    enum Reversal: CaseIterable { case deadline, failedBranch, attempt, failedHandler, stoppedHandler }
+    enum Reversal: CaseIterable {
+        case deadline, failedBranch, attempt, failedHandler, stoppedHandler
+
+        static let ofBranches: [Reversal] = [.deadline, .failedBranch]
+    }
 
     private static func reverse(
         by reversal: Reversal, in workflow: inout Workflow<Sale>,
@@ -137,9 +141,9 @@ struct CompensatedMessageTests {
     }
 
     @Test(
-        "W288: every kind of compensation keeps the order, with or without a refund, after any crash",
-        arguments: Reversal.allCases, Scope.allCases)
-    func everyCompensationKeepsOrder(reversal: Reversal, scope: Scope) throws {
+        "W288: an unused branch keeps the order, with or without a refund, after any crash",
+        arguments: Reversal.ofBranches, Scope.allCases)
+    func unusedBranchKeepsOrder(reversal: Reversal, scope: Scope) throws {
         for pays in [false, true] {
             for records in 0... {
                 let shop: SagaShop = try shop(reversing: reversal) { branch, provider in
@@ -161,18 +165,24 @@ struct CompensatedMessageTests {
     }
 
     @Test(
-        "W288: an attempt and a handler keep the order without an edition",
-        arguments: [Reversal.attempt, .failedHandler, .stoppedHandler])
-    func orderIsKeptWithoutEdition(reversal: Reversal) throws {
-        let shop: SagaShop = try shop(reversing: reversal, edition: nil) { branch, _ in
-            try await Self.take(in: .race, &branch)
+        "W288: an attempt and a handler refund the order, and warn instead of creating a dead letter",
+        arguments: [Reversal.attempt, .failedHandler, .stoppedHandler], Scope.allCases)
+    func otherScopesOnlyWarn(reversal: Reversal, scope: Scope) throws {
+        for edition in [nil, Edition.v1] {
+            let shop: SagaShop = try shop(reversing: reversal, edition: edition) { branch, provider in
+                try await Self.take(in: scope, &branch)
+                try await branch.pay(provider)
+            }
+            try shop.order("lamp")
+            try shop.node.run(for: .minutes(2))
+            #expect(try shop.status() == "sleeping" && shop.provider.balance == 0)
+            #expect(try shop.messages(in: "orders:failed") + shop.messages(in: "orders") == [])
+            #expect(shop.node.logLines(with: "stays consumed").count == 1)
         }
-        try shop.order("lamp")
-        try shop.node.run(for: .minutes(2))
-        #expect(try shop.messages(in: "orders:failed") == ["lamp"])
     }
 
-    @Test("W288: a stop message and the orders of earlier iterations are used", arguments: Reversal.allCases)
+    @Test(
+        "W288: a stop message and the orders of earlier iterations are used", arguments: Reversal.ofBranches)
     func usedMessagesAreNoDeadLetters(reversal: Reversal) throws {
         let shop: SagaShop = try shop(reversing: reversal) { branch, _ in
             try await branch.run("until", until: \.orders) { try await $0.idle() }
@@ -197,6 +207,7 @@ struct CompensatedMessageTests {
         }
         try shop.order("lamp")
         #expect(try shop.status() == "completed" && shop.messages(in: "orders:failed").isEmpty)
+        #expect(shop.node.logLines(with: "stays consumed").isEmpty)
     }
 
     @Test(
@@ -204,12 +215,18 @@ struct CompensatedMessageTests {
         [Steering.Command.recover, .rewind(step: "check"), .rewind(step: "outer")])
     func continuedRunTakesOrderBack(scope: Scope, command: Steering.Command) throws {
         let shop = try SagaShop(edition: .v1) { workflow, provider in
-            try await workflow.attempt("outer", rollback: true) { attempt in
-                try await Self.take(in: scope, &attempt)
-                try await attempt.step("check") {
+            let work = Branch<Sale, NoOutput>("work") { branch in
+                try await Self.take(in: scope, &branch)
+                try await branch.step("check") {
                     if !provider.state.isDeployed { throw Unretryable("rejected") }
                 }
-            }.get()
+                return NoOutput()
+            }
+            let rival = Branch<Sale, NoOutput>("rival") { branch in
+                try await branch.step("decline") { () -> Void in throw Unretryable("declined") }
+                return NoOutput()
+            }
+            _ = try await workflow.race("outer", work, rival)
         }
         try shop.order("lamp")
         #expect(try shop.status() == "failed" && shop.messages(in: "orders:failed") == ["lamp"])
@@ -219,8 +236,8 @@ struct CompensatedMessageTests {
         #expect(try shop.messages(in: "orders:failed") + shop.messages(in: "orders") == [])
     }
 
-    @Test("W288: skipping a message keeps the order that its handler has taken", arguments: Scope.allCases)
-    func skipKeepsOrder(scope: Scope) throws {
+    @Test("W288: skipping a message warns of the order that its handler has taken", arguments: Scope.allCases)
+    func skipOnlyWarns(scope: Scope) throws {
         let shop = try SagaShop(["ship": .hangs]) { workflow, provider in
             try await workflow.consume("jobs", from: \.jobs) { handler, _ in
                 try await Self.take(in: scope, &handler)
@@ -232,10 +249,11 @@ struct CompensatedMessageTests {
         try shop.node.run(for: .seconds(30))
         try shop.send(.skipMessage(nil, queue: "jobs"))
         #expect(try shop.messages(in: "jobs:failed") == ["job"])
-        #expect(try shop.messages(in: "orders:failed") == ["lamp"])
+        #expect(try shop.messages(in: "orders:failed").isEmpty)
+        #expect(shop.node.logLines(with: "stays consumed").count == 1)
     }
 
-    @Test("A compensation stalls while its dead letter has no room", arguments: Reversal.allCases)
+    @Test("A compensation stalls while its dead letter has no room", arguments: Reversal.ofBranches)
     func fullQueueStallsCompensation(reversal: Reversal) throws {
         let sale = Sale(parent: { workflow, _ in
             _ = try await workflow.attempt("fill") { scope in

@@ -20,6 +20,10 @@ final class NestedSagaProgram: Sendable {
         var certainlyFinal: String = ""
         /// The operations and messages of the iterations after which a loop has continued.
         var possiblyProcessed: String = ""
+        /// The messages that each operation has taken.
+        var messages: [String: String] = [:]
+        /// The messages that the inner scopes of a failed `attempt` have taken.
+        var possiblyConsumed: String = ""
         /// The requests of local steps, in their order.
         var requests: [Request] = []
     }
@@ -83,9 +87,19 @@ final class NestedSagaProgram: Sendable {
                 return try await workflow.attempt(name, rollback: true) { [self] in
                     try await perform(parts[0], after: used, provider, in: &$0)
                 }.get()
-            } catch  where !(error is RunClosed) && parts.count == 2 {
+            } catch  where !(error is RunClosed) {
+                observeInnerMessages(of: parts[0])
+                guard parts.count == 2 else { throw error }
                 return try await perform(parts[1], after: used, provider, in: &workflow)
             }
+        }
+    }
+
+    private func observeInnerMessages(of part: Part) {
+        let innerParts: [Part] = part.scopes.filter { $0.kind != .sequence }.flatMap(\.parts)
+        let names: [String] = innerParts.flatMap(\.operations).map(\.name)
+        observations.withLock { observed in
+            for name in names { observed.possiblyConsumed += observed.messages[name] ?? "" }
         }
     }
 
@@ -134,7 +148,10 @@ final class NestedSagaProgram: Sendable {
             } rollback: { turn, _ in
                 turn.call(\Sales.sale, "ledger") { $0.add(-amount) }
             }
-        case .message: return try await workflow.next(name, from: \.orders).body
+        case .message:
+            let body: String = try await workflow.next(name, from: \.orders).body
+            observations.withLock { $0.messages[name, default: ""] += body }
+            return body
         case .checkpoint:
             observations.withLock { $0.possiblyFinal += used }
             try await workflow.rollbackCheckpoint(name)

@@ -186,16 +186,17 @@ struct NestedSagaTrial {
     }
 
     /// A message is used, queued or a dead letter, and only one of these. It may instead be consumed by a
-    /// checkpoint, by an earlier iteration of a loop, or by the failure of the run (W288).
+    /// checkpoint, by an earlier iteration of a loop, by an inner scope of a failed `attempt`, or by the
+    /// failure of the run (W288).
     private func messageViolations(of sent: [String], used: String) throws -> [String] {
         let status: String? = try status()
         if status == Self.destroyed { return [] }
         let observed: NestedSagaProgram.Observations = program.observations.withLock { $0 }
         let kept: [String] = try shop.messages(in: "orders") + shop.messages(in: "orders:failed")
+        let consumed: String = observed.possiblyFinal + observed.possiblyProcessed + observed.possiblyConsumed
         return sent.compactMap { body in
             let count: Int = kept.count { $0 == body } + (used.contains(body) ? 1 : 0)
-            let mayBeConsumed: Bool =
-                status == "failed" || (observed.possiblyFinal + observed.possiblyProcessed).contains(body)
+            let mayBeConsumed: Bool = status == "failed" || consumed.contains(body)
             if count == 1 || count == 0 && mayBeConsumed { return nil }
             return "message \(body) is in \(count) places, and the result uses \"\(used)\""
         }

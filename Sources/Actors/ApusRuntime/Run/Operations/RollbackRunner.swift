@@ -57,11 +57,11 @@ struct RollbackRunner {
             let hasEnded: Bool = shared.core.history.recordedOperation(at: scope) != nil
             if hasEnded, !(failure is AttemptFailure) { return false }
             if shared.core.history.isReplayOnly(scope) { return true }
-            var change = try TakenMessages(host, shared).discardReversed(in: hasEnded ? [] : [scope])
+            if !hasEnded { recorder.warnings.scopesAreCompensated([scope]) }
             // The scope has no entry until its rollbacks have ended, so only these marks show that they are
             // due.
-            change.operations += table.makeDue(under: scope)
-            if !change.operations.isEmpty { host.record(change) }
+            let marks: [TurnOperation] = table.makeDue(under: scope)
+            if !marks.isEmpty { host.record(marks) }
             return true
         }
         if isNeeded { try await compensate(scope, initiator: .workflowCode) }

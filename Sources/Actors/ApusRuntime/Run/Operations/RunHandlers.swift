@@ -54,10 +54,10 @@ struct RunHandlers {
         var record = host.turns.failureRecord(of: failure)
         record.value = nil
         try recorder.requireOpen(scope)
-        let letters: RunChange = try taken.discardReversed(in: [scope])
+        recorder.warnings.scopesAreCompensated([scope])
         host.addToCommit([recorder.addEntry(.attempt(record), at: scope)])
         DeferredRetries(steps: rollbacks.steps).reopen(shared.core.history.deferredRollbacks(under: scope))
-        taken.release(takenIn: scope, because: failure, with: letters)
+        taken.release(takenIn: scope, because: failure)
         let path = recorder.path(of: iteration)
         host.logger.warning("\"\(path)\" of \(host.address) failed to handle a message: \(record.summary)")
         warnIfPartlyAnswered(iteration)

@@ -1,6 +1,7 @@
+import Apus
 import ApusWorkflowCore
 
-/// Warns, once for each kind, of the uses of deadlines and checkpoints whose results are rarely intended.
+/// Warns, once for each kind, of the forms of compensation whose results are rarely intended.
 struct CompensationWarnings {
     typealias Node = WorkflowCore.Node
 
@@ -49,6 +50,27 @@ struct CompensationWarnings {
                 `attempt(rollback: true)`
                 """)
         }
+    }
+
+    // MARK: Messages of finished inner scopes
+
+    /// Called before a failed `attempt`, or a failed or interrupted handler, is compensated.
+    func scopesAreCompensated(_ scopes: [Node]) {
+        if scopes.isEmpty || host.kind.queues.isEmpty { return }
+        messagesStayConsumed(RunPlans(host, shared).planCompensation(of: scopes).messages)
+    }
+
+    /// Called with the inner messages of a compensated scope that is not an unused branch. A program may
+    /// refund both in a rollback and for each dead letter, so these messages must not become dead letters.
+    func messagesStayConsumed(_ messages: [PlannedMessage]) {
+        guard case .held(let path, _)? = messages.first?.place else { return }
+        host.warnOnce(
+            about: "message of a finished inner scope",
+            """
+            the message of "\(path)" stays consumed, because its scope had finished when an enclosing scope \
+            was rolled back; unless a rollback accounts for the message, take it directly in the enclosing \
+            scope
+            """)
     }
 
     // MARK: Checkpoints

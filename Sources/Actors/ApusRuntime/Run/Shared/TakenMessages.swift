@@ -192,29 +192,28 @@ struct TakenMessages {
     static let interruption: Unretryable = Unretryable(
         "the handler was interrupted, and its work was not rolled back")
 
-    /// Makes dead letters of the messages that finished scopes have taken inside the compensated `scopes`
+    /// Makes dead letters of the messages that finished scopes have taken inside compensated `branches`
     /// (W288). Call this before their rollbacks run.
     /// - Throws: `RunClosed`, without any change, if the run stalls because a dead-letter queue is full.
-    func discardReversed(in scopes: [Node]) throws(RunClosed) -> RunChange {
-        guard !host.kind.queues.isEmpty, host.formatVersion.supports(.defaultDeadLetters) else {
-            return RunChange()
-        }
-        let letters: [PlannedMessage] = RunPlans(host, shared).planCompensation(of: scopes).messages
+    private func discardReversed(in branches: [Node]) throws(RunClosed) -> RunChange {
+        let letters: [PlannedMessage] = RunPlans(host, shared).planCompensation(of: branches).messages
         if letters.isEmpty { return RunChange() }
         for letter in letters { try requireRoom(forDeadLetter: letter.message) }
-        let reversal = ActorError(.messageUnanswered, "the scope that took the message was rolled back")
+        let reversal = ActorError(.messageUnanswered, "the branch that took the message was rolled back")
         return apply(letters, because: reversal)
     }
 
-    /// Like `discardReversed(in:)`, for the handlers that an ending fork interrupts.
-    /// - Parameter includesBranches: Whether the fork also compensates its unused branches as a whole.
+    /// Like `discardReversed(in:)`, for the unused branches of an ending fork.
+    /// - Parameter includesBranches: Whether the fork compensates these branches as a whole. Otherwise it
+    ///   compensates only their interrupted handlers, whose inner messages stay consumed.
     func discardReversed(
         in fork: Node, endingAs outcome: HistoryOperation, includesBranches: Bool
     ) throws(RunClosed) -> RunChange {
         if host.kind.queues.isEmpty { return RunChange() }
         let unused: [Node] = shared.core.history.unusedBranches(of: fork, endingAs: outcome)
-        let scopes: [Node] = includesBranches ? unused : unused.flatMap(handlers.unsettledHandlers)
-        return try discardReversed(in: scopes)
+        if includesBranches { return try discardReversed(in: unused) }
+        recorder.warnings.scopesAreCompensated(unused.flatMap(handlers.unsettledHandlers))
+        return RunChange()
     }
 
     /// Takes a message from the scope or the queue that has it.
@@ -262,15 +261,13 @@ struct TakenMessages {
     }
 
     /// Redelivers or discards the messages that a failed scope has taken and not completed (W34).
-    /// - Parameters:
-    ///   - other: A change that belongs in the same record.
-    ///   - then: Called after the change is committed, or at once if the scope holds no messages.
+    /// - Parameter then: Called after the change is committed, or at once if the scope holds no messages.
     func release(
         takenIn scope: Node, because error: any Error, mayRedeliver: Bool = true,
-        with other: RunChange = RunChange(), then: @escaping () -> Void = {}
+        then: @escaping () -> Void = {}
     ) {
         let change =
-            other + release(scope, because: error, mayRedeliver: mayRedeliver)
+            release(scope, because: error, mayRedeliver: mayRedeliver)
             + RunChange(onCommit: then)
         guard !change.operations.isEmpty else {
             then()
