@@ -61,7 +61,9 @@ struct LimitPageTests {
             Limit("Highest message priority", Int(MessageOptions.priorityMax)),
             Limit("Deduplication key of a message", bytes: MessageOptions.keyBytesMax),
             Limit("Messages sent by one turn", QueuePart.messagesPerRecordMax),
-            Limit("One message or call input to another actor", bytes: ActorMessage.payloadBytesMax),
+            Limit(
+                "One message or call input to another actor, or output of `workflow.call` or `turn.call`",
+                bytes: ActorMessage.payloadBytesMax),
             Limit("Pending messages from one partition to another", OutboxCore.countMax),
             Limit("Total size of those pending messages", bytes: OutboxCore.bytesMax),
             Limit(
