@@ -157,7 +157,10 @@ final class ActionPart: ActorPart, ActionOwner {
                 host.record([]) {}
             }
             for request in action.requests {
-                var reply: ActorError = request.isStoredCall ? error.markedAsThrownByAction : error
+                var reply: ActorError = request.isStoredCall ? error.endingStoredCall : error
+                if request.isStoredCall, reply.isNodeError, let sender = request.sender {
+                    ActionWarnings(action, host).nodeErrorFailedCall(from: sender, with: reply)
+                }
                 if request.scheduledAt != nil, !(cause is ActorError) {
                     let failure = host.turns.failureRecord(of: cause)
                     reply.metadata[SchedulePart.causeKey] = "\(failure.type): \(failure.message)"
@@ -226,6 +229,10 @@ final class ActionPart: ActorPart, ActionOwner {
     func isBusy(at time: Timestamp) -> Bool { !runningActions.isEmpty }
 
     func stop(with error: ActorError, _ host: any PartHost) {
+        var error: ActorError = error
+        if error.is(.actorDestroyed) {
+            error.message += " before the action returned; the action may have had effects"
+        }
         for action in runningActions { fail(action, error, host) }
     }
 
@@ -270,6 +277,7 @@ final class ActionPart: ActorPart, ActionOwner {
             try body(now)
         }
         if action.progress.hasConfusableOutcomes { ActionWarnings(action, host).turnRecordedUnnamedWaits() }
+        if turn.destroysActor, action.scheduledAt == nil { ActionWarnings(action, host).turnDestroyedActor() }
         // Use the time at which the idempotency key was bound, so that the result expires with the key.
         let time = action.keyBoundAt ?? host.now.rawValue
         var result = ActionTurn(time: time, value: value.bytes, waits: action.progress.takeEndedWaits())
@@ -336,16 +344,6 @@ final class ActionPart: ActorPart, ActionOwner {
 }
 
 extension ActorError {
-    /// This error, with `thrownBy: action` added to its metadata if it is in the `node` error group.
-    /// Otherwise `StoredCalls` would mistake the failure of a nested call for a rejection by this node, and
-    /// retry the action.
-    fileprivate var markedAsThrownByAction: ActorError {
-        guard group == "node" else { return self }
-        var error = self
-        error.metadata["thrownBy"] = "action"
-        return error
-    }
-
     fileprivate var isFromUserCode: Bool {
         let isInternal = group == ActorError.internalError.group && code == ActorError.internalError.code
         return group == "user" || isInternal

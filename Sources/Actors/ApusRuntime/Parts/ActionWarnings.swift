@@ -1,5 +1,6 @@
 import ApusActorCore
 import ApusBase
+import ApusProtocol
 
 /// Warns of the forms of an asynchronous action in which a retry can repeat or skip work (A11).
 struct ActionWarnings {
@@ -70,6 +71,28 @@ struct ActionWarnings {
             """
             if a client resumes \(action.subject), its turns execute again and `context.idempotencyKey` \
             changes; derive the keys from the input, and let each turn check whether its work is done
+            """)
+    }
+
+    /// Called for each stored call that fails with a node's error, because an operator may need to correct
+    /// the action's effects. The call is still retried if the epoch ends before its response is committed.
+    func nodeErrorFailedCall(from sender: ActorAddress, with error: ActorError) {
+        host.warn(
+            """
+            a node error has ended \(action.subject), which \(sender) has called: \(error.message); if the \
+            caller has received that error, check the action's effects; to outlast a node's failure, move \
+            the work into a run, and replace `context.call` with `workflow.call`
+            """)
+    }
+
+    /// Called when one of the action's own turns destroys the actor, which ends the action.
+    func turnDestroyedActor() {
+        warnOnce(
+            about: "destruction",
+            """
+            \(action.subject) has destroyed its actor, so its caller receives `actor.destroyed` instead of \
+            the result, and may reverse or repeat work that has succeeded; let the caller destroy the actor \
+            afterward, with a synchronous action
             """)
     }
 

@@ -52,6 +52,8 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
             let result: Result<[UInt8], any Error>
             do {
                 result = .success(try await span.enclosing { try await execute(input, instance) })
+            } catch let error as ActorError {
+                result = .failure(error.escapingFromAction)
             } catch {
                 result = .failure(error)
             }

@@ -108,7 +108,8 @@ struct RepeatedTurnTests {
     @Test("The output of `resend` says so")
     func resendWarns() throws {
         let node: SteppedNode = try failedNode("oneWay")
-        #expect(try detail(of: Steering(.resendUndelivered), "oneWay", on: node).contains(Self.warning))
+        let output: String = try detail(of: Steering(.resendUndelivered), "oneWay", on: node)
+        #expect(output.contains(Self.warning) && output.contains("a new idempotency key"))
         try node.run(for: .seconds(1))
         #expect(try node.json("state", "debits", of: "wallet/a") == "2")
     }

@@ -121,6 +121,17 @@ import Testing
         #expect(harness.replies == ["change": .failure(.moved)])
     }
 
+    @Test("A request is not repeated if its action has passed on the rejection of a nested call")
+    func errorOfActionIsFinal() throws {
+        var harness = CallRouterHarness(owner: 2)
+        try harness.begin("change", .request(queue: "q", body: .null, timeoutMillis: nil))
+        harness.end(harness.attempts[0], .failure(.moved(as: "key")))
+        harness.advance(seconds: 1)
+        let error = ActorError(.actorMoved, "unknown outcome", metadata: ["thrownBy": "action"])
+        harness.end(harness.attempts[1], .failure(error))
+        #expect(harness.replies == ["change": .failure(error)])
+    }
+
     @Test("A request that a stopping peer did not start goes to the next owner")
     func unstartedRequestIsRetried() throws {
         var harness = CallRouterHarness(owner: 2)
