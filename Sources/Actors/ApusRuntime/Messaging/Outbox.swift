@@ -95,6 +95,12 @@ final class Outbox {
         core.hasRoom(for: 1, 0, to: source, flow: .answer)
     }
 
+    /// The era of the messages that this epoch posts.
+    private var era: MessageEra {
+        guard shard.store.formatVersion.supports(.messageEras) else { return .zero }
+        return MessageEra(of: partition.epoch, first: core.firstEra)
+    }
+
     /// Adds a message to the outbox.
     /// - Returns: Its destination, its sequence number, and the operation that the next record must include.
     func post(_ message: ActorMessage) -> (destination: PartitionID, number: UInt64, operation: TurnOperation)
@@ -104,9 +110,6 @@ final class Outbox {
             !message.isResponse && !message.target.isLimit && shard.kinds[message.target.kind.name] == nil
             && shard.store.formatVersion.supports(.unregisteredTargets)
         let destination = shard.ring.partition(of: message.target)
-        let era: MessageEra =
-            shard.store.formatVersion.supports(.messageEras)
-            ? MessageEra(of: partition.epoch, first: core.firstEra) : .zero
         let (number, operation) = core.post(
             message, to: destination, at: partition.position.next, era: era,
             fitsInMemory: shard.courier.budget.hasRoom(for: message.byteCount))
@@ -253,6 +256,7 @@ final class Outbox {
     private func handleResult(_ result: BatchResult, of stream: OutboxCore.Stream, _ attempt: UInt64) {
         guard !shard.isStopping, partition.isServing else { return }
         let now = shard.reading.monotonic
+        let pendingCount: Int = core.count(in: stream)
         let lost = core.handleResult(result, of: stream, attempt: attempt, now: now)
         if shard.courier.budget.isScarce { core.evictIfFailing(stream) }
         let destination = stream.destination
@@ -263,6 +267,9 @@ final class Outbox {
                 partition \(destination.rawValue) received \(lost) messages from partition \
                 \(partition.id.rawValue) that are missing from this log; the log has lost records
                 """)
+            if case .received(let number, _) = result, MessageEra(ofNumber: number) >= era {
+                logReusedNumbers(count: pendingCount, to: destination)
+            }
             // Store the skipped numbers before any later message, whose record may have no room for them.
             partition.record([])
         }
@@ -274,6 +281,18 @@ final class Outbox {
             trimAt = now + Self.trimMicros
         }
         shard.courier.duePartitions.insert(partition.id)
+    }
+
+    /// Reports that lost records had used this era or a later one, which W250 cannot prevent if the first era
+    /// was lost with them. `count` can include messages that were delivered before the loss.
+    private func logReusedNumbers(count: Int, to destination: PartitionID) {
+        shard.logger.error(
+            """
+            partition \(destination.rawValue) discarded up to \(count) new messages from partition \
+            \(partition.id.rawValue) as duplicates, because lost records had used their numbers; other \
+            partitions can do the same until you stop all nodes and rebuild the cluster with \
+            `apus cluster recover`
+            """)
     }
 
     /// Calls `then` when each destination has acknowledged the message with its number. It is not called if

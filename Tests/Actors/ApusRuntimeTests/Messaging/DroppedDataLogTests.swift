@@ -38,7 +38,7 @@ struct DroppedDataLogTests {
 
     struct Desks: Registry { let desk: Desk = Desk() }
 
-    private struct Handler: LogHandler {
+    struct Handler: LogHandler {
         let lines: Lines
         var logLevel: Logger.Level = .warning
         var metadata: Logger.Metadata = [:]
@@ -51,7 +51,7 @@ struct DroppedDataLogTests {
         func log(event: LogEvent) { lines.text.withLock { $0 += "\(event.message)\n" } }
     }
 
-    private final class Lines: Sendable { let text: Mutex<String> = Mutex("") }
+    final class Lines: Sendable { let text: Mutex<String> = Mutex("") }
 
     private static let chore: ActorRequest.Operation = .send(queue: "brief", body: Payload("{}"))
     private static let misspelled: Payload = Payload(#"{"due_at":1}"#)

@@ -4,6 +4,7 @@ import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import ApusStorage
+import Logging
 import Synchronization
 import Testing
 import WorkflowTrials
@@ -40,7 +41,9 @@ final class ShakyNode {
     private var openCalls: [Call] = []
     private var callCount: Int = 0
 
-    init(_ registry: some Registry, settings: HostSettings, seed: UInt64) throws {
+    init(
+        _ registry: some Registry, settings: HostSettings, seed: UInt64, logger: Logger = quietLogger()
+    ) throws {
         var settings = settings
         settings.steppedSeed = seed
         random = SplitMix64(seed: seed)
@@ -50,7 +53,7 @@ final class ShakyNode {
         store.holdApplying()
         host = ActorHost(
             kinds: try RegistryReader.kinds(of: registry), store: store, clock: clock, settings: settings,
-            logger: quietLogger()
+            logger: logger
         ) { _ in }
         settle()
     }

@@ -4,6 +4,8 @@ import ApusBase
 import ApusProtocol
 import ApusStorage
 import ApusTesting
+import Logging
+import Synchronization
 import Testing
 
 @testable import ApusRuntime
@@ -59,5 +61,43 @@ struct SkippedNumberTests {
         #expect(node.host.shards[0].counters.provenLosses == (hasLostMessages ? 1 : 0))
         let next = outbox.post(message, to: destination, at: .zero)
         #expect(next.number == (hasLostMessages ? 4 : 2))
+    }
+
+    /// The sender has no stored first era, like a restored partition that a forced promotion has emptied.
+    @Test(
+        "W250: a new message is delivered, or the log reports that its number was in use",
+        arguments: [(2, 1, true), (2, 2, false), (2, 9, false), (3, 2, true)] as [(UInt64, UInt64, Bool)])
+    func reusedNumbersAreLogged(senderEpoch: UInt64, lostEpoch: UInt64, isDelivered: Bool) throws {
+        let lines = DroppedDataLogTests.Lines()
+        let logger = Logger(label: "test") { _ in DroppedDataLogTests.Handler(lines: lines) }
+        let node = try ShakyNode(Beacons(), settings: HostSettings(shards: 1), seed: 1, logger: logger)
+        let ring = node.store.identity.ring
+        let sender = try #require(ActorAddress(path: "beacon/sender"))
+        let source = ring.partition(of: sender)
+        let candidates = (0..<16).compactMap { ActorAddress(path: "beacon/k\($0)") }
+        let target = try #require(candidates.first { ring.partition(of: $0) != source })
+        let message = ActorMessage(
+            sender: sender, target: target, actorID: ActorID(rawValue: 1),
+            content: .send(queue: "signals", body: Array("1".utf8), MessageDelivery()))
+        let lostEra = MessageEra(of: Epoch(rawValue: lostEpoch), first: .zero)
+        let batch = MessageBatch(
+            source: source, destination: ring.partition(of: target), flow: .request, acknowledged: 0,
+            first: lostEra.number(after: 0), messages: [message, message, message])
+        node.host.deliver(batch) { _ in }
+        for _ in 1..<senderEpoch {
+            node.unavailablePartitions = [source]
+            node.unavailablePartitions = []
+            node.settle()
+        }
+
+        _ = try node.perform(.getOrCreate(input: nil), on: "beacon/sender")
+        let signal: ActorRequest.Operation = .action("signal", input: Payload("\"\(target.key.parts[0])\""))
+        _ = try node.perform(signal, on: "beacon/sender")
+        _ = try node.perform(signal, on: "beacon/sender")
+
+        #expect(node.host.shards[0].counters.messagesReceived == (isDelivered ? 5 : 4))
+        let log: String = lines.text.withLock { $0 }
+        #expect(log.contains("discarded up to 1 new messages") == !isDelivered)
+        #expect(log.contains("apus cluster recover") == !isDelivered)
     }
 }

@@ -184,10 +184,16 @@ import Testing
             _ = try await run(testCluster, .down, ClusterRequest.Down(node: node, onlyVoter: true))
         }
         await expectError("the node is not up") { _ = try await promote(2) }
+        let warning: String = """
+            if the cluster began with restored, recovered or single-node data and node 3 has no copy of \
+            partition 3, other partitions can discard some of its future messages as duplicates; to prevent \
+            that, stop all nodes and rebuild the cluster with `apus cluster recover`
+            """
+        await expectError("with --accept-data-loss; \(warning)") { _ = try await promote(3) }
         #expect(
             try await promote(3, true).hasSuffix(
                 "acknowledged records that it was missing are lost, including deletions; "
-                    + "it was not a replica, so the partition may now be empty"))
+                    + "it was not a replica, so the partition may now be empty; \(warning)"))
         #expect(testCluster.control.map?[PartitionID(3)]?.dataLossGeneration == 1)
     }
 
