@@ -1,5 +1,6 @@
 #if SYSTEM_TIER
 import Apus
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusRuntime
@@ -19,12 +20,18 @@ import Testing
 private final class Bank: Sendable {
     let keys: Mutex<[Int: Set<String>]> = Mutex([:])
     let isDown: Mutex<Bool> = Mutex(false)
+    /// The names of the operations that fail permanently.
+    let rejected: Mutex<Set<String>> = Mutex([])
 
     var paidTwice: [Int] { keys.withLock { $0.filter { $0.value.count > 1 }.keys.sorted() } }
 
     func pay(_ payment: Int, key: String) async throws {
         keys.withLock { _ = $0[payment, default: []].insert(key) }
         while isDown.withLock({ $0 }) { try await Task.sleep(for: .milliseconds(5)) }
+    }
+
+    func check(_ operation: String) throws {
+        if rejected.withLock({ $0.contains(operation) }) { throw Unretryable("\(operation) is rejected") }
     }
 }
 
@@ -52,6 +59,31 @@ private struct Payer: DurableActor {
     }
 }
 
+/// Refunds a payment if its shipment fails.
+private struct Shipper: DurableActor {
+    struct State: DurableState { var paid: [Int] = [] }
+    struct Queues: Declarations { let payments = Queue<Int>(attempts: 1) }
+    struct Actions: Declarations { let paid = Query<[Int]> { $0.state.paid } }
+
+    let bank: Bank
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.consume("payments", from: \.payments) { [bank] scope, message in
+            let payment: Int = message.body
+            try await scope.reversible("charge", input: payment) { _, _ in
+                true
+            } rollback: { _, _ in
+                try bank.check("refund")
+            }
+            try await scope.step("ship") { (attempt: StepAttempt) in
+                try await bank.pay(payment, key: attempt.idempotencyKey)
+                try bank.check("ship")
+            }
+            try await scope.turn("note") { $0.state.paid.append(payment) }
+        }
+    }
+}
+
 private struct Supervisor: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
         try await workflow.start("start", \Payroll.payer, "child", endOfParent: .cancels)
@@ -61,6 +93,7 @@ private struct Supervisor: DurableActor {
 
 private struct Payroll: Registry {
     var payer = Payer(bank: Bank())
+    var shipper = Shipper(bank: Bank())
     let supervisor = Supervisor()
 }
 
@@ -74,7 +107,7 @@ final class RestoreReviewTests {
     init() async throws {
         address = try #require(ActorAddress(path: "payer/a"))
         node = try await Node.start(
-            Payroll(payer: Payer(bank: bank)),
+            Payroll(payer: Payer(bank: bank), shipper: Shipper(bank: bank)),
             configuration: NodeConfiguration(
                 dataDirectory: directory, port: 0, settings: HostSettings(stepStopTimeout: .zero)),
             logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
@@ -135,16 +168,39 @@ final class RestoreReviewTests {
             followsRestore: try await restore.hasFinishedRestore(), at: connection)
     }
 
-    /// Restores the image, and checks that exactly the predicted payments get a second key.
-    private func expectNewKeys(
-        for expected: [Int], restoring image: ActorImage, isUndo: Bool = false, through last: Int
+    private func expectWarning(
+        _ text: String, restoring image: ActorImage, sourceLocation: SourceLocation = #_sourceLocation
     ) async throws {
-        let current: CurrentRun = try connection.decode(
-            from: await connection.fetchHistory(address, .savedRun))
-        let predicted = RepeatedMessages(restoring: image, over: current, isUndo: isUndo).withNewKeys
-        #expect(predicted.map { Int(Payload($0.body).text) } == expected)
+        let warnings: [String] = try await review(image).warnings
+        #expect(warnings.contains { $0.contains(text) }, "\(warnings)", sourceLocation: sourceLocation)
+    }
+
+    /// Ends the outage with a rejection of the shipment, and returns the resulting dead letter.
+    private func failShipment() async throws -> QueuedMessage {
+        bank.rejected.withLock { _ = $0.insert("ship") }
+        bank.isDown.withLock { $0 = false }
+        try await waitUntil("a dead letter") { try await !currentRun().queuedMessages.isEmpty }
+        bank.rejected.withLock { _ = $0.remove("ship") }
+        return try #require(try await currentRun().queuedMessages.first)
+    }
+
+    private func currentRun() async throws -> CurrentRun {
+        try connection.decode(from: await connection.fetchHistory(address, .savedRun))
+    }
+
+    /// Restores the image, and checks that exactly the predicted payments get a second key.
+    /// - Parameter unknown: The payments that the history has pruned, and whose keys no later digest proves.
+    private func expectNewKeys(
+        for expected: [Int], unknown: [Int] = [], restoring image: ActorImage, isUndo: Bool = false,
+        through last: Int
+    ) async throws {
+        let predicted = RepeatedMessages(restoring: image, over: try await currentRun())
+        let known: [Int] = expected.filter { !unknown.contains($0) }
+        #expect(predicted.withNewKeys.map { Int(Payload($0.body).text) } == known)
+        #expect(predicted.withUnknownKeys.map { Int(Payload($0.body).text) } == unknown)
         let warnings: [String] = try await review(image, isUndo: isUndo).warnings
-        #expect(warnings.contains { $0.contains("new idempotency keys") } == !expected.isEmpty)
+        #expect(warnings.contains { $0.contains("new idempotency keys") } == !known.isEmpty)
+        #expect(warnings.contains { $0.contains("under new keys (messages") } == !unknown.isEmpty)
         _ = try await restore.apply(image, from: "then", isUndo: isUndo)
         bank.isDown.withLock { $0 = false }
         try await waitUntilPaid(last)
@@ -162,18 +218,97 @@ final class RestoreReviewTests {
         try await block(2...last)
         try await expectNewKeys(for: losesMessage ? [2] : [], restoring: image, through: last)
         try await expectNewKeys(
-            for: losesMessage ? Array(2...last) : [], restoring: restore.replacedImage(), isUndo: true,
-            through: last)
+            for: losesMessage ? Array(2...last) : [],
+            unknown: losesMessage && last == 30 ? Array(2...10) : [],
+            restoring: restore.replacedImage(), isUndo: true, through: last)
         try await node.stop()
     }
 
-    @Test("The messages that were waiting in a backup keep their keys, and the review names none")
+    @Test("The messages that were waiting in a backup keep their keys, which a pruned history cannot show")
     func backlogKeepsItsKeys() async throws {
         try await block(1...5)
         let image = try await backUp()
         bank.isDown.withLock { $0 = false }
         for payment in 6...30 { try await pay(payment) }
-        try await expectNewKeys(for: [], restoring: image, through: 5)
+        try await expectNewKeys(for: [], unknown: Array(1...5), restoring: image, through: 5)
+        try await node.stop()
+    }
+
+    @Test("The review names a rollback that has run since the backup", arguments: [false, true])
+    func laterRollbackIsNamed(isChargeInBackup: Bool) async throws {
+        address = try #require(ActorAddress(path: "shipper/a"))
+        try await pay(0)
+        var image = try await backUp()
+        try await block(1...1)
+        if isChargeInBackup { image = try await backUp() }
+        _ = try await failShipment()
+        try await expectWarning("rolled back since the copy was made: payments/#1/", restoring: image)
+        #expect(try await review(backUp()).warnings == [])
+        try await node.stop()
+    }
+
+    @Test("The review names an owed rollback that the restore discards, and one that it brings back")
+    func owedRollbackIsNamed() async throws {
+        address = try #require(ActorAddress(path: "shipper/a"))
+        try await pay(0)
+        let before = try await backUp()
+        bank.rejected.withLock { $0 = ["refund", "ship"] }
+        try await perform(.send(queue: "payments", body: Payload("1")))
+        try await waitUntil("an owed rollback") { try await currentRun().record?.owedRollbackCount == 1 }
+        try await expectWarning("discards the unfinished rollbacks of payments/#1/", restoring: before)
+        let owing = try await backUp()
+        #expect(try await review(owing).warnings.allSatisfy { !$0.contains("rollbacks of") })
+
+        bank.rejected.withLock { $0 = [] }
+        try await perform(.steer(Steering(.recover)))
+        try await waitUntil("the refund") { try await currentRun().record?.owedRollbackCount == 0 }
+        try await expectWarning("will be owed again", restoring: owing)
+        try await node.stop()
+    }
+
+    @Test("The review names a dead letter that has been redelivered since the backup")
+    func returningDeadLetterIsNamed() async throws {
+        address = try #require(ActorAddress(path: "shipper/a"))
+        try await block(1...1)
+        let letter: QueuedMessage = try await failShipment()
+        let image = try await backUp()
+        try await pay(2)
+        #expect(try await review(image).warnings.allSatisfy { !$0.contains("dead letters") })
+        try await perform(.steer(Steering(.redeliver(queue: letter.queue))))
+        try await waitUntilPaid(1)
+        try await expectWarning("dead letters return: \(letter.number) in payments:failed", restoring: image)
+        try await node.stop()
+    }
+
+    @Test("The review warns that a new message can get the keys of a reverted one")
+    func reusedKeysAreReported() async throws {
+        try await pay(0)
+        let image = try await backUp()
+        try await pay(1)
+        try await expectWarning("a new message with the same body", restoring: image)
+        _ = try await restore.apply(image, from: "then")
+        try await pay(1)
+        #expect(bank.paidTwice.isEmpty)
+        try await node.stop()
+    }
+
+    @Test(
+        "The review is never silent about a run that has changed",
+        arguments: ["has continued", "does not exist", "has pruned", "was restarted", "earlier restore"])
+    func changeIsReported(_ change: String) async throws {
+        try await block(1...2)
+        let image = try await backUp()
+        bank.isDown.withLock { $0 = false }
+        try await waitUntilPaid(2)
+        switch change {
+        case "does not exist": try await perform(.destroy)
+        case "has pruned": for payment in 3...30 { try await pay(payment) }
+        case "was restarted": try await perform(.steer(Steering(.restart())))
+        case "earlier restore": _ = try await restore.apply(image, from: "then")
+        default: break
+        }
+        try await expectWarning(change == "has continued" ? change : "cannot list", restoring: image)
+        try await expectWarning(change, restoring: image)
         try await node.stop()
     }
 
@@ -219,11 +354,12 @@ final class RestoreReviewTests {
         let image = try await backUp()
         #expect(try await review(image).warnings.isEmpty)
         _ = try await restore.apply(image, from: "then")
-        #expect(try await review(image).warnings.first?.contains("will no longer reach") == true)
+        #expect(try await review(image).warnings.last?.contains("will no longer reach") == true)
         let replaced = try await restore.replacedImage()
         #expect(try await review(replaced, isUndo: true).warnings.isEmpty)
         _ = try await restore.apply(replaced, from: RestoreReview.undoSource, isUndo: true)
-        #expect(try await review(image).warnings.isEmpty)
+        let afterUndo: [String] = try await review(image).warnings
+        #expect(afterUndo.map { $0.contains("an earlier restore has replaced its history") } == [true])
         let second = try await review(restore.replacedImage(), isUndo: true)
         #expect(second.revertsUndo)
         #expect(second.warnings.first?.contains("reapplies the restore") == true)
@@ -241,8 +377,9 @@ final class RestoreReviewTests {
         try await perform(.destroy)
         _ = try await node.host.perform(ActorRequest(target: child, operation: .destroy))
         let warnings: [String] = try await review(image).warnings
-        #expect(warnings.count == 1)
-        #expect(warnings.first?.contains("do not exist: payer/child; restore those first") == true)
+        #expect(warnings.count == 2)
+        #expect(warnings.first?.contains("its children's effects were not compared") == true)
+        #expect(warnings.last?.contains("do not exist: payer/child; restore those first") == true)
         try await node.stop()
     }
 }

@@ -12,6 +12,8 @@ package struct CurrentRun: Decodable, Sendable {
 
     package var record: RunRecord? { run.flatMap { try? RunRecord.decode(Array($0)) } }
     var entries: [HistoryEntry] { history.compactMap { try? HistoryEntry.decode(Array($0)) } }
+    /// Whether the run record and all history entries can be decoded.
+    var isReadable: Bool { (run == nil || record != nil) && entries.count == history.count }
     var queuedMessages: [QueuedMessage] {
         (messages ?? []).compactMap { try? QueuedMessage.decode(Array($0)) }
     }

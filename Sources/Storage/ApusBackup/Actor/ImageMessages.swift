@@ -28,10 +28,11 @@ struct ImageMessages {
         lastNumber = image.head.map { QueuedMessage.lastNumber(at: $0.position) } ?? 0
     }
 
-    init(_ current: CurrentRun) {
-        queuedMessages = current.queuedMessages
-        history = current.entries
-        run = current.record
+    /// - Parameter current: Nil for an actor that does not exist.
+    init(_ current: CurrentRun?) {
+        queuedMessages = current?.queuedMessages ?? []
+        history = current?.entries ?? []
+        run = current?.record
         lastNumber = 0
     }
 
@@ -46,6 +47,12 @@ struct ImageMessages {
             + heldMessages.map { Identity(number: $0.firstNumber, body: $0.body) }
         let known = backup.allIdentities
         return unprocessed.count { $0.number <= backup.lastNumber && !known.contains($0) }
+    }
+
+    /// Whether no restart, rewind or deletion is known to separate the two runs.
+    func hasLineage(of other: ImageMessages) -> Bool {
+        guard let old = other.run, let new = run else { return true }
+        return old.startedAt == new.startedAt && old.lineage.rewinds == new.lineage.rewinds
     }
 
     /// The history since the run's last restart.

@@ -2,7 +2,7 @@ import ApusActorCore
 import ApusStorage
 import ApusWorkflowCore
 
-/// Predicts which messages a restored run processes again under new idempotency keys.
+/// Predicts which messages a restored run processes again, and whether their steps keep their keys.
 ///
 /// A step's key includes the digest of all messages that its branch has taken. It stays the same only if the
 /// restored run reaches the digest with which the current run took the message. The prediction assumes one
@@ -10,47 +10,66 @@ import ApusWorkflowCore
 package struct RepeatedMessages {
     private let current: ImageMessages
     private let restored: ImageMessages
-    private let isUndo: Bool
-
-    package init(restoring image: ActorImage, over run: CurrentRun, isUndo: Bool) {
-        current = ImageMessages(run)
-        restored = ImageMessages(image)
-        self.isUndo = isUndo
-    }
 
     /// The messages that the current run has begun or finished, and whose steps can get new keys.
-    package var withNewKeys: [TakenMessage] {
-        guard restored.run?.hasWorkflowEnded != true else { return [] }
-        let held: [TakenMessage] = restored.heldMessages
-        let requeued: [TakenMessage] = begunMessagesToRequeue
-        let repeated: [TakenMessage] = (held + requeued).sorted { $0.number < $1.number }
-        guard hasSameKeySeed else { return repeated }
+    package private(set) var withNewKeys: [TakenMessage] = []
+    /// The messages that have left the queues, and whose keys the current history does not show. If that
+    /// history is complete, the run has never taken them.
+    package private(set) var withUnknownKeys: [TakenMessage] = []
+    /// The dead letters of the image that have since been redelivered or removed.
+    package private(set) var returningDeadLetters: [TakenMessage] = []
 
-        let reachable: Set<InputDigest> = reachableDigests(taking: requeued)
+    /// - Parameter run: Nil if the actor does not exist.
+    package init(restoring image: ActorImage, over run: CurrentRun?) {
+        current = ImageMessages(run)
+        restored = ImageMessages(image)
         let taken: [UInt64: InputDigest] = current.digestsByMessage
-        let matching: [UInt64] = repeated.map(\.number).filter { taken[$0].map(reachable.contains) == true }
-        // A loop prunes its old iterations. Their keys differ only if another restore has changed the run's
-        // course, and a later digest that matches rules that out.
-        let followsRestore: Bool = isUndo || current.run?.lastRestore != restored.run?.lastRestore
-        let hasSameCourse: Bool = !matching.isEmpty || reachable.contains(current.latestDigest)
-        return repeated.filter { message in
-            guard let digest = taken[message.number] else { return followsRestore && !hasSameCourse }
-            return !reachable.contains(digest)
+        let waiting: Set<UInt64> = Set(current.queuedMessages.map(\.number))
+        var requeued: [TakenMessage] = current.heldMessages.filter { $0.firstNumber > restored.lastNumber }
+        for message in restored.queuedMessages where !waiting.contains(message.number) {
+            // A run can consume a declared dead-letter queue like any other.
+            if message.failure != nil, taken[message.number] == nil {
+                returningDeadLetters.append(Self.taken(message))
+            } else {
+                requeued.append(Self.taken(message))
+            }
+        }
+        if restored.run?.hasWorkflowEnded != true { compareKeys(requeuing: requeued, with: taken) }
+    }
+
+    /// The messages without a key that the restored run will not receive again. The digest does not
+    /// distinguish them from later messages with the same queue and body.
+    package var revertedWithoutKey: [TakenMessage] {
+        guard restored.run?.hasWorkflowEnded != true else { return [] }
+        let held: Set<UInt64> = Set((current.heldMessages + restored.takenMessages).map(\.firstNumber))
+        let kept: Set<UInt64> = held.union(current.queuedMessages.map(\.firstNumber))
+        var seen: Set<UInt64> = []
+        return current.takenMessages.filter { message in
+            let isReverted: Bool =
+                message.firstNumber > restored.lastNumber && !kept.contains(message.firstNumber)
+            return isReverted && message.keyHash == 0 && seen.insert(message.firstNumber).inserted
         }
     }
 
-    /// Whether no restart, rewind or deletion separates the two runs. Each of them changes all keys.
-    private var hasSameKeySeed: Bool {
-        guard let old = restored.run, let new = current.run else { return true }
-        return old.startedAt == new.startedAt && old.lineage.rewinds == new.lineage.rewinds
-    }
-
-    /// The messages that have left the current run's queues, and that the restored run will find in its own.
-    private var begunMessagesToRequeue: [TakenMessage] {
-        let waiting: Set<UInt64> = Set(current.queuedMessages.map(\.number))
-        let older: [QueuedMessage] = restored.queuedMessages.filter { !waiting.contains($0.number) }
-        let newer: [TakenMessage] = current.heldMessages.filter { $0.firstNumber > restored.lastNumber }
-        return older.map(Self.taken) + newer
+    private mutating func compareKeys(requeuing requeued: [TakenMessage], with taken: [UInt64: InputDigest]) {
+        let repeated: [TakenMessage] = restored.heldMessages + Self.inDeliveryOrder(requeued)
+        guard current.hasLineage(of: restored) else {
+            withNewKeys = repeated.sorted { $0.number < $1.number }
+            return
+        }
+        let reachable: Set<InputDigest> = reachableDigests(taking: requeued)
+        let keepsKeys: [Bool?] = repeated.map { taken[$0.number].map(reachable.contains) }
+        // A digest covers all earlier messages, so a match also proves the keys of pruned iterations.
+        let isSameCourse: Bool = current.run != nil && reachable.contains(current.latestDigest)
+        let provenCount: Int = isSameCourse ? repeated.count : (keepsKeys.lastIndex(of: true) ?? -1) + 1
+        for (index, message) in repeated.enumerated() {
+            if keepsKeys[index] == false {
+                withNewKeys.append(message)
+            } else if index >= provenCount {
+                withUnknownKeys.append(message)
+            }
+        }
+        withNewKeys.sort { $0.number < $1.number }
     }
 
     /// Returns the digests that the restored run has had, and those that it gets by taking `messages`.
@@ -60,17 +79,18 @@ package struct RepeatedMessages {
         let overtaking: [QueuedMessage] = current.queuedMessages.filter {
             queues.contains($0.queue) && $0.priority > lowestPriority
         }
-        let inDeliveryOrder: [TakenMessage] = (messages + overtaking.map(Self.taken)).sorted {
-            $0.priority == $1.priority ? $0.number < $1.number : $0.priority > $1.priority
-        }
         var core = WorkflowCore(startedAt: 0, input: restored.latestDigest)
         var digests: Set<InputDigest> = Set(restored.digestsByMessage.values)
         digests.insert(core.inputDigest(in: .root))
-        for message in inDeliveryOrder {
+        for message in Self.inDeliveryOrder(messages + overtaking.map(Self.taken)) {
             core.addToDigest([message], at: .root)
             digests.insert(core.inputDigest(in: .root))
         }
         return digests
+    }
+
+    private static func inDeliveryOrder(_ messages: [TakenMessage]) -> [TakenMessage] {
+        messages.sorted { $0.priority == $1.priority ? $0.number < $1.number : $0.priority > $1.priority }
     }
 
     private static func taken(_ message: QueuedMessage) -> TakenMessage {
@@ -81,6 +101,14 @@ package struct RepeatedMessages {
 }
 
 extension ImageMessages {
+    /// The deliveries in the history, oldest first.
+    fileprivate var takenMessages: [TakenMessage] {
+        currentEntries.sorted { $0.sequence < $1.sequence }.flatMap { entry -> [TakenMessage] in
+            guard case .next(_, let taken?) = entry.operation else { return [] }
+            return taken
+        }
+    }
+
     /// The digest after the latest delivery of each message in the history, by message number.
     fileprivate var digestsByMessage: [UInt64: InputDigest] {
         var digests: [UInt64: InputDigest] = [:]

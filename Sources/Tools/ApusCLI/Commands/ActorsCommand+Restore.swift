@@ -140,7 +140,7 @@ extension ActorImage {
                 will be repeated
                 """)
             lines.append(
-                "steps and calls keep their idempotency keys until the run takes a different message")
+                "steps and calls keep their idempotency keys until a message has a different body or key")
         }
         if count(.schedule) > 0 { lines.append(BackupCommand.Restore.repeatedFiringsWarning) }
         lines += [

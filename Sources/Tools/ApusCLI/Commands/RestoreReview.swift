@@ -11,7 +11,6 @@ import ApusWorkflowCore
 struct RestoreReview {
     /// The source that an undo states to the node, which records it in the run's list of commands.
     static let undoSource: String = "the copy saved before its last restore"
-    private static let namedMessagesMax: Int = 20
 
     private(set) var warnings: [String] = []
     /// Whether this is an undo that reverts another undo.
@@ -34,12 +33,12 @@ struct RestoreReview {
         var current: CurrentRun?
         do throws(OperatorFailure) {
             current = try await readCurrentRun()
+            try await checkEffects(of: current)
             if current != nil { try await checkPausedSchedules() }
         } catch {
             warnings.append("cannot compare the current data of \(address) with the copy: \(error)")
         }
         wasPaused = current?.record?.workflowStatus == .paused
-        if let current { checkKeys(of: current) }
         if followsRestore { checkUndo(after: current?.record?.lastRestore) }
         do {
             try await checkOtherActors()
@@ -64,22 +63,23 @@ struct RestoreReview {
         }
     }
 
-    private mutating func checkKeys(of current: CurrentRun) {
-        // A partly restored actor has no complete history to compare.
-        let isPartlyRestored: Bool =
-            current.record?.parking?.reason.hasPrefix(Steering.restoringPrefix) == true
-        guard image.head != nil, !isPartlyRestored else { return }
-        let messages: [TakenMessage] =
-            RepeatedMessages(restoring: image, over: current, isUndo: isUndo).withNewKeys
-        guard !messages.isEmpty else { return }
-        let named: [String] = messages.prefix(Self.namedMessagesMax).map { "\($0.number) in \($0.queue)" }
-        let rest: String = messages.count > named.count ? " and \(messages.count - named.count) more" : ""
-        warnings.append(
-            """
-            the run has already begun or finished these messages, and their steps can repeat under new \
-            idempotency keys: \(named.joined(separator: ", "))\(rest); a service can then apply an effect, \
-            such as a payment, twice, unless the step sends a business key, such as the payment's ID
-            """)
+    private mutating func checkEffects(of current: CurrentRun?) async throws(OperatorFailure) {
+        if current?.record?.parking?.reason.hasPrefix(Steering.restoringPrefix) == true {
+            warnings.append("cannot list the run's effects, because \(address) is only partly restored")
+            return
+        }
+        let owedCount: UInt64 = current?.record?.owedRollbackCount ?? 0
+        let owed: [ListOwedRollbacks.Rollback] = owedCount > 0 ? try await readOwed() : []
+        warnings += EffectWarnings(restoring: image, over: current, owed: owed, isUndo: isUndo).all
+    }
+
+    private func readOwed() async throws(OperatorFailure) -> [ListOwedRollbacks.Rollback] {
+        var owed: [ListOwedRollbacks.Rollback] = []
+        while true {
+            let (page, _) = try await node.read(ListOwedRollbacks(after: owed.last?.id ?? 0), of: address)
+            owed += page.rollbacks
+            if !page.more { return owed }
+        }
     }
 
     /// Every restore and every undo saves an image, and `--undo` uses only the newest.
