@@ -27,6 +27,23 @@ package struct DeadlineScopes {
         deadline(ofBody: scope) ?? race(ofBody: scope, against: Self.stopName)
     }
 
+    /// Returns the last operation of a failed run, if it is a deadline that has passed, or a deadline or a
+    /// `run(until:)` whose body has the run's last failed operation.
+    package func finalFailure(isFailure: ([UInt8]) -> Bool) -> HistoryPath? {
+        guard let race = history.finalRace(isFailure: isFailure),
+            case .race(let branches)? = history.recordedOperation(at: race),
+            let winner = branches.first(where: \.hasCompleted)
+        else { return nil }
+        let path: HistoryPath = history.path(of: race)
+        let names: Set<String> = Set(branches.map(\.name))
+        guard names == [Self.bodyName, Self.timerName] || names == [Self.bodyName, Self.stopName] else {
+            return nil
+        }
+        if winner.name == Self.timerName { return path }
+        let hasFailure: Bool = history.lastFailedOperation(isFailure: isFailure)?.isUnder(path) == true
+        return winner.name == Self.bodyName && hasFailure ? path : nil
+    }
+
     private func race(ofBody scope: Node, against rival: String) -> Node? {
         guard let fork = history.parent(of: scope), history.node(named: Self.bodyName, in: fork) == scope
         else { return nil }

@@ -51,8 +51,8 @@ package enum RecoveryRejection: Error, Hashable, Sendable, CustomStringConvertib
         case .undone(let steps):
             """
             the run was rolled back (\(Self.list(steps))) and cannot be recovered; `rewind` it to the \
-            first of these operations to keep its earlier work, or use `restart --rollback` to run it from \
-            the start
+            first of these operations, or to an earlier step that supplied one of their inputs, to keep its \
+            earlier work, or use `restart --rollback` to run it from the start
             """
         case .effectSucceeded(let step):
             """
@@ -99,6 +99,13 @@ extension WorkflowCore {
         guard undone.isEmpty else { throw .undone(undone) }
         for scope in search.resumedBranches { try reclaimMessages(in: scope, &search, isQueued) }
         return search.recovery
+    }
+
+    /// Returns the race with a winner that is the last operation of a failed run, if nothing can be retried.
+    func finalRace(isFailure: ([UInt8]) -> Bool) -> Node? {
+        var search = RecoverySearch(time: 0, receiveCounts: [:])
+        let canRetry: Bool? = try? reopen(lastIn: 0, &search, isFailure)
+        return canRetry == false ? search.wonRace.map(node) : nil
     }
 
     /// Returns the latest step, turn or call that failed, whether or not the code caught the failure.
@@ -175,7 +182,10 @@ extension WorkflowCore {
             return try reopen(lastIn: current, &search, isFailure)
         case .join(let branches): return try reopen(branches, of: last, entry, &search, isFailure)
         case .race(let branches):
-            guard !branches.contains(where: \.hasCompleted) else { return false }
+            guard !branches.contains(where: \.hasCompleted) else {
+                search.wonRace = last
+                return false
+            }
             return try reopen(branches, of: last, entry, &search, isFailure)
         default: return false
         }
@@ -289,6 +299,8 @@ private struct RecoverySearch {
     var recovery = RunRecovery()
     /// The uncompleted branches that will resume.
     var resumedBranches: [Int32] = []
+    /// The race at which the search has stopped because it has a winner.
+    var wonRace: Int32?
 }
 
 extension RunRecovery {

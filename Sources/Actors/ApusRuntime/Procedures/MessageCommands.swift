@@ -131,9 +131,10 @@ struct MessageCommands {
         let moved: [QueuedMessage] = letters.filter { numbers.contains($0.number) }
         let subject: String = moved.count == 1 ? "message \(moved[0].number)" : "\(moved.count) messages"
         let correction: String = body == nil ? "" : " with a corrected body"
+        let warning: String = actor.kind.queuesWithReplies.contains(target) ? Remedy.failedRequestWarning : ""
         let detail: String =
             "\(subject) \(verb(for: moved.count)) moved from queue \"\(queue)\" to queue \"\(target)\""
-            + correction + Self.remainder(total - plan.messages.count) + text.queueConsequences
+            + correction + Self.remainder(total - plan.messages.count) + text.queueConsequences + warning
         if options.contains(.preview) { return .previewed(detail: detail, text.totals) }
         var admitted: QueueRules = rules
         admitted.capacity = .max

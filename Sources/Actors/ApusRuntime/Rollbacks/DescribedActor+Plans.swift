@@ -102,6 +102,16 @@ extension ReadAdvice: ActorReader {
             .attach(to: &run)
         let actions = RepeatedActions(kinds: actor.partition.shard.kinds)
         var advice: Output = try contents.reading { Self.advice(for: run, actions) }
+        advice.failedRequestQueues = kind.queuesWithReplies.map(kind.deadLetters.queue(for:)).nonEmpty
+        if record.status == .failed, !kind.queuesWithReplies.isEmpty {
+            let commands: [RunPlan.Command] = [.recover(by: ""), .restart(RepeatOptions(rollsBack: true))]
+            let keepsFailedRequests: Bool = try contents.reading {
+                commands.contains {
+                    kind.processesFailedRequests(after: run.plan($0), from: contents.mailbox)
+                }
+            }
+            advice.keepsFailedRequests = keepsFailedRequests.nilIfFalse
+        }
         for index in advice.heldMessages.indices {
             advice.heldMessages[index].queue = kind.storedNames.queue(advice.heldMessages[index].queue)
         }
@@ -179,17 +189,37 @@ extension ReadAdvice: ActorReader {
         }
     }
 
+    /// Returns the deadline that has ended a failed run. `recover` retries nothing in it.
+    private static func failedDeadline(of run: StoredRun) -> HistoryPath? {
+        guard run.record.status == .failed else { return nil }
+        return DeadlineScopes(in: run.history).finalFailure(isFailure: run.isFailure)
+    }
+
+    /// Returns the operation to which a rewind must return to repeat a deadline's body.
+    private static func firstOperation(toRepeat deadline: HistoryPath, in run: StoredRun) -> HistoryPath {
+        let reversed: [HistoryPath] = run.history.entries.compactMap { entry in
+            guard case .rollback(.completed, _, _, _) = entry.operation,
+                entry.path.components.starts(with: deadline.components)
+            else { return nil }
+            return HistoryPath(entry.path.components.dropLast())
+        }
+        return InputSources(in: run.history).firstOperation(toRepeat: reversed) ?? deadline
+    }
+
     /// Adds the commands that continue or repeat the workflow.
     private static func addRepetitions(of run: StoredRun, given recovery: RunPlan, to advice: inout Output) {
         advice.canContinue = recovery.recovery != nil
         let restart: RunPlan = run.plan(.restart(RepeatOptions(rollsBack: true)))
         advice.canRestart = restart.refusal == nil
-        if case .recovery(.undone(let reversed))? = recovery.refusal,
-            let first = InputSources(in: run.history).firstOperation(toRepeat: reversed),
-            let rewind = rewind(around: first, in: run),
-            rewind.plan.repeatedEffects.count < restart.repeatedEffects.count
-        {
-            advice.rewindTarget = rewind.target
+        if case .recovery(.undone(let reversed))? = recovery.refusal {
+            if let first = InputSources(in: run.history).firstOperation(toRepeat: reversed),
+                let rewind = rewind(around: first, in: run),
+                rewind.plan.repeatedEffects.count < restart.repeatedEffects.count
+            {
+                advice.rewindTarget = rewind.target
+            }
+        } else if let deadline = failedDeadline(of: run) {
+            advice.rewindTarget = rewind(around: firstOperation(toRepeat: deadline, in: run), in: run)?.target
         }
         advice.awaitedChildren = recovery.recovery.flatMap { children(awaitedBy: $0, in: run).nonEmpty }
     }
@@ -199,10 +229,11 @@ extension ReadAdvice: ActorReader {
         let recovery: RunPlan = run.plan(.recover(by: ""))
         advice.canRetryRollback = !recovery.awaited.isEmpty
         advice.repeatsActionTurns = actions.areRepeated(by: recovery, in: run.history).nilIfFalse
+        advice.resendsRequest = actions.includeRequest(in: recovery, of: run).nilIfFalse
         advice.mayBeReplaced = run.record.mayBeReplaced.nilIfFalse
         if run.record.closer != .parent {
             addRepetitions(of: run, given: recovery, to: &advice)
-        } else if run.isContinuableChild, recovery.recovery != nil {
+        } else if run.isContinuableChild, recovery.recovery != nil, failedDeadline(of: run) == nil {
             // Only the advice for its parent continues a closed child.
             advice.canContinueIfPermitted = true
         }

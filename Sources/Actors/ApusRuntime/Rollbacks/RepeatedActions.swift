@@ -5,9 +5,10 @@ import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
-/// Finds the failed calls whose repetition can run the committed turns of an asynchronous action again.
+/// Finds the failed calls whose repetition can make their target do the same work twice.
 ///
-/// The turns of an action are recorded for one message, and `recover` and `resend` send a new message.
+/// `recover` and `resend` send a new message. The turns of an asynchronous action are recorded only for the
+/// old message, and the target of a request keeps the old message, in its queue or as a dead letter.
 struct RepeatedActions {
     let kinds: [String: any ActorKindDefinition]
 
@@ -30,6 +31,34 @@ struct RepeatedActions {
                 let target = ActorAddress(path: sent.target)
             else { return false }
             return mayBeAsynchronous(sent.request?.name, of: target)
+        }
+    }
+
+    /// Whether the plan of `recover` repeats a call that may be a request to a queue.
+    func includeRequest(in plan: RunPlan, of run: StoredRun) -> Bool {
+        let history: WorkflowCore = run.history
+        return (plan.recovery?.reopenedPaths ?? []).compactMap(history.node(at:)).contains { node in
+            guard case .call(let sent, _, .answered(let reply))? = history.recordedOperation(at: node),
+                let target = ActorAddress(path: sent.target), let kind = kinds[target.kind.name]
+            else { return false }
+            if let name = sent.request?.name { return OutgoingCall.queue(requestedBy: name) != nil }
+            let awaitsChild: Bool = ReplyRecord.isRunFailure(reply) && run.hasStarted(child: sent.target)
+            return !awaitsChild && !kind.queuesWithReplies.isEmpty
+        }
+    }
+}
+
+extension ActorKindDefinition {
+    /// The names of the queues that accept requests. A dead letter does not record whether it was one.
+    var queuesWithReplies: [String] { queues.filter { $0.value.isCompletable }.keys.sorted() }
+
+    /// Whether a plan that continues or restarts a failed run processes requests that have already failed.
+    /// The end of a run also fails the requests that stay in its queues.
+    func processesFailedRequests(after plan: RunPlan, from mailbox: MailboxCore) -> Bool {
+        if queuesWithReplies.contains(where: { mailbox.count(in: $0) > 0 }) { return true }
+        return plan.messages(.returned, .returnedAfterRollback).contains { planned in
+            guard case .deadLetter = planned.place else { return false }
+            return expectsReply(to: planned.message)
         }
     }
 }

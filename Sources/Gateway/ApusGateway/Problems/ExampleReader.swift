@@ -102,6 +102,7 @@ struct ExampleReader {
         let page = await read(ListMessages(queue: queue.name, limit: 1), of: example.address)
         guard let letter = page?.messages.first else { return }
         example.subject = .deadLetter(letter.id, queue: queue.name)
+        example.advice = await read(ReadAdvice(), of: example.address)
         let error: String = letter.failure.map { "; message \(letter.id) failed: \($0.error.message)" } ?? ""
         example.message = "\(queue.count) in queue \"\(queue.name)\"" + error
     }

@@ -39,7 +39,8 @@ package struct ProblemExample: Sendable {
         let canContinue: Bool =
             advice?.permitsChildRecovery == true && childAdvice?.canContinueIfPermitted == true
         if canContinue, let address = ActorAddress(path: child.address) {
-            let purpose: String = "Fix the cause, then continue the failed child run"
+            let purpose: String =
+                "Fix the cause, then continue the failed child run" + Self.requestWarning(given: childAdvice)
             childRecoveries.append(Self.recovery(purpose, at: address, advice: childAdvice))
         } else {
             advice?.excludeRecovery(awaiting: child)
@@ -77,15 +78,31 @@ package struct ProblemExample: Sendable {
     private static func recovery(
         _ purpose: String, at address: ActorAddress, advice: ReadAdvice.Output?
     ) -> Remedy {
-        let warning: String = advice?.repeatsActionTurns == true ? Remedy.repeatedTurnsWarning : ""
-        return remedy(purpose + warning, "runs recover", [:], at: address)
+        var text: String = purpose
+        if advice?.repeatsActionTurns == true { text += Remedy.repeatedTurnsWarning }
+        if advice?.resendsRequest == true { text += Remedy.resentRequestWarning }
+        return remedy(text, "runs recover", [:], at: address)
     }
 
-    private var childWarning: String { advice?.mayBeReplaced == true ? Remedy.replacedChildWarning : "" }
+    /// The clauses for every command that continues or repeats the workflow.
+    private var runWarnings: String {
+        let child: String = advice?.mayBeReplaced == true ? Remedy.replacedChildWarning : ""
+        return child + Self.requestWarning(given: advice)
+    }
+
+    private static func requestWarning(given advice: ReadAdvice.Output?) -> String {
+        advice?.keepsFailedRequests == true ? Remedy.failedRequestWarning : ""
+    }
+
+    private func rewind(to target: String) -> Remedy {
+        let purpose: String =
+            "Fix the cause, then rewind if the results of earlier steps, which are kept, are still usable"
+        return remedy(purpose + runWarnings, "runs rewind --rollback", ["--to": target])
+    }
 
     private var restart: Remedy {
         let purpose: String = "Or start over, which repeats every step and its external effects"
-        return remedy(purpose + childWarning, "runs restart --rollback")
+        return remedy(purpose + runWarnings, "runs restart --rollback")
     }
 
     private var skips: [Remedy] {
@@ -109,22 +126,22 @@ package struct ProblemExample: Sendable {
         let closing: [Remedy] =
             advice.canClose == true ? [remedy("Or close the problem, and keep the actor", "runs cancel")] : []
         if advice.canContinue, !childRecoveries.isEmpty {
-            return childRecoveries + [recovery("Then continue its parent" + childWarning)] + restarts
+            return childRecoveries + [recovery("Then continue its parent" + runWarnings)] + restarts
                 + closing
         }
+        if advice.canContinue, let target = advice.rewindTarget {
+            let replay: Remedy = recovery("Or deploy code that handles the error, and continue" + runWarnings)
+            return [rewind(to: target), replay] + restarts + closing
+        }
         if advice.canContinue {
-            return [recovery("Fix the cause, then continue the run" + childWarning)] + restarts + closing
+            return [recovery("Fix the cause, then continue the run" + runWarnings)] + restarts + closing
         }
         if advice.canRetryRollback {
             let retry: Remedy = recovery("Fix the cause, then retry the failed rollbacks")
             return [retry] + restarts + closing
         }
         var remedies: [Remedy] = [remedy("The run cannot be recovered; read its history", "runs show")]
-        if let target = advice.rewindTarget {
-            let purpose: String =
-                "Fix the cause, then rewind if the results of earlier steps, which are kept, are still usable"
-            remedies.append(remedy(purpose + childWarning, "runs rewind --rollback", ["--to": target]))
-        }
+        if let target = advice.rewindTarget { remedies.append(rewind(to: target)) }
         remedies += restarts
         guard closing.isEmpty, !advice.hasUnfinishedWork else { return remedies + closing }
         return remedies + [remedy("To close the problem, delete the actor and all its data", "actors delete")]
@@ -207,11 +224,14 @@ package struct ProblemExample: Sendable {
                 ["--queue": queue])
             return runRemedies + skips(blocking: queue) + [purge]
         case .deadLetter(let id, let queue):
+            let mayBeRequest: Bool = advice?.failedRequestQueues?.contains(queue) == true
+            let warning: String = mayBeRequest ? Remedy.failedRequestWarning : ""
             return [
                 remedy("Read the dead letters", "queues show", ["--queue": queue]),
-                remedy("Fix the cause, then redeliver them", "queues redeliver", ["--queue": queue]),
                 remedy(
-                    "Or correct the first", "queues redeliver",
+                    "Fix the cause, then redeliver them" + warning, "queues redeliver", ["--queue": queue]),
+                remedy(
+                    "Or correct the first" + warning, "queues redeliver",
                     ["--queue": queue, "--message": "\(id)", "--body": "@corrected.json"]),
                 remedy("Or delete it", "queues cancel", ["--queue": queue, "--message": "\(id)"]),
             ]

@@ -13,11 +13,18 @@ package struct ReadAdvice: ReadOperation {
         package var canRetryRollback: Bool = false
         /// Whether `recover` repeats a call that may be for an asynchronous action.
         package var repeatsActionTurns: Bool?
+        /// Whether `recover` repeats a call that may be a request to a queue.
+        package var resendsRequest: Bool?
+        /// Whether the failed run would process requests whose senders may have received an error.
+        package var keepsFailedRequests: Bool?
+        /// The dead-letter queues of the queues with replies.
+        package var failedRequestQueues: [String]?
         /// Whether the run is a failed child whose parent may have continued with a fallback.
         package var mayBeReplaced: Bool?
         /// Whether `restart --rollback` is accepted.
         package var canRestart: Bool = false
-        /// The operation to which a rolled-back run can be rewound, if that repeats less than a restart.
+        /// The operation to which the run can be rewound to repeat a failed deadline, or to repeat its
+        /// reversed operations if that repeats less than a restart.
         package var rewindTarget: String?
         /// Whether `cancel` closes the problem of the failed run. Nil before format version 10.
         package var canClose: Bool?

@@ -87,6 +87,58 @@ struct AdviceTests {
         #expect(try shop.status() == "completed" && shop.provider.balance == 200)
     }
 
+    @Test("A rewind is advised first after a deadline has failed the run", arguments: [false, true])
+    func rewindRepeatsDeadline(passes: Bool) throws {
+        let shop = try SagaShop(["ship": passes ? .hangs : .rejecting], edition: .v1) { workflow, provider in
+            try await workflow.use("card", of: provider)
+            try await workflow.rollbackCheckpoint("paid")
+            try await workflow.withDeadline("booking", in: .seconds(5)) { (body) -> Void in
+                if passes { try await body.use("wallet", of: provider) }
+                _ = try await body.step("ship") {
+                    try await provider.perform("ship", SagaProvider.Request(order: "lamp"), key: "ship")
+                }
+            }
+        }
+        try shop.node.run(for: .minutes(5))
+        let remedies: [[String]] = try shop.remedies(forFailed: SagaShop.sale)
+        let rewind: [String] = try #require(remedies.first)
+        #expect(rewind.suffix(2) == ["--to", "booking"])
+        // Changed code could handle the timeout.
+        #expect(remedies.contains { $0[1] == "recover" } == passes)
+        shop.provider.set([:])
+        try shop.follow(rewind)
+        #expect(try shop.status() == "completed" && shop.provider.balance == (passes ? 200 : 100))
+    }
+
+    @Test("A deadline that has not ended the run is no target of a rewind", arguments: [false, true])
+    func earlierDeadlineIsKept(passes: Bool) throws {
+        let shop = try SagaShop(edition: .v1) { workflow, _ in
+            _ = try await workflow.attempt("try") { scope in
+                try await scope.withDeadline("booking", in: .seconds(5)) { (body) -> Void in
+                    if passes { try await body.idle() }
+                }
+            }
+            if passes { try await workflow.step("fallback") {} }
+            throw Unretryable("a bug")
+        }
+        try shop.node.run(for: .minutes(5))
+        #expect(
+            try shop.remedies(forFailed: SagaShop.sale).map { $0[1] } == ["recover", "restart", "cancel"])
+    }
+
+    @Test("A child that has missed its deadline is started again, and not recovered")
+    func lateChildIsNotRecovered() throws {
+        let late: Sale.Script = { workflow, _ in
+            try await workflow.withDeadline("booking", in: .seconds(5)) { try await $0.idle() }
+        }
+        let shop = try SagaShop(edition: .v1, child: late) { workflow, _ in
+            try await workflow.start("pay", \Sales.sale, "child", input: "lamp", endOfParent: .cancels)
+            try await workflow.awaitRun("paid", \Sales.sale, "child")
+        }
+        try shop.node.run(for: .minutes(5))
+        #expect(try shop.remedies(forFailed: SagaShop.sale).first?.suffix(2) == ["--to", "pay"])
+    }
+
     @Test("The plan of a deletion names unfinished work, and advice reports it")
     func deletionNamesUnfinishedWork() throws {
         let billing = try Billing(Billing.plainLoop) { $0.shipping = .busy }
@@ -122,6 +174,7 @@ struct AdviceTests {
         let command = Steering.Command.redeliver(queue: "asks:failed")
         let outcome: String =
             #"moved from queue "asks:failed" to queue "asks"; repeat the command for the other 1"#
+            + Remedy.failedRequestWarning
         #expect(try billing.send(command, .preview) == "2 messages would be \(outcome)")
         #expect(try billing.send(command) == "2 messages were \(outcome)")
         let error = #expect(throws: ActorError.self) { try billing.send(command, .preview) }

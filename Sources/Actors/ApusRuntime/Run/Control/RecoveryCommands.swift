@@ -57,7 +57,9 @@ struct RecoveryCommands {
         }
         let clauses: [String] = releaseClauses + describe(plan)
         guard !clauses.isEmpty else { return try finishWithoutReopening(plan) }
-        let detail: String = clauses.joined(separator: "; ") + consequences(of: plan, actions)
+        let detail: String =
+            clauses.joined(separator: "; ") + consequences(of: plan, actions)
+            + requestWarnings(for: plan, of: stored, actions)
         // Like a restart, a retry must not interrupt a step that has only one attempt.
         let check = { if !plan.awaited.isEmpty { try commands.requireInterruptibleSteps() } }
         if isPreview { return commands.preview(detail, of: plan, check: check) }
@@ -187,6 +189,13 @@ struct RecoveryCommands {
         let continuesChild: Bool = plan.recovery != nil && shared.core.record.mayBeReplaced
         return PlanText(plan).recoveryConsequences + (repeatsTurns ? Remedy.repeatedTurnsWarning : "")
             + (continuesChild ? Remedy.replacedChildWarning : "")
+    }
+
+    private func requestWarnings(for plan: RunPlan, of run: StoredRun, _ actions: RepeatedActions) -> String {
+        guard status == .failed, plan.recovery != nil else { return "" }
+        let resends: Bool = actions.includeRequest(in: plan, of: run)
+        let processes: Bool = host.kind.processesFailedRequests(after: plan, from: host.queues.mailbox)
+        return (processes ? Remedy.failedRequestWarning : "") + (resends ? Remedy.resentRequestWarning : "")
     }
 
     private var will: String { isPreview ? "would" : "will" }

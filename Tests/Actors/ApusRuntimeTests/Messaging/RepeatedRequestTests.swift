@@ -1,0 +1,179 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import Testing
+
+/// Fails at the point that its key names, until it is repaired.
+private struct Desk: DurableActor {
+    struct State: DurableState {
+        var isRepaired: Bool = false
+        var bookings: Int = 0
+    }
+    struct Queues: Declarations {
+        let asks = CompletableQueue<String, String>()
+        let notes = Queue<String>()
+    }
+    struct Actions: Declarations {
+        let repair = Action<NoInput, NoOutput> { turn in turn.state.isRepaired = true }
+        let reject = Action<NoInput, NoOutput> { _ in throw ActorError("closed", "the desk is closed") }
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        switch workflow.key.parts[0] {
+        case "notes":
+            try await workflow.consume("serve", from: \.notes) { scope, _ in try await scope.requireRepair() }
+        case "held":
+            let ask = try await workflow.next("ask", from: \.asks)
+            try await workflow.book()
+            try await ask.complete("booked")
+            return
+        case "unread":
+            try await workflow.sleep("open", for: .seconds(10))
+            try await workflow.requireRepair()
+        default: break
+        }
+        try await workflow.consume("serve", from: \.asks) { scope, ask in
+            try await scope.book()
+            try await ask.complete("booked")
+        }
+    }
+}
+
+extension Workflow<Desk> {
+    fileprivate mutating func requireRepair() async throws {
+        try await turn("check") { turn in
+            guard turn.state.isRepaired else { throw ActorError("outage", "the provider is down") }
+        }
+    }
+
+    fileprivate mutating func book() async throws {
+        try await requireRepair()
+        try await turn("book") { $0.state.bookings += 1 }
+    }
+}
+
+/// Contacts the desk that its key's second part names, in the way that the first part names.
+private struct Lease: DurableActor {
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        let desk: String = workflow.key.parts[1]
+        switch workflow.key.parts[0] {
+        case "plain": _ = try await workflow.request("ask", "crane", to: \.asks, of: \Yard.desk, desk)
+        case "reversible":
+            _ = try await workflow.request(
+                "ask", "crane", to: \.asks, of: \Yard.desk, desk, rollback: { _, _ in })
+        default:
+            _ = try await workflow.call("ask", \Yard.desk, desk) {
+                $0.reject()
+            } rollback: { _, _ in
+            }
+        }
+    }
+}
+
+private struct Yard: Registry {
+    let edition: Edition = Edition.v1
+    let desk: Desk = Desk()
+    let lease: Lease = Lease()
+}
+
+@Suite("Commands that execute a failed request again")
+struct RepeatedRequestTests {
+    private static let senderWarning: String = "a failed request to a queue is sent again"
+    private static let targetWarning: String = "takes effect even if that sender has rolled back"
+
+    private let node: SteppedNode
+
+    init() throws { node = try SteppedNode(Yard()) }
+
+    private func start(_ lease: String) throws {
+        try node.perform(.getOrCreate(input: nil), on: lease)
+        try node.run(for: .minutes(5))
+        try #require(try node.status(of: lease) == "failed")
+    }
+
+    @discardableResult
+    private func send(
+        _ command: Steering.Command, _ options: Steering.Options = [], to actor: String
+    ) throws -> String {
+        let reply: ActorReply = try node.perform(.steer(Steering(command, options: options)), on: actor)
+        try node.run(for: .minutes(1))
+        guard case .output(let document) = reply else { return "" }
+        return document["detail"]?.string ?? ""
+    }
+
+    private func read<Read: ReadOperation>(_ read: Read, of actor: String) throws -> Read.Output? {
+        guard case .document(let json) = try node.perform(.read(read), on: actor) else { return nil }
+        return try PayloadCoding.decode(Read.Output.self, from: json.bytes)
+    }
+
+    /// Returns the names of the advised commands that have a warning.
+    private func commands(
+        with warning: String, for actor: String, _ subject: ProblemExample.Subject? = nil
+    ) throws -> [String] {
+        let address: ActorAddress = try #require(ActorAddress(path: actor))
+        var example = ProblemExample(address, status: .failed, subject: subject)
+        example.advice = try read(ReadAdvice(), of: actor)
+        let remedies: [Remedy] = example.remedies(for: subject == nil ? .failed : .deadLetters)
+        return remedies.filter { $0.purpose.contains(warning) }.map { $0.arguments[1] }
+    }
+
+    @Test(
+        "The advice, the preview and the output of the sender's `recover` warn",
+        arguments: ["plain", "reversible"], ["handled", "unread", "held"])
+    func senderWarns(sender: String, desk: String) throws {
+        let lease: String = "lease/\(sender)/\(desk)"
+        try start(lease)
+        #expect(try commands(with: Self.senderWarning, for: lease) == ["recover"])
+        #expect(try send(.recover, .preview, to: lease).contains(Self.senderWarning))
+        #expect(try send(.recover, to: lease).contains(Self.senderWarning))
+    }
+
+    @Test("A redelivery warns only in a queue with replies", arguments: ["asks", "notes"])
+    func redeliveryWarns(source: String) throws {
+        let desk: String = "desk/\(source)"
+        let queue: String = "\(source):failed"
+        let warns: Bool = source == "asks"
+        try node.perform(.getOrCreate(input: nil), on: desk)
+        try node.send(#""crane""#, to: source, of: desk)
+        try node.run(for: .minutes(5))
+        let advised: [String] = try commands(
+            with: Self.targetWarning, for: desk, .deadLetter(7, queue: queue))
+        #expect(advised == (warns ? ["redeliver", "redeliver"] : []))
+        #expect(try send(.redeliver(queue: queue), .preview, to: desk).contains(Self.targetWarning) == warns)
+        #expect(try send(.redeliver(queue: queue), to: desk).contains(Self.targetWarning) == warns)
+    }
+
+    @Test("The recovery of a target that keeps a failed request warns", arguments: ["unread", "held"])
+    func targetWarns(key: String) throws {
+        let desk: String = "desk/\(key)"
+        try start("lease/plain/\(key)")
+        #expect(try commands(with: Self.targetWarning, for: desk) == ["recover", "restart"])
+        #expect(try send(.recover, .preview, to: desk).contains(Self.targetWarning))
+        #expect(try send(.recover, to: desk).contains(Self.targetWarning))
+    }
+
+    @Test("The advised sequence executes a request once", arguments: ["handled", "unread", "held"])
+    func advisedSequenceIsSafe(key: String) throws {
+        let lease: String = "lease/reversible/\(key)"
+        let desk: String = "desk/\(key)"
+        let queue: String = key == "unread" ? "asks" : "asks:failed"
+        try start(lease)
+        try node.call("repair", "null", on: desk)
+        let message = try #require(try read(ListMessages(queue: queue, limit: 1), of: desk)?.messages.first)
+        try send(.cancelMessage(message.id, queue: queue), to: desk)
+        if try node.status(of: desk) == "failed" {
+            #expect(try commands(with: Self.targetWarning, for: desk).isEmpty)
+            let canContinue: Bool = try read(ReadAdvice(), of: desk)?.canContinue == true
+            try send(canContinue ? .recover : .restart(), canContinue ? [] : .rollback, to: desk)
+        }
+        try send(.recover, to: lease)
+        #expect(try node.status(of: lease) == "completed")
+        #expect(try node.json("state", "bookings", of: desk) == "1")
+    }
+
+    @Test("A recorded call to an action causes no warning")
+    func actionNeedsNoWarning() throws {
+        try start("lease/call/handled")
+        #expect(try send(.recover, to: "lease/call/handled") == #"the run will retry "ask""#)
+    }
+}
