@@ -13,6 +13,16 @@ struct Transcript {
         try db.first(ExchangeRow.self, ExchangeRow.query(where: "id = \(id)"))
     }
 
+    /// Returns whether a deleted exchange had the prompt ID `id`, and no exchange has it now.
+    func isDeleted(id: String) throws -> Bool {
+        // The range lets SQLite use the index of the IDs. A colon sorts after every digit.
+        let condition: SQL = """
+            id > \(id + "~") AND id < \(id + "~:") AND id = \(id) || '~' || number || '-answer' LIMIT 1
+            """
+        guard try db.first(ExchangeRow.self, ExchangeRow.query(where: condition)) != nil else { return false }
+        return try exchange(id: id) == nil
+    }
+
     /// Returns the running exchange, if any, followed by the queued exchanges.
     func unfinishedExchanges() throws -> [ExchangeRow] {
         try db.query(ExchangeRow.self, ExchangeRow.unfinishedQuery)

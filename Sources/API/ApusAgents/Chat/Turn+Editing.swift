@@ -31,7 +31,8 @@ extension Turn where Definition: ChatAgent {
         let prompt = messages.first?.message
         var origin = origin
         origin.metadata = origin.metadata ?? old.origin?.metadata
-        try submit(Prompt(prompt?.text ?? "", files: prompt?.files ?? [], id: old.id), origin: origin)
+        let repeated = Prompt(prompt?.text ?? "", files: prompt?.files ?? [], id: old.id)
+        try submit(repeated, origin: origin, reusesID: true)
         let kept = messages.dropFirst().prefix { message in
             guard message.key == old.step else { return true }
             return !message.calls.isEmpty && old.finishReason == nil
@@ -72,7 +73,7 @@ extension Turn where Definition: ChatAgent {
         try deleteExchanges(try exchange(id).number...Int.max)
     }
 
-    private func exchange(_ messageID: String) throws -> ExchangeRow {
+    func exchange(_ messageID: String) throws -> ExchangeRow {
         let id = UIMessage.promptID(ofAnswer: messageID) ?? messageID
         guard try AgentSchema.chat.exists(in: db), let row = try Transcript(db: db).exchange(id: id) else {
             throw ActorError("unknown_message", "the chat has no prompt \"\(id.prefix(128))\"")

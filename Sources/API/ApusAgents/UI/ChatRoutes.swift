@@ -57,6 +57,7 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
             if !origin.omittedFields.isEmpty {
                 turn.audit("omit oversized prompt fields \(origin.omittedFields)", by: origin.caller?.name)
             }
+            let reusesID: Bool = regenerates || prompt.replacing != nil
             var prompt = prompt
             try AgentSchema.chat.create(in: turn.db)
             let transcript = Transcript(db: turn.db)
@@ -70,9 +71,7 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
             if let known {
                 // Treat an unchanged edit as a regeneration, because `useChat` has dropped the later
                 // messages.
-                if regenerates || prompt.replacing != nil, stored?.text == prompt.content,
-                    stored?.files == prompt.files
-                {
+                if reusesID, stored?.text == prompt.content, stored?.files == prompt.files {
                     try turn.regenerateAnswer(id: known.id, origin: origin)
                     return try overtake(known.id, prompt, in: &turn)
                 }
@@ -80,8 +79,10 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
             } else {
                 prompt.replacing = nil
             }
-            let id = try turn.submit(prompt, origin: origin)
-            return try overtake(id, prompt, in: &turn)
+            let id = try turn.submit(prompt, origin: origin, reusesID: reusesID)
+            // An ignored prompt has no answer to stream. Failing the turn also discards the prompt's files.
+            let row: ExchangeRow = try turn.exchange(id)
+            return try overtake(row.id, prompt, in: &turn)
         }
         return stream(try await reader.exchange(id: id))
     }
