@@ -51,12 +51,20 @@ struct ChatFailure {
             self.init(error)
             return
         }
-        self.init(withheldText: "\(stored.summary): \(reason)")
+        self.init(text: "\(stored.summary): \(reason)", isPublic: false)
     }
 
-    private init(withheldText: String) {
-        text = withheldText
-        isPublic = false
+    private init(text: String, isPublic: Bool) {
+        self.text = text
+        self.isPublic = isPublic
+    }
+
+    /// Returns the failure with a warning that the call may have had an effect.
+    func warningOfEffect() -> ChatFailure {
+        // Leave room for the warning. A result is limited to 8 KiB, and a recorded message to 4 KiB.
+        let reason: String = text.truncated(to: isPublic ? 7 << 10 : 3 << 10)
+        let separator: String = reason.hasSuffix(".") ? " " : ". "
+        return ChatFailure(text: "\(reason)\(separator)The call may have had an effect.", isPublic: isPublic)
     }
 
     /// Returns the error of a failed step or of the first failed branch, and any other error as it is.

@@ -57,7 +57,7 @@ extension Tool {
         _ timeout: Duration?,
         _ effect: @escaping @Sendable (ToolCall) async throws -> ToolOutput
     ) -> Tool {
-        let function = ToolFunction<Definition>(definition, approval: needsApproval) { call in
+        var function = ToolFunction<Definition>(definition, approval: needsApproval) { call in
             guard !call.isTruncated, RawJSON(parsing: call.arguments)?.isObject == true else {
                 throw SchemaMismatch("the arguments are not a complete JSON object")
             }
@@ -65,6 +65,7 @@ extension Tool {
         } execute: { workflow, call, site in
             try await workflow.runToolStep(site, retry, timeout) { try await effect(call) }
         }
+        function.retry = retry
         return Tool(content: .function(function))
     }
 
@@ -143,7 +144,7 @@ extension Tool {
 
     static func typedTool<Input: Codable & Sendable>(
         _ name: String, _ description: String, _ approval: ApprovalRule<Input>,
-        operation: RemovedOperation = .step, isAgent: Bool = false,
+        operation: RemovedOperation = .step, isAgent: Bool = false, retry: RetryPolicy? = nil,
         execute:
             @escaping @Sendable (inout Workflow<Definition>, Input, ToolCallContext<Definition>) async throws
             ->
@@ -156,6 +157,7 @@ extension Tool {
             execute: execute)
         function.operation = operation
         function.isAgent = isAgent
+        function.retry = retry
         function.schemaProblem = schema.problem
         function.validate = { try schema.validate($0) }
         return Tool(content: .function(function))
@@ -165,9 +167,10 @@ extension Tool {
 struct SubAgentInput: Codable, Sendable { var task: String }
 
 extension Workflow {
-    /// Runs the body of a workflow tool.
+    /// Runs the body of a workflow tool. A sub-agent needs no `warnsOfUnknownOutcome`, because the toolbox
+    /// adds the warning to all its failures.
     mutating func runToolBranch<Output: Encodable & SendableMetatype>(
-        _ name: String, _ site: ToolCallContext<Definition>,
+        _ name: String, _ site: ToolCallContext<Definition>, warnsOfUnknownOutcome: Bool = false,
         _ body: @escaping @Sendable (inout Workflow<Definition>) async throws -> Output
     ) async throws -> ToolOutput {
         // Use a single-branch join, which records any error as a failure that triggers compensation.
@@ -179,7 +182,11 @@ extension Workflow {
                     }
                 } catch  where !(error is RunClosed) {
                     scope.logToolFailure(error, of: site.call)
-                    throw scope.failure(error, of: site.call).toolError
+                    var failure: ChatFailure = scope.failure(error, of: site.call)
+                    if warnsOfUnknownOutcome, ToolOutcome.isUnknown(after: error) {
+                        failure = failure.warningOfEffect()
+                    }
+                    throw failure.toolError
                 }
             }
         }

@@ -17,6 +17,8 @@ struct ToolFunction<Definition: DurableActor>: Sendable {
     let needsApproval: (@Sendable (ToolCall) -> Bool)?
     /// The type of workflow operation that a call records in the history, under the name "tool".
     var operation: RemovedOperation = .step
+    /// The retry policy of a step tool.
+    var retry: RetryPolicy?
     /// Whether a call runs a sub-agent, which needs a share of the budget.
     var isAgent: Bool = false
     /// Explains why no complete JSON schema could be derived from the input type. It is nil if the schema is
@@ -110,14 +112,8 @@ struct ToolOutput: Codable, Sendable {
     }
 
     init(_ failure: ChatFailure, mayHaveHadEffect: Bool) {
-        guard mayHaveHadEffect else {
-            self.init(error: failure.text, isPublic: failure.isPublic)
-            return
-        }
-        // Leave room for the warning within the limit of an error.
-        let reason: String = failure.text.truncated(to: 7 << 10)
-        let separator: String = reason.hasSuffix(".") ? " " : ". "
-        self.init(error: "\(reason)\(separator)The call may have had an effect.", isPublic: failure.isPublic)
+        let text: String = mayHaveHadEffect ? failure.warningOfEffect().text : failure.text
+        self.init(error: text, isPublic: failure.isPublic)
     }
 
     /// Converts a tool's return value. A value that cannot be encoded becomes an error result.

@@ -178,7 +178,8 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             } catch let failure as StepFailure {
                 workflow.logToolFailure(failure, of: call)
                 let visible: ChatFailure = workflow.failure(failure, of: call)
-                let output = ToolOutput(visible, mayHaveHadEffect: failure.timedOut)
+                let isUnknown = ToolOutcome.isUnknown(after: failure, retry: functions[call.name]?.retry)
+                let output = ToolOutput(visible, mayHaveHadEffect: isUnknown)
                 return try await fail(output, site, in: &workflow)
             }
         }
