@@ -18,7 +18,7 @@ public struct ClientConfiguration: Sendable {
     public var timeout: Duration = .seconds(60)
     /// The first reconnection delay. It doubles up to `backoffMax`, with 50% jitter.
     public var backoffMin: Duration = .milliseconds(250)
-    /// The maximum delay between attempts to reconnect.
+    /// The maximum delay between attempts to reconnect. A worker waits at most one second.
     public var backoffMax: Duration = .seconds(30)
     /// The timeout of one connection attempt.
     public var connectTimeout: Duration = .seconds(10)

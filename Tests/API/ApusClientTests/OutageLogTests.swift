@@ -30,14 +30,18 @@ private final class UpgradeRejecter: ChannelInboundHandler, Sendable {
 
 @Suite("A worker's outages", .timeLimit(.minutes(2)))
 struct OutageLogTests {
-    @Test("A worker that cannot connect warns once, with the cause")
-    func outageCausesOneWarning() async throws {
+    /// With the longer delay, the test times out unless the worker limits its pauses.
+    @Test(
+        "A worker that cannot connect keeps trying, and warns once with the cause",
+        arguments: [Duration.milliseconds(5), .seconds(600)])
+    func outageCausesOneWarning(delay: Duration) async throws {
         let server = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .childChannelInitializer { $0.pipeline.addHandler(UpgradeRejecter()) }
             .bind(host: "127.0.0.1", port: 0).get()
         let (events, continuation) = AsyncStream<LogEvent>.makeStream()
         var configuration = ClientConfiguration()
-        configuration.backoffMin = .milliseconds(5)
+        configuration.backoffMin = delay
+        configuration.backoffMax = delay
         var worker = try RemoteWorker(
             nodes: ["http://127.0.0.1:\(server.localAddress?.port ?? 0)"], configuration: configuration,
             logger: Logger(label: "test") { _ in Forwarder(events: continuation) })

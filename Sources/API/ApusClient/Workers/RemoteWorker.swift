@@ -19,6 +19,9 @@ public struct RemoteWorker: Sendable {
     /// How long running jobs may continue after the worker has begun to stop. They then move to another
     /// worker without using a retry.
     public var drainTimeout: Duration = .seconds(20)
+    /// The longest pause between attempts to reconnect. A node that returns restarts the timeouts and leases
+    /// of its jobs, and they must not end before the worker has reconnected.
+    private static let backoffMax: Duration = .seconds(1)
     private let connection: ApusConnection
     private let name: String
     private var subscriptions: [String: TaskSubscription] = [:]
@@ -29,6 +32,9 @@ public struct RemoteWorker: Sendable {
         nodes: [String], configuration: ClientConfiguration = .init(),
         logger: Logger = Logger(label: "apus.worker")
     ) throws(ClientConfigurationError) {
+        var configuration: ClientConfiguration = configuration
+        configuration.backoffMin = min(configuration.backoffMin, Self.backoffMax)
+        configuration.backoffMax = min(configuration.backoffMax, Self.backoffMax)
         connection = try ApusConnection(nodes: nodes, configuration: configuration, logger: logger)
         connection.outages.enableWarnings()
         let host: String = ProcessInfo.processInfo.hostName.filter { Lease.isValid(name: String($0)) }
