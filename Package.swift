@@ -382,7 +382,8 @@ let package = Package(
             path: "Tests/Support/ScriptedModelServer", swiftSettings: settings),
 
         // The tests of each module
-        tests("ApusAgents", in: "API", ["ApusTesting", "ApusScriptedModelServer", "TestSupport"]),
+        tests(
+            "ApusAgents", in: "API", ["ApusServer", "ApusTesting", "ApusScriptedModelServer", "TestSupport"]),
         tests("ApusClient", in: "API", ["ApusGateway", "ApusTesting", "TestSupport"]),
         tests(
             "ApusHTTP", in: "API",

@@ -93,11 +93,7 @@ private struct GeneratedChat {
             guard let earlier else { return }
             try await node.chat.regenerateAnswer(earlier)
             try await node.settle()
-        case .delete:
-            guard let earlier else { break }
-            try await node.chat.deleteExchange(earlier)
-            _ = try await node.chat.prompt(Prompt("\(fact) duplicate", id: earlier))
-            #expect(try await !node.chat.transcript(nil).contains { $0.answer.id == earlier })
+        case .delete: if let earlier { try await node.chat.deleteExchange(earlier) }
         }
         if [.stopAtApproval, .stopInText, .stopAtOnce, .regenerate, .delete].contains(operation) {
             _ = try await node.chat.stop(nil)

@@ -1,25 +1,49 @@
 import ApusAgents
 import ApusClient
-import ApusHTTP
-import ApusProtocol
+import ApusServer
 import ApusTesting
+import Foundation
+import Logging
+import TestSupport
 import Testing
 
 @Suite("The ID of a deleted prompt", .timeLimit(.minutes(5)))
 struct RepeatedPromptTests {
     enum Deletion: CaseIterable { case delete, edit, editEarlier, regenerateEarlier }
 
-    private let late: Prompt = Prompt("Pay", id: "mail")
+    private typealias Chat = ActorReference<Support>
 
-    /// Returns a chat that has answered the prompts `first` and `mail`.
-    private func startChat(effects: Effects = Effects()) async throws -> TestNode<Shop> {
-        let model = ScriptedModel {
-            $0.messages.last?.text == "Pay" ? .call("refund", ["value": 1]) : .text("Fine.")
+    /// Runs `body` on a chat that has answered the prompts `first` and `mail`, and returns the number of
+    /// reused IDs in the audit log.
+    private func countReuses(_ body: (Chat) async throws -> Void) async throws -> Int {
+        let configuration = NodeConfiguration(
+            dataDirectory: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
+        defer { try? FileManager.default.removeItem(atPath: configuration.dataDirectory) }
+        let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+        let shop = Shop(support: Support(model: ScriptedModel { _ in .text("Fine.") }))
+        let node = try await Node.start(shop, configuration: configuration, logger: logger) {
+            Issue.record($0)
         }
-        let node = try await TestNode(model: model) { $0.effects = effects }
-        try await node.ask(Prompt("Hello", id: "first"))
-        try await node.ask(late)
-        return node
+        let client = try Client(Shop.self, node: "http://127.0.0.1:\(node.port)", logger: logger)
+        do {
+            for id in ["first", "mail"] { try await ask(Prompt("Hello", id: id), in: client.support("a")) }
+            try await body(client.support("a"))
+        } catch { Issue.record(error) }
+        await client.close()
+        try await node.stop()
+        let log = try? String(contentsOfFile: configuration.dataDirectory + "/audit.jsonl", encoding: .utf8)
+        return (log ?? "").components(separatedBy: "reuse the deleted prompt ID").count - 1
+    }
+
+    private func ask(_ prompt: Prompt, in chat: Chat) async throws {
+        let id: String = try await chat.prompt(prompt)
+        try await waitForAnswer(to: id, in: chat)
+    }
+
+    private func waitForAnswer(to id: String, in chat: Chat) async throws {
+        try await waitUntil("the answer to \(id)") {
+            try await chat.transcript(nil).contains { $0.answer.id == id && $0.answer.status == .completed }
+        }
     }
 
     private func edit(_ old: String, to id: String) -> Prompt {
@@ -28,70 +52,33 @@ struct RepeatedPromptTests {
         return prompt
     }
 
-    private func promptIDs(_ node: TestNode<Shop>) async throws -> [String] {
-        try await node.settle()
-        return try await node.chat.transcript(nil).map(\.answer.id)
-    }
-
-    @Test("A late duplicate has no effect, however it arrives", arguments: Deletion.allCases)
-    func lateDuplicateIsIgnored(deletion: Deletion) async throws {
-        let effects = Effects()
-        let node = try await startChat(effects: effects)
-        switch deletion {
-        case .delete: try await node.chat.deleteExchange("mail")
-        case .edit: try await node.ask(edit("mail", to: "new"))
-        case .editEarlier: try await node.ask(edit("first", to: "new"))
-        case .regenerateEarlier: try await node.chat.regenerateAnswer("first")
+    @Test("A prompt with a deleted ID is answered, and the audit log names it", arguments: Deletion.allCases)
+    func reuseIsRecorded(deletion: Deletion) async throws {
+        let count: Int = try await countReuses { chat in
+            switch deletion {
+            case .delete: try await chat.deleteExchange("mail")
+            case .edit: try await ask(edit("mail", to: "new"), in: chat)
+            case .editEarlier: try await ask(edit("first", to: "new"), in: chat)
+            case .regenerateEarlier: try await chat.regenerateAnswer("first")
+            }
+            for _ in 0..<2 { try await ask(Prompt("Another", id: "mail"), in: chat) }
         }
-        let remaining: [String] = try await promptIDs(node)
-
-        #expect(try await node.chat.prompt(late) == "mail")
-        #expect(try await node.chat.request(late, to: \.prompts).error == "deleted")
-        let post: HTTPCall = ChatPage(node).call("POST", "", ChatPage.submission("mail", "Pay"))
-        #expect(try await HTTP.send(post).text.contains("unknown_message"))
-
-        #expect(try await promptIDs(node) == remaining)
-        #expect(effects.count("pay") == 1)
+        #expect(count == 1)
     }
 
-    @Test("A stop does not restore a deleted prompt whose duplicate waits in the queue")
-    func stopDoesNotRestorePrompt() async throws {
-        let node = try await startChat()
-        try await node.chat.deleteExchange("mail")
-        try await node.chat.steer(.pause(reason: ""))
-        try await node.chat.send(late, to: \.prompts)
-        #expect(try await node.chat.stop(nil).isEmpty)
-        try await node.chat.steer(.resume)
-        #expect(try await promptIDs(node) == ["first"])
-    }
-
-    @Test("An edit or a regeneration can reuse the ID")
-    func explicitRequestReusesID() async throws {
-        let node = try await startChat()
-        for _ in 0..<2 { try await node.chat.regenerateAnswer("mail") }
-        #expect(try await node.ask(late).answer.status == .completed)
-        #expect(try await node.ask(edit("mail", to: "mail")).prompt == "Edited")
-        try await node.ask(edit("mail", to: "new"))
-        try await node.ask(edit("new", to: "mail"))
-        #expect(try await promptIDs(node) == ["first", "mail"])
-
-        // A page can still show a message that another page has deleted.
-        let requests: [RawJSON] = [["trigger": "regenerate-message"], ["messageId": "mail"]]
-        for fields in requests {
-            try await node.chat.deleteExchange("mail")
-            let body: RawJSON = ChatPage.submission("mail", "Again").merging(fields)
-            _ = try await HTTP.send(ChatPage(node).call("POST", "", body))
-            #expect(try await node.exchange("mail").answer.status == .completed)
+    @Test("An edit, a regeneration and a similar ID are not recorded as a reuse")
+    func otherPromptsAreNotRecorded() async throws {
+        let count: Int = try await countReuses { chat in
+            try await chat.regenerateAnswer("mail")
+            try await waitForAnswer(to: "mail", in: chat)
+            for (old, new) in [("mail", "mail"), ("mail", "new"), ("new", "mail")] {
+                try await ask(edit(old, to: new), in: chat)
+            }
+            try await chat.deleteExchange("mail")
+            for id in ["mai", "mail~", "mail~2", "MAIL", "m*", "m%"] {
+                try await ask(Prompt("Hello", id: id), in: chat)
+            }
         }
-    }
-
-    @Test("Similar IDs stay available")
-    func similarIDsAreAccepted() async throws {
-        let node = try await startChat()
-        try await node.ask(Prompt("Hello", id: "a~3"))
-        for id in ["mail", "a~3"] { try await node.chat.deleteExchange(id) }
-        let similar: [String] = ["a", "mai", "mail~", "mail~2", "MAIL", "m*", "m%"]
-        for id in similar { try await node.ask(Prompt("Hello", id: id)) }
-        #expect(try await promptIDs(node) == ["first"] + similar)
+        #expect(count == 0)
     }
 }

@@ -14,7 +14,6 @@ import { MessageBuilder, isBehind } from "./ui-message.js"
  * @property {ChatMessage} [answer]
  * @property {number} [number]
  * @property {boolean} [isLocal] whether the prompt has not appeared in the transcript yet
- * @property {boolean} [isAcknowledged] whether the node has responded to a local prompt
  * @property {boolean} [isFromStream] whether the answer was built from chunks, which lack times and approvers
  */
 
@@ -106,7 +105,6 @@ export class Chat {
       const blobs = files?.length || this.#upload ? await this.#store(files ?? []) : []
       const prompt = { content, id, whenBusy, metadata }
       await this.#command("prompt", blobs.length > 0 ? { ...prompt, files: blobs } : prompt)
-      local.isAcknowledged = true
     } catch (error) {
       this.#exchanges = this.#exchanges.filter(exchange => exchange !== local)
       this.#publish()
@@ -274,11 +272,8 @@ export class Chat {
     for (let failures = 0; refreshing.isStale && this.#session;) {
       refreshing.isStale = false
       const subscriptions = this.#subscriptions
-      const acknowledged = this.#exchanges.filter(({ isAcknowledged }) => isAcknowledged)
       try {
         this.#merge(parse(await this.#actor.call("uiMessages", {}, { interrupted })))
-        // A prompt that this read lacks will never appear, as when its ID belongs to a deleted prompt.
-        this.#exchanges = this.#exchanges.filter(exchange => !acknowledged.includes(exchange))
         this.#readError = undefined
         this.#hasCaughtUp = subscriptions === this.#subscriptions
       } catch (error) {

@@ -16,8 +16,7 @@ public struct Prompt: Hashable, Sendable, Codable, ExpressibleByStringInterpolat
 
     /// The text, up to 256 KiB.
     public var content: String
-    /// A unique ID within the chat, used to ignore duplicate submissions, even after the prompt is deleted.
-    /// If `nil`, an ID is generated.
+    /// A unique ID within the chat, used to ignore duplicate submissions. If `nil`, an ID is generated.
     public var id: String?
     /// How to handle this prompt if an answer is unfinished. The default is ``BusyPolicy/queue``.
     public var whenBusy: BusyPolicy?

@@ -92,8 +92,7 @@ struct ExchangeRow: Decodable, Sendable {
     }
 
     /// The SQL condition that excludes deleted exchanges. A deleted exchange keeps its row, so that its
-    /// number is not reused and a late duplicate of its prompt is recognized. Its ID becomes
-    /// `ID~NUMBER-answer`, which is not a valid prompt ID.
+    /// number is not reused. Its ID becomes `ID~NUMBER-answer`, which is not a valid prompt ID.
     static var isNotDeleted: SQL { "id NOT GLOB '*-answer'" }
 
     /// The ID of the prompt, even if the exchange is deleted.

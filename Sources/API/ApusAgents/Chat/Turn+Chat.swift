@@ -24,17 +24,17 @@ extension Turn where Definition: ChatAgent {
         try submit(prompt, origin: PromptOrigin(caller: caller, metadata: prompt.metadata))
     }
 
-    /// Adds a prompt, unless its ID has been used. Only an edit or a regeneration can reuse the ID of a
-    /// deleted prompt; `reusesID` marks one that has no `replacing`.
+    /// - Parameter reusesID: Whether this is an edit or a regeneration, even if it has no `replacing`.
     @discardableResult
     mutating func submit(_ prompt: Prompt, origin: PromptOrigin, reusesID: Bool = false) throws -> String {
         try Self.validate(prompt)
         try AgentSchema.chat.create(in: db)
         let transcript = Transcript(db: db)
         if let id = prompt.id, !reusesID, prompt.replacing == nil, try transcript.isDeleted(id: id) {
-            // The deleted content cannot be compared, so leave a trace in case this prompt is a new one.
-            audit("ignore a prompt with the deleted ID \(id.debugDescription)", by: origin.caller?.name)
-            return id
+            // The deleted content cannot be compared, and a client may reuse its IDs for new prompts.
+            audit(
+                "reuse the deleted prompt ID \(id.debugDescription); a late duplicate runs its tools again",
+                by: origin.caller?.name)
         }
         let message = try message(of: prompt)
         if let withdrawn = try prompt.id.flatMap(transcript.exchange(id:)),
@@ -82,18 +82,17 @@ extension Turn where Definition: ChatAgent {
             else { continue }
             let waiting = prompt.id(inMessage: number)
             guard id == nil || id == waiting else { continue }
-            let wasWithdrawn = try withdraw(waiting, isEdit: prompt.replacing != nil)
+            let wasWithdrawn = try withdraw(waiting)
             if wasWithdrawn { stopped.append(waiting) }
         }
         return stopped
     }
 
     /// Stores a stopped placeholder for a prompt ID, so that the prompt is not answered when it is submitted
-    /// later. Returns `false` if the ID already exists, or if `submit` ignores it anyway.
+    /// later. Returns `false` if the ID already exists.
     @discardableResult
-    func withdraw(_ id: String, isEdit: Bool = false) throws -> Bool {
+    func withdraw(_ id: String) throws -> Bool {
         try AgentSchema.chat.create(in: db)
-        if !isEdit, try Transcript(db: db).isDeleted(id: id) { return false }
         return try db.executeSecurely(
             "INSERT OR IGNORE INTO agent_exchanges (id, status) VALUES (\(id), 'stopped')"
         )

@@ -73,7 +73,7 @@ extension Turn where Definition: ChatAgent {
         try deleteExchanges(try exchange(id).number...Int.max)
     }
 
-    func exchange(_ messageID: String) throws -> ExchangeRow {
+    private func exchange(_ messageID: String) throws -> ExchangeRow {
         let id = UIMessage.promptID(ofAnswer: messageID) ?? messageID
         guard try AgentSchema.chat.exists(in: db), let row = try Transcript(db: db).exchange(id: id) else {
             throw ActorError("unknown_message", "the chat has no prompt \"\(id.prefix(128))\"")

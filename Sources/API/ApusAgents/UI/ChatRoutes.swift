@@ -80,9 +80,7 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
                 prompt.replacing = nil
             }
             let id = try turn.submit(prompt, origin: origin, reusesID: reusesID)
-            // An ignored prompt has no answer to stream. Failing the turn also discards the prompt's files.
-            let row: ExchangeRow = try turn.exchange(id)
-            return try overtake(row.id, prompt, in: &turn)
+            return try overtake(id, prompt, in: &turn)
         }
         return stream(try await reader.exchange(id: id))
     }

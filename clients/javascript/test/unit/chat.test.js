@@ -209,17 +209,6 @@ test("a regenerated answer replaces the finished one, and a deleted exchange dis
   assert.deepEqual(node.chat.state.messages, [])
 })
 
-test("a prompt that the node ignores disappears after the next read of the transcript", async () => {
-  const node = await openChat({ messages: [] })
-  const sent = node.chat.send("again", { id: "deleted" })
-  await settle()
-  await node.reply("prompt", "deleted")
-  await sent
-  assert.equal(node.chat.state.status, "submitted")
-  await node.page({ messages: [] })
-  assert.deepEqual([node.chat.state.status, node.chat.state.messages], ["ready", []])
-})
-
 test("a prompt follows its answer's status, and a streamed answer receives its stored details", async () => {
   const node = await openChat({ ...running, messages: [{ ...prompt("p"), metadata: { status: "queued" } }] })
   const stream = node.take("uiStream")
