@@ -64,7 +64,7 @@ package enum DeletedRows {
         try connection.statement("SELECT * FROM \(quoted(table))").columnCount
     }
 
-    static func quoted(_ name: String) -> String {
+    private static func quoted(_ name: String) -> String {
         let quote: UInt8 = UInt8(ascii: "\"")
         let escaped: [UInt8] = name.utf8.flatMap { $0 == quote ? [quote, quote] : [$0] }
         return String(decoding: [quote] + escaped + [quote], as: UTF8.self)

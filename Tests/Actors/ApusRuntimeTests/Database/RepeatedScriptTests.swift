@@ -37,7 +37,7 @@ struct RepeatedScriptTests {
             (rebuild + replacement, 1), (rebuild, 0), (replacement, 0),
             ("PRAGMA foreign_keys=ON; DELETE FROM bank; INSERT INTO bank VALUES (1)", 1),
             ("PRAGMA foreign_keys=OFF; DELETE FROM bank; INSERT INTO bank VALUES (1)", 0),
-            ("PRAGMA foreign_keys=ON;" + rebuild + replacement, 0),
+            ("PRAGMA foreign_keys=ON;" + rebuild + replacement, 1),
         ])
     func repeatedMigrationIsLogged(script: String, warningCount: Int) throws {
         let node = try SteppedNode(Ledgers(ledger: Ledger(script: script)))

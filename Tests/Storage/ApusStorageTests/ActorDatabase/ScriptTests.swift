@@ -6,21 +6,12 @@ import Testing
 struct ScriptTests {
     private static let schema: SQL = """
         CREATE TABLE author (id INTEGER PRIMARY KEY, name TEXT);
-        CREATE TABLE post (author REFERENCES author ON DELETE CASCADE ON UPDATE CASCADE);
-        CREATE TABLE junk (a);
+        CREATE TABLE post (author REFERENCES author ON DELETE CASCADE); CREATE TABLE junk (a);
         INSERT INTO author VALUES (1, 'ann'), (2, 'dropbox'); INSERT INTO post VALUES (1), (2);
         """
     private static let rebuildScript = """
         CREATE TABLE next (id INTEGER PRIMARY KEY, name TEXT NOT NULL);--> statement-breakpoint
         INSERT INTO next SELECT * FROM author; DROP TABLE author; ALTER TABLE next RENAME TO author;
-        """
-
-    /// Deletes the second author, and gives that row ID to a new author.
-    private static let replacement = "DELETE FROM author WHERE id = 2; INSERT INTO author VALUES (NULL, 'c');"
-    private static let renumbering = "UPDATE author SET id = -id; UPDATE author SET id = 3 + id;"
-    private static let refill = """
-        CREATE TABLE copy AS SELECT * FROM author; DELETE FROM author; DROP TABLE author;
-        CREATE TABLE author (id INTEGER PRIMARY KEY, name); INSERT INTO author SELECT * FROM copy;
         """
 
     private let database = ActorDatabase(source: PageTable())
@@ -50,7 +41,12 @@ struct ScriptTests {
             ("\u{FEFF}-- Your SQL goes here\r\nBEGIN; \(rebuildScript) COMMIT; -- done", [1, 2]),
             ("-- This is an empty migration.\n", [1, 2]), ("", [1, 2]),
             ("PRAGMA defer_foreign_keys = ON; \(rebuildScript)", [1, 2]),
-            (refill, [1, 2]), ("PRAGMA foreign_keys=ON; \(refill)", [1, 2]),
+            (
+                """
+                CREATE TABLE copy AS SELECT * FROM author; DELETE FROM author; DROP TABLE author;
+                CREATE TABLE author (id INTEGER PRIMARY KEY, name); INSERT INTO author SELECT * FROM copy
+                """, [1, 2]
+            ),
             (
                 """
                 PRAGMA foreign_keys=OFF; PRAGMA legacy_alter_table=ON; ALTER TABLE author RENAME TO old;
@@ -63,10 +59,8 @@ struct ScriptTests {
             ("DELETE FROM author WHERE id = 2; DROP TABLE junk", [1]),
             ("DELETE FROM author WHERE id = 2; \(rebuildScript)", [1]),
             ("\(rebuildScript) DELETE FROM author WHERE id = 2", [1]),
-            ("PRAGMA foreign_keys=OFF; \(rebuildScript) PRAGMA foreign_keys=ON; \(replacement)", [1]),
-            ("PRAGMA foreign_keys=OFF; \(rebuildScript) PRAGMA foreign_keys=ON; \(renumbering)", [2, 1]),
-            ("PRAGMA foreign_keys=ON; \(replacement) \(rebuildScript)", [1]),
-            ("PRAGMA foreign_keys=ON; \(renumbering) \(rebuildScript)", [2, 1]),
+            // Released migrations rely on this result, although SQLite would delete the second post.
+            ("\(rebuildScript) PRAGMA foreign_keys=ON; REPLACE INTO author VALUES (2, 'bo')", [1, 2]),
         ], [true, false])
     func scriptKeepsOrDeletesChildRows(script: (text: String, posts: [Int]), isMigration: Bool) throws {
         let sql = SQL(text: script.text)

@@ -6,9 +6,9 @@ struct ScriptRunner {
     /// Completes a warning that begins with the name of a script.
     static let repetitionWarning: String = """
         ran again without foreign keys, because it dropped a referenced table or failed with them. No ON \
-        DELETE or ON UPDATE action applied, so if it reused or changed IDs, check that each row references \
-        the right parent. If it needs no foreign keys, start it with PRAGMA foreign_keys = OFF; otherwise, \
-        rebuild tables in a separate script.
+        DELETE or ON UPDATE action applied, even after PRAGMA foreign_keys = ON. If it reused or changed \
+        IDs, check that each row references the right parent. If it needs no foreign keys, turn them off \
+        for the whole script; otherwise, rebuild tables in a separate script.
         """
 
     struct Outcome {
@@ -31,9 +31,9 @@ struct ScriptRunner {
     /// Runs a script. Foreign keys are enforced, except during `DROP TABLE` or if the script disables them.
     ///
     /// Many tools assume SQLite's default, which is no enforcement. The script is therefore retried without
-    /// enforcement in two cases: a migration fails with a statement or foreign key error, or rebuilding a
-    /// table may have caused a cascade. The retry is kept only if it violates no foreign key. That check
-    /// cannot detect a reference to the wrong row, so the caller must report a retry.
+    /// enforcement in two cases: a migration fails with a statement or foreign key error, or a script both
+    /// drops a referenced table and causes a cascade. The retry is kept only if it violates no foreign key.
+    /// That check cannot detect a reference to the wrong row, so the caller must report a retry.
     mutating func run(_ sql: SQL) throws(DatabaseError) -> Outcome {
         try connection.perform("SAVEPOINT apus_script")
         var session: ScriptSession
@@ -46,7 +46,9 @@ struct ScriptRunner {
             }
             session = repeated
         }
-        if session.mayHaveCascadedByAccident {
+        // Retry without enforcement, because the cascade may be a side effect of emptying a table to rebuild
+        // it.
+        if session.hasDroppedParent, session.hasCascaded {
             if let repeated = try repeatWithoutForeignKeys(sql) {
                 session = repeated
             } else {

@@ -10,8 +10,6 @@ final class ScriptSession {
     /// Whether the script may enforce foreign keys. If not, enforcement is off for the whole script.
     let allowsForeignKeys: Bool
     private var enforcesForeignKeys: Bool
-    /// Whether the script itself has turned foreign keys on or off, instead of relying on a default.
-    private var hasChosenEnforcement: Bool = false
     private var hasBegunTransaction = false
     private var hasSettings = false
 
@@ -20,19 +18,9 @@ final class ScriptSession {
     /// Whether some statement ran without immediate foreign key checks.
     private(set) var needsForeignKeyCheck: Bool
     /// Whether the script dropped a table that a foreign key references.
-    private var hasDroppedParent = false
+    private(set) var hasDroppedParent = false
     /// Whether a foreign key action or a trigger changed rows while foreign keys were on.
-    private var hasCascaded = false
-    /// Whether such a change preceded the script's first `PRAGMA foreign_keys`.
-    private var hasCascadedByDefault: Bool = false
-    /// Whether the script dropped a referenced table that was empty after such a change.
-    private var hasDroppedEmptiedParent: Bool = false
-
-    /// Whether a cascade may be a side effect of rebuilding a table. A script that has turned foreign keys on
-    /// intends its cascades, unless it empties the table before it drops it.
-    var mayHaveCascadedByAccident: Bool {
-        hasDroppedEmptiedParent || (hasDroppedParent && hasCascadedByDefault)
-    }
+    private(set) var hasCascaded = false
 
     init(on connection: DatabaseConnection, allowsForeignKeys: Bool, collectsRows: Bool) {
         self.connection = connection
@@ -81,7 +69,6 @@ final class ScriptSession {
             try connection.perform("RELEASE apus_begin")
             hasBegunTransaction = false
         case .foreignKeys(let isOn):
-            hasChosenEnforcement = true
             enforcesForeignKeys = isOn && allowsForeignKeys
             if !isOn { needsForeignKeyCheck = true }
             connection.enforceForeignKeys(enforcesForeignKeys)
@@ -94,7 +81,6 @@ final class ScriptSession {
         case .dropTable(let name):
             guard try isReferenced(name) else { return }
             hasDroppedParent = true
-            if hasCascaded, try isEmpty(name) { hasDroppedEmptiedParent = true }
             needsForeignKeyCheck = true
             connection.enforceForeignKeys(false)
         }
@@ -107,12 +93,7 @@ final class ScriptSession {
             connection.enforceForeignKeys(enforcesForeignKeys)
         } else if enforcesForeignKeys, indirectChanges > 0 {
             hasCascaded = true
-            if !hasChosenEnforcement { hasCascadedByDefault = true }
         }
-    }
-
-    private func isEmpty(_ table: String) throws(DatabaseError) -> Bool {
-        try connection.perform("SELECT 1 FROM \(DeletedRows.quoted(table)) LIMIT 1") == nil
     }
 
     private func isReferenced(_ table: String) throws(DatabaseError) -> Bool {
