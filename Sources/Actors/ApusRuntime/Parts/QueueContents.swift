@@ -39,18 +39,25 @@ struct QueueContents {
 
     /// Returns the first messages of a queue after `number`: up to `limit`, and about `bytesMax` bytes.
     func messages(
-        in queue: String, after number: UInt64 = 0, limit: Int, bytesMax: Int
+        in queue: String, after number: UInt64 = 0, limit: Int, bytesMax: Int,
+        where isIncluded: (QueuedMessage) -> Bool = { _ in true }
     ) throws -> [QueuedMessage] {
         try reading {
             var page: [QueuedMessage] = []
             var bytes = 0
             for message in mailbox.messages(in: queue, after: number, since: cutoff(of: queue)) {
+                guard isIncluded(message) else { continue }
                 page.append(message)
                 bytes += message.body.count
                 if page.count >= limit || bytes >= bytesMax { break }
             }
             return page
         }
+    }
+
+    /// Counts the matching unexpired messages of a queue. This reads the whole queue.
+    func count(in queue: String, where isIncluded: (QueuedMessage) -> Bool) throws -> Int {
+        try reading { mailbox.messages(in: queue, since: cutoff(of: queue)).count(where: isIncluded) }
     }
 
     /// Returns the unexpired message of a queue with this number.

@@ -93,7 +93,7 @@ struct MessageCommands {
     func redeliver(
         _ number: UInt64?, from name: String, to named: String?, body: Payload?
     ) throws -> RunCommandResult {
-        let queue = deadLetterQueue(named: name)
+        let queue = deadLetterQueue(named: name, target: named)
         let (target, rules) = try source(of: queue, named: named)
         if let body {
             // The check needs the user's decoder.
@@ -101,12 +101,24 @@ struct MessageCommands {
             try queues.intake.validate(body.bytes, for: target, MessageOptions(), actor)
         }
         let run: StoredRun = try storedRun()
+        // In a former dead-letter queue, only the failure distinguishes a dead letter from other messages.
+        let isFormer: Bool = actor.kind.deadLetters.sources(of: queue).isEmpty
+        let isLetter: (QueuedMessage) -> Bool = { !isFormer || $0.failure != nil }
         let letters: [QueuedMessage]
         var total = 1
         if let number {
             letters = try contents.message(number, in: queue).map { [$0] } ?? []
+            guard letters.allSatisfy(isLetter) else {
+                return .unchanged(detail: "message \(number) in queue \"\(queue)\" is not a dead letter")
+            }
+        } else if isFormer {
+            letters = try oldestLetters(in: queue, of: run, where: isLetter)
+            guard !letters.isEmpty else {
+                return .unchanged(detail: "queue \"\(queue)\" has no dead letters")
+            }
+            total = try contents.count(in: queue, where: isLetter)
         } else {
-            letters = try oldestLetters(in: queue, of: run)
+            letters = try oldestLetters(in: queue, of: run, where: isLetter)
             total = try contents.summaries().first { $0.name == queue }?.count ?? 0
         }
         guard !letters.isEmpty else {
@@ -160,12 +172,15 @@ struct MessageCommands {
     }
 
     /// Returns the first batch in which not every dead letter owes a rollback, or else the last batch.
-    private func oldestLetters(in queue: String, of run: StoredRun) throws -> [QueuedMessage] {
+    private func oldestLetters(
+        in queue: String, of run: StoredRun, where isLetter: (QueuedMessage) -> Bool
+    ) throws -> [QueuedMessage] {
         let owing: Set<UInt64> = options.contains(.abandon) ? [] : Set(run.allOwed.flatMap(\.messages))
         var batch: [QueuedMessage] = []
         while batch.allSatisfy({ owing.contains($0.firstNumber) }) {
             let next = try contents.messages(
-                in: queue, after: batch.last?.number ?? 0, limit: Self.batchMax, bytesMax: Self.batchBytesMax)
+                in: queue, after: batch.last?.number ?? 0, limit: Self.batchMax, bytesMax: Self.batchBytesMax,
+                where: isLetter)
             if next.isEmpty { break }
             batch = next
         }
@@ -181,8 +196,10 @@ struct MessageCommands {
         count > 0 ? "; repeat the command for the other \(count)" : ""
     }
 
-    /// Accepts the name of an ordinary queue in place of its default dead-letter queue, if that has messages.
-    private func deadLetterQueue(named name: String) -> String {
+    /// Accepts the name of an ordinary queue in place of its default dead-letter queue, if that has messages
+    /// and `target` does not name another queue.
+    private func deadLetterQueue(named name: String, target: String?) -> String {
+        if let target, target != name, actor.kind.queues[name] != nil { return name }
         let deadLetters = actor.kind.deadLetters
         let own = deadLetters.queue(for: name)
         let isDefault = deadLetters.source(ofDefault: own) != nil
@@ -190,16 +207,14 @@ struct MessageCommands {
     }
 
     /// Finds the queue that declares `queue` as its dead-letter queue, because messages do not store their
-    /// original queue. If several queues do, `named` must select one.
+    /// original queue. If several queues do, or none does, `named` must select one.
     private func source(of queue: String, named: String?) throws(ActorError) -> (String, QueueRules) {
         let declared = actor.kind.queues
         let sources = actor.kind.deadLetters.sources(of: queue)
         guard declared[queue] != nil || !sources.isEmpty else {
             throw .queueUnknown(queue, kind: actor.address.kind, known: Array(declared.keys))
         }
-        guard !sources.isEmpty else {
-            throw .validation("queue \"\(queue)\" is not the dead-letter queue of any queue", field: "queue")
-        }
+        guard !sources.isEmpty else { return try formerSource(of: queue, named: named) }
         let matches = sources.filter { named == nil || $0.key == named }
         guard matches.count == 1, let match = matches.first else {
             let names = sources.keys.sorted().map { "\"\($0)\"" }.joined(separator: " or ")
@@ -207,6 +222,24 @@ struct MessageCommands {
                 "\"to\" must be \(names), whose dead letters \"\(queue)\" receives", field: "to")
         }
         return (match.key, match.value)
+    }
+
+    /// Accepts any queue that earlier code could have declared with `queue` as its dead-letter queue.
+    private func formerSource(of queue: String, named: String?) throws(ActorError) -> (String, QueueRules) {
+        let declared = actor.kind.queues
+        guard let named, named != queue else {
+            throw .validation(
+                """
+                queue "\(queue)" is not the dead-letter queue of any queue; if it has dead letters from \
+                earlier code, pass --to with their original queue
+                """, field: "queue")
+        }
+        guard let source = declared[named], source.bodyType == declared[queue]?.bodyType else {
+            throw .validation(
+                "\"to\" must be a queue with the same body type as \"\(queue)\", which \"\(named)\" is not",
+                field: "to")
+        }
+        return (named, source.rules)
     }
 
     private static func notFoundMessage(_ number: UInt64, _ queue: String) -> String {
