@@ -70,6 +70,15 @@ extension ListOwedRollbacks: ActorReader {
                 } else {
                     failure.message +=
                         "; the rollback is being retried, so pause the run before you finish it by hand"
+                    let isOfMessage: Bool =
+                        rollbacks.isOfConsumer(owed.work.rollback)
+                        || SkippedIterations(in: history).contains(node)
+                    if isOfMessage, !record.hasWorkflowEnded, !record.isReversingAllWork {
+                        failure.message += """
+                            ; the queue's other messages wait until the rollback succeeds, or you use \
+                            `runs fail` or `runs complete`
+                            """
+                    }
                 }
                 document.error = failure.document()
             } else if rollbacks.node(of: owed.work.rollback).map(rollbacks.isDeferred) == true {

@@ -139,8 +139,13 @@ struct MessageSkip {
 
     private func rollbackWarnings(for plan: RunPlan) -> String {
         if plan.awaited.isEmpty { return plan.abandoned.isEmpty ? "" : retryLimit }
-        guard record.status == .stalled else { return retryLimit }
-        return "; the run is stalled, so a rollback that its code cannot replay stays owed" + retryLimit
+        let wait: String = """
+            ; the queue's other messages wait for the rollbacks: if one keeps failing, repeat the command \
+            with --abandon, or use `runs fail` or `runs complete`
+            """
+        guard record.status == .stalled else { return wait + retryLimit }
+        return wait + "; the run is stalled, so a rollback that its code cannot replay stays owed"
+            + retryLimit
     }
 
     private var retryLimit: String { "; check `runs owed`: `recover` can retry a rollback that stays owed" }
