@@ -51,6 +51,12 @@ package struct ValueCounter: Sendable {
     package private(set) var values: GeneratedValues = GeneratedValues()
     /// The code's own calls, without the positions that the counter has skipped or repeated.
     package private(set) var calls: GeneratedValues = GeneratedValues()
+    /// The signature of `calls` after each call.
+    private var callSignatures: [UInt64] = []
+    /// Whether a UUID has received another position than counting the calls in order gives it.
+    private var hasDisplacedUUID: Bool = false
+    /// Whether the counter has continued after values that differ from the recorded ones.
+    private var hasResumed: Bool = false
     /// The count that precedes each group of recorded values. Nil until it is needed.
     private var recordedStarts: Set<UInt64>?
     /// Whether the code has generated the values of a removed operation since its last other operation.
@@ -79,10 +85,14 @@ package struct ValueCounter: Sendable {
         }
         values.add(call: writer.bytes)
         calls.add(call: writer.bytes)
+        callSignatures.append(calls.signature)
         lastPosition = values.count
         assert(lastPosition > lastUUIDPosition, "the position of a UUID is never used again")
         highestPosition = max(highestPosition, lastPosition)
-        if form == .uuid { lastUUIDPosition = lastPosition }
+        if form == .uuid {
+            lastUUIDPosition = lastPosition
+            if lastPosition != calls.count { hasDisplacedUUID = true }
+        }
         return lastPosition
     }
 
@@ -140,6 +150,17 @@ package struct ValueCounter: Sendable {
         calls.count == recorded.count && calls.signature == recorded.signature && lastPosition != calls.count
     }
 
+    /// Whether the code began with the recorded calls, but `resume` has given a UUID another position. That
+    /// happens if moves overlap, so that the code is still ahead of the history at this operation.
+    ///
+    /// Only a UUID counts, because an added number also repeats the recorded calls of numbers.
+    package func hasOverlappingMoves(before recorded: GeneratedValues) -> Bool {
+        guard hasResumed, hasDisplacedUUID, recorded.count > 0, recorded.count <= calls.count else {
+            return false
+        }
+        return callSignatures[Int(recorded.count) - 1] == recorded.signature
+    }
+
     /// Whether the calls so far may be some of the recorded ones, but have received other positions.
     package func mayHaveMovedCalls(before recorded: GeneratedValues) -> Bool {
         calls.count <= recorded.count && values.count != recorded.count && lastPosition != calls.count
@@ -160,6 +181,7 @@ package struct ValueCounter: Sendable {
         if count > values.count { hasOmittedValues = true }
         values = GeneratedValues(count: count, earlierCount: count, signature: recorded.signature)
         hasAddedValues = false
+        hasResumed = true
     }
 }
 

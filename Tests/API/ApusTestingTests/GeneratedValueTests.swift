@@ -179,6 +179,53 @@ struct GeneratedValueTests {
         }
     }
 
+    /// Makes each call before the turn in `steps` with the same index, and ends by storing the UUIDs.
+    private static func placing(_ areUUIDs: [Bool], before steps: [Int], waitingAt waitingStep: Int) -> Body {
+        { workflow in
+            var drawn: [String] = []
+            for step in 0...areUUIDs.count {
+                for (isUUID, place) in zip(areUUIDs, steps) where place == step {
+                    if isUUID { drawn.append(workflow.uuid()) } else { _ = workflow.random() }
+                }
+                try await workflow.turn("step \(step)") { [drawn] in $0.state.tickets = drawn }
+                if step == waitingStep { try await workflow.sleep("wait", for: .hours(1)) }
+            }
+            try await workflow.pause()
+            try await workflow.turn("end") { [drawn] in $0.state.tickets = drawn }
+        }
+    }
+
+    /// Returns the UUIDs of a run that receives the new code while it waits.
+    private func finalUUIDs(_ old: @escaping Body, then new: @escaping Body) async throws -> [String] {
+        let node = try await start(old, edition: nil)
+        try node.deploy(Lotteries(edition: nil, lottery: Lottery(body: new)))
+        try await node.advance(by: .hours(2))
+        let used: [String] = try await node.client.lottery("a").snapshot().state.tickets
+        let replayed: [String] = try await deploy(new, on: node).state.tickets
+        #expect(replayed == used, "a replay has changed a UUID")
+        return replayed
+    }
+
+    @Test(
+        "W8: without an edition, overlapping moves of calls to earlier operations change no recorded UUID",
+        arguments: [[false, false, true], [true, false, true]], 2...3)
+    func overlappingMovesKeepUUIDs(areUUIDs: [Bool], waitingStep: Int) async throws {
+        let old: Body = Self.placing(areUUIDs, before: [1, 2, 3], waitingAt: waitingStep)
+        let expected: [String] = try await finalUUIDs(old, then: old)
+        let recordedCount: Int = areUUIDs.prefix(waitingStep).count { $0 }
+        for first in 0...1 {
+            for second in first...2 {
+                for third in second...3 {
+                    let steps: [Int] = [first, second, third]
+                    let new: Body = Self.placing(areUUIDs, before: steps, waitingAt: waitingStep)
+                    let uuids: [String] = try await finalUUIDs(old, then: new)
+                    #expect(uuids.starts(with: expected.prefix(recordedCount)), "\(steps)")
+                    #expect(Set(uuids).count == expected.count, "\(steps)")
+                }
+            }
+        }
+    }
+
     @Test("W8: without an edition, a call that moves below a sleep keeps the input of its step")
     func movedCallKeepsStepInput() async throws {
         func reminder(isMoved: Bool) -> Body {

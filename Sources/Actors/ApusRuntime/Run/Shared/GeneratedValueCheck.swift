@@ -71,6 +71,9 @@ struct GeneratedValueCheck {
         let isCompared: Bool = isRecorded && !isAmongMovedCalls(recorded ?? GeneratedValues(), in: scope)
         let comparison: ValueCounters.Comparison = isCompared ? .recorded(recorded) : .skipped
         let (counter, isAligned) = shared.valueCounters.reachOperation(comparison, in: scope, of: history)
+        if isCompared, let recorded, counter.hasOverlappingMoves(before: recorded) {
+            try replayCountingInOrder(counter, in: scope)
+        }
         if !isAligned {
             try handleMismatch(of: counter, with: recorded ?? GeneratedValues(), at: node, in: scope)
         }
