@@ -1,11 +1,6 @@
 import ApusProtocol
 
 extension ActorError {
-    /// The metadata key of an error that an action's code has thrown. Without it, `StoredCalls` and
-    /// `CallRouter` would mistake the failure of a nested call for a rejection by the actor's node, and
-    /// repeat the action.
-    private static let throwerKey: String = "thrownBy"
-
     /// This error as the outcome of an asynchronous action, a streaming action or an `onRequest` handler
     /// whose code has thrown it.
     ///
@@ -23,7 +18,7 @@ extension ActorError {
 
     /// This error of an asynchronous action as the final response to a stored call.
     var endingStoredCall: ActorError {
-        guard isNodeError, metadata[Self.throwerKey] == nil else { return self }
+        guard isNodeError, !isThrownByAction else { return self }
         return thrownByAction(as: typedCode)
     }
 
@@ -36,7 +31,7 @@ extension ActorError {
             the action had started and may have had effects; a nested call or its own code then threw \
             \(typedCode) ("\(message)")
             """, metadata: metadata)
-        error.metadata[Self.throwerKey] = "action"
+        error.isThrownByAction = true
         return error
     }
 }

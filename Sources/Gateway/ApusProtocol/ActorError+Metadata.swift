@@ -28,6 +28,13 @@ extension ActorError {
         set { metadata["reason"] = newValue ? "authorize_failed" : nil }
     }
 
+    /// Whether an action's code has thrown the error. Otherwise, the failure of a nested call would look like
+    /// a rejection by the actor's node, and the action would be repeated.
+    package var isThrownByAction: Bool {
+        get { metadata["thrownBy"] != nil }
+        set { metadata["thrownBy"] = newValue ? "action" : nil }
+    }
+
     /// The offset at which a database import continues, if a chunk arrived out of order.
     package var expectedChunkOffset: Int? {
         get { metadata["expectedOffset"].flatMap { Int($0) } }

@@ -117,8 +117,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         if progress != .none { call.deadline = nil }
         call.request.prepareRetry(after: progress)
         // If the action has passed on another partition's rejection, a retry here could recur without end.
-        let isThrownByAction: Bool = error.metadata["thrownBy"] != nil
-        if error.isMoved, !isThrownByAction {
+        if error.isMoved, !error.isThrownByAction {
             guard progress != .unresumable else {
                 return effects.append(.reply(caller, .failure(.streamInterrupted)))
             }
