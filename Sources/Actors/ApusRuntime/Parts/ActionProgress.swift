@@ -42,12 +42,22 @@ struct ActionProgress {
         var ignoresRecordedOutcome: Bool = false
     }
 
+    struct EndedWait {
+        let id: ActionWaitID
+        let wasMet: Bool
+
+        var isIdentifiedByOrder: Bool {
+            guard case .ordinal = id else { return false }
+            return true
+        }
+    }
+
     var turns: Names = Names()
     private var waits: Names = Names()
     /// The outcomes that earlier executions have recorded. Nil until the first wait.
     var recordedWaits: RecordedWaits?
     /// The waits that the next turn records.
-    private var endedWaits: Deque<ActionTurn.Wait> = []
+    private var endedWaits: Deque<EndedWait> = []
 
     /// Identifies the next wait, and finds its recorded outcome (A11).
     mutating func reach(_ request: ActionWaitRequest, hasEdition: Bool) throws -> ReachedWait {
@@ -74,19 +84,20 @@ struct ActionProgress {
 
     /// Whether the next turn records different outcomes for waits that only their order identifies.
     var hasConfusableOutcomes: Bool {
-        let unnamed: [ActionTurn.Wait] = endedWaits.filter { wait in
-            if case .ordinal? = ActionWaitID(encoded: wait.name) { true } else { false }
-        }
+        let unnamed: [EndedWait] = endedWaits.filter(\.isIdentifiedByOrder)
         return unnamed.contains(where: \.wasMet) && !unnamed.allSatisfy(\.wasMet)
     }
 
     mutating func waitEnded(_ id: ActionWaitID, wasMet: Bool) {
         if endedWaits.count == ActionTurn.waitsMax { endedWaits.removeFirst() }
-        endedWaits.append(ActionTurn.Wait(name: id.encoded, wasMet: wasMet))
+        endedWaits.append(EndedWait(id: id, wasMet: wasMet))
     }
 
     mutating func takeEndedWaits() -> [ActionTurn.Wait] {
-        RecordedWaits.addingAliases(to: Array(exchange(&endedWaits, with: [])))
+        let ended: [ActionTurn.Wait] = exchange(&endedWaits, with: []).map { wait in
+            ActionTurn.Wait(name: wait.id.encoded, wasMet: wait.wasMet)
+        }
+        return RecordedWaits.addingAliases(to: ended)
     }
 }
 
