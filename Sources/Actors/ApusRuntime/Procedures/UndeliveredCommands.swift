@@ -15,8 +15,6 @@ struct UndeliveredCommands {
     }
 
     private static let nothingToDo: String = "the actor has no undelivered messages"
-    private static let repeatedActionWarning: String =
-        Remedy.repeatedTurnsWarning + ", and its external calls with a new idempotency key"
 
     let actor: LiveActor
     /// Adds the command to the run record, and prepares a response that contains `detail`.
@@ -60,7 +58,7 @@ struct UndeliveredCommands {
         let posted = post(batch)
         // The later batches are not read yet.
         let mayRepeatTurns: Bool = batch.count < numbers.count || batch.contains(where: callsAsyncAction)
-        let warning: String = mayRepeatTurns ? Self.repeatedActionWarning : ""
+        let warning: String = mayRepeatTurns ? Remedy.resentActionWarning : ""
         let detail: String = "\(Self.subject(numbers.count)) sent again" + warning
         guard batch.count < numbers.count else {
             actor.record(RunChange(operations: posted.operations) + recordCommand(detail))

@@ -64,7 +64,7 @@ package struct ProblemExample: Sendable {
         case .undelivered:
             return [
                 remedy(
-                    "Fix the cause, then resend the messages" + Remedy.repeatedTurnsWarning, "queues resend"),
+                    "Fix the cause, then resend the messages" + Remedy.resentActionWarning, "queues resend"),
                 remedy("Or delete them", "queues discard"),
             ]
         case .setAsideValues: return [remedy("Read the values in $apusSetAside", "actors show")]

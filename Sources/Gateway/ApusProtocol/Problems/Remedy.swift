@@ -3,6 +3,9 @@ package struct Remedy: Codable, Hashable, Sendable {
     /// The clause for a command that repeats a failed call.
     package static let repeatedTurnsWarning: String =
         "; a called asynchronous action repeats the turns that it has already committed"
+    /// The clause for `queues resend`, whose messages are not retries of the undelivered ones.
+    package static let resentActionWarning: String =
+        repeatedTurnsWarning + ", and its external calls with a new idempotency key"
     /// The clause for a command that sends a failed request again.
     package static let resentRequestWarning: String = """
         ; a failed request to a queue is sent again, and is executed twice if its target also processes the \

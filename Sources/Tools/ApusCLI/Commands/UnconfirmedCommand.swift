@@ -58,7 +58,7 @@ extension Steering {
     var previewWarning: String {
         switch actorCommand {
         case .runSchedule: Remedy.newFiringWarning
-        case .resendUndelivered: Remedy.repeatedTurnsWarning
+        case .resendUndelivered: Remedy.resentActionWarning
         default: ""
         }
     }
