@@ -26,15 +26,27 @@ struct Stripe: Sendable {
     let customer: String
     let paymentMethod: String
 
-    func create(cents: Int, key _: String) async throws -> String {
+    func create(cents: Int, key: String) async throws -> String {
         let form = "amount=\(cents)&currency=usd&customer=\(customer)&payment_method=\(paymentMethod)"
-        return try await send("POST", "payment_intents", form).json(Intent.self).id
+        for number in 0..<20 {
+            let numberedKey = number == 0 ? key : "\(key)-\(number)"
+            do {
+                return try await send("POST", "payment_intents", form, key: numberedKey).json(Intent.self).id
+            } catch let error as HTTPStatusError where error.answer.header("Idempotent-Replayed") == "true" {
+                // Stripe has saved an error for this key.
+                continue
+            }
+        }
+        throw Unretryable("Stripe has failed to create the payment 20 times; restart or rewind the run")
     }
 
     func confirm(_ id: String, key: String) async throws -> Int {
         let response = try await send("POST", "payment_intents/\(id)/confirm", "off_session=true", key: key)
         let intent: Intent = try response.json()
         guard intent.status == "succeeded" else { throw Unretryable("the payment is \(intent.status)") }
+        if response.header("Idempotent-Replayed") == "true", try await status(of: id) == .refunded {
+            throw Unretryable("the payment is refunded")
+        }
         return intent.amount
     }
 
