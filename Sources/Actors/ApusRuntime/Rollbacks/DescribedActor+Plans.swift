@@ -87,6 +87,13 @@ extension ReadDeletionPlan: ActorReader {
 }
 
 extension ReadAdvice: ActorReader {
+    private struct Rewind {
+        let target: String
+        let plan: RunPlan
+
+        func warning(for kind: any ActorKindDefinition) -> String? { PlanText(plan).repeatedWork(for: kind) }
+    }
+
     private static let heldMessagesMax: Int = 100
     private static let awaitedChildrenMax: Int = 4
 
@@ -101,7 +108,7 @@ extension ReadAdvice: ActorReader {
         PlannedQueues(of: kind, format: actor.store.formatVersion, at: actor.now) { contents.mailbox }
             .attach(to: &run)
         let actions = RepeatedActions(kinds: actor.partition.shard.kinds)
-        var advice: Output = try contents.reading { Self.advice(for: run, actions) }
+        var advice: Output = try contents.reading { Self.advice(for: run, of: kind, actions) }
         advice.failedRequestQueues = kind.queuesWithReplies.map(kind.deadLetters.queue(for:)).nonEmpty
         if record.status == .failed, !kind.queuesWithReplies.isEmpty {
             let commands: [RunPlan.Command] = [.recover(by: ""), .restart(RepeatOptions(rollsBack: true))]
@@ -134,7 +141,9 @@ extension ReadAdvice: ActorReader {
     }
 
     /// Returns the first children of the run whose calls `recovery` repeats.
-    private static func children(awaitedBy recovery: RunRecovery, in run: StoredRun) -> [AwaitedChild] {
+    private static func children(
+        awaitedBy recovery: RunRecovery, in run: StoredRun, of kind: any ActorKindDefinition
+    ) -> [AwaitedChild] {
         var targets: Set<String> = []
         for node in recovery.reopenedPaths.compactMap(run.history.node(at:)) {
             guard case .call(let sent, _, .answered(let reply))? = run.history.recordedOperation(at: node),
@@ -150,27 +159,27 @@ extension ReadAdvice: ActorReader {
         // One rewind must reach the starts of all children, which can be in different branches.
         var scope: [PathComponent] = Array(first.path.components)
         for start in starts { scope = zip(scope, start.path.components).prefix { $0 == $1 }.map(\.0) }
-        let target: String? = rewind(around: scope.isEmpty ? first.path : HistoryPath(scope), in: run)?.target
+        let rewind: Rewind? = rewind(around: scope.isEmpty ? first.path : HistoryPath(scope), in: run)
+        let warning: String? = rewind?.warning(for: kind)
         return starts.prefix(awaitedChildrenMax).map { start in
             AwaitedChild {
                 $0.address = start.child
-                $0.rewindTarget = target
+                $0.rewindTarget = rewind?.target
+                $0.rewindWarning = warning
             }
         }
     }
 
     /// Returns the innermost operation around `path` to which the run can be rewound, and that leaves no
     /// failure in another branch.
-    private static func rewind(
-        around path: HistoryPath, in run: StoredRun
-    ) -> (target: String, plan: RunPlan)? {
+    private static func rewind(around path: HistoryPath, in run: StoredRun) -> Rewind? {
         guard run.record.lineage.rewinds.count < RunLineage.rewindsMax else { return nil }
         for count in path.components.indices.reversed() {
             let operation = HistoryPath(Array(path.components[...count]))
             if hasFailedBranch(beside: operation, in: run.history) { continue }
             let target: String = operation.description
             let plan: RunPlan = run.plan(.rewind(to: target, RepeatOptions(rollsBack: true)))
-            if plan.refusal == nil { return (target, plan) }
+            if plan.refusal == nil { return Rewind(target: target, plan: plan) }
         }
         return nil
     }
@@ -207,24 +216,38 @@ extension ReadAdvice: ActorReader {
     }
 
     /// Adds the commands that continue or repeat the workflow.
-    private static func addRepetitions(of run: StoredRun, given recovery: RunPlan, to advice: inout Output) {
+    private static func addRepetitions(
+        of run: StoredRun, _ kind: any ActorKindDefinition, given recovery: RunPlan, to advice: inout Output
+    ) {
         advice.canContinue = recovery.recovery != nil
         let restart: RunPlan = run.plan(.restart(RepeatOptions(rollsBack: true)))
         advice.canRestart = restart.refusal == nil
+        var advised: Rewind?
         if case .recovery(.undone(let reversed))? = recovery.refusal {
             if let first = InputSources(in: run.history).firstOperation(toRepeat: reversed),
                 let rewind = rewind(around: first, in: run),
-                rewind.plan.repeatedEffects.count < restart.repeatedEffects.count
+                repetitionCount(of: rewind.plan) < repetitionCount(of: restart)
             {
-                advice.rewindTarget = rewind.target
+                advised = rewind
             }
         } else if let deadline = failedDeadline(of: run) {
-            advice.rewindTarget = rewind(around: firstOperation(toRepeat: deadline, in: run), in: run)?.target
+            advised = rewind(around: firstOperation(toRepeat: deadline, in: run), in: run)
         }
-        advice.awaitedChildren = recovery.recovery.flatMap { children(awaitedBy: $0, in: run).nonEmpty }
+        advice.rewindTarget = advised?.target
+        advice.rewindWarning = advised?.warning(for: kind)
+        advice.awaitedChildren = recovery.recovery.flatMap {
+            children(awaitedBy: $0, in: run, of: kind).nonEmpty
+        }
     }
 
-    private static func advice(for run: StoredRun, _ actions: RepeatedActions) -> Output {
+    /// Counts the operations whose work a command can repeat without a rollback.
+    private static func repetitionCount(of plan: RunPlan) -> Int {
+        plan.repeatedEffects.count + plan.repeatedLoops.count + plan.restartedChildren.count
+    }
+
+    private static func advice(
+        for run: StoredRun, of kind: any ActorKindDefinition, _ actions: RepeatedActions
+    ) -> Output {
         var advice = Output()
         let recovery: RunPlan = run.plan(.recover(by: ""))
         advice.canRetryRollback = !recovery.awaited.isEmpty
@@ -232,7 +255,7 @@ extension ReadAdvice: ActorReader {
         advice.resendsRequest = actions.includeRequest(in: recovery, of: run).nilIfFalse
         advice.mayBeReplaced = run.record.mayBeReplaced.nilIfFalse
         if run.record.closer != .parent {
-            addRepetitions(of: run, given: recovery, to: &advice)
+            addRepetitions(of: run, kind, given: recovery, to: &advice)
         } else if run.isContinuableChild, recovery.recovery != nil, failedDeadline(of: run) == nil {
             // Only the advice for its parent continues a closed child.
             advice.canContinueIfPermitted = true

@@ -48,6 +48,12 @@ struct PlanText {
         return PlanText(certain).consequences + Self.joined(clauses)
     }
 
+    /// Returns the clauses that name work which runs again without having been reversed, or nil if none does.
+    func repeatedWork(for kind: any ActorKindDefinition) -> String? {
+        let clauses: String = PlanText(plan.repetitions).consequences(for: kind)
+        return clauses.isEmpty ? nil : clauses
+    }
+
     /// Removes and returns the paths that belong to the loop of `Workflow.chat`.
     private static func removeChatPaths(from paths: inout [HistoryPath]) -> [HistoryPath] {
         func isInChat(_ path: HistoryPath) -> Bool { path.components.contains(.name("chat")) }

@@ -91,6 +91,13 @@ package struct RunPlan: Sendable {
 
     package var awaitedIDs: Set<UInt64> { Set(awaited.map(\.id)) }
 
+    /// The part of this plan that lists the work which runs again without having been reversed.
+    package var repetitions: RunPlan {
+        RunPlan(
+            restartedChildren: restartedChildren, repeatedEffects: repeatedEffects,
+            repeatedLoops: repeatedLoops, repeatedTurns: repeatedTurns)
+    }
+
     package func messages(_ fates: PlannedMessage.Fate...) -> [PlannedMessage] {
         messages.filter { fates.contains($0.fate) }
     }

@@ -258,6 +258,7 @@ struct RunPlanner {
                 continue
             }
             switch entry.operation {
+            case .call(let sent, _, _) where sent.request == .awaitRun: continue
             case .step(_, attempts: 1..., _, _), .call, .send: plan.repeatedEffects.append(entry.path)
             case .turn(.completed): plan.repeatedTurns.append(entry.path)
             case .loop: if hasPrunedWork(entry) { plan.repeatedLoops.append(entry.path) }

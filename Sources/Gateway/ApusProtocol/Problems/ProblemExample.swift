@@ -97,7 +97,8 @@ package struct ProblemExample: Sendable {
     private func rewind(to target: String) -> Remedy {
         let purpose: String =
             "Fix the cause, then rewind if the results of earlier steps, which are kept, are still usable"
-        return remedy(purpose + runWarnings, "runs rewind --rollback", ["--to": target])
+        let repeatedWork: String = advice?.rewindWarning.map { Remedy.repeatedWorkCondition + $0 } ?? ""
+        return remedy(purpose + repeatedWork + runWarnings, "runs rewind --rollback", ["--to": target])
     }
 
     private var restart: Remedy {
@@ -225,7 +226,7 @@ package struct ProblemExample: Sendable {
             return runRemedies + skips(blocking: queue) + [purge]
         case .deadLetter(let id, let queue):
             let mayBeRequest: Bool = advice?.failedRequestQueues?.contains(queue) == true
-            let warning: String = mayBeRequest ? Remedy.failedRequestWarning : ""
+            let warning: String = Remedy.redeliveryWarning + (mayBeRequest ? Remedy.failedRequestWarning : "")
             return [
                 remedy("Read the dead letters", "queues show", ["--queue": queue]),
                 remedy(

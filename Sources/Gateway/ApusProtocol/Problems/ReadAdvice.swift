@@ -26,6 +26,8 @@ package struct ReadAdvice: ReadOperation {
         /// The operation to which the run can be rewound to repeat a failed deadline, or to repeat its
         /// reversed operations if that repeats less than a restart.
         package var rewindTarget: String?
+        /// The clauses that name the unreversed work which that rewind repeats (W291).
+        package var rewindWarning: String?
         /// Whether `cancel` closes the problem of the failed run. Nil before format version 10.
         package var canClose: Bool?
         /// Whether `release` is rejected because the deployed code cannot decode the state.
@@ -52,6 +54,7 @@ package struct ReadAdvice: ReadOperation {
         package mutating func excludeRecovery(awaiting child: AwaitedChild) {
             canContinue = false
             rewindTarget = child.rewindTarget
+            rewindWarning = child.rewindWarning
         }
     }
 
@@ -59,6 +62,8 @@ package struct ReadAdvice: ReadOperation {
         package var address: String = ""
         /// The operation to which the run can be rewound to start the child again.
         package var rewindTarget: String?
+        /// The clauses that name the unreversed work which that rewind repeats (W291).
+        package var rewindWarning: String?
         package init() {}
     }
 

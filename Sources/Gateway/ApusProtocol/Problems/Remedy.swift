@@ -22,6 +22,11 @@ package struct Remedy: Codable, Hashable, Sendable {
     /// The clause for a command that continues or repeats a failed child run.
     package static let replacedChildWarning: String =
         "; its parent may have replaced its work with a fallback, so check the parent"
+    /// Introduces the work that an advised rewind repeats.
+    package static let repeatedWorkCondition: String = ", and the following work can safely run twice"
+    /// The clause for `queues redeliver`. The history may no longer have the work of a dead letter.
+    package static let redeliveryWarning: String =
+        "; the handler starts over, and repeats any work that was not rolled back"
     /// The clause for `schedules run`, whose firing is not a retry of the failed one.
     package static let newFiringWarning: String = """
         ; an asynchronous action gets a new idempotency key, and repeats the turns and external calls of a \

@@ -26,6 +26,20 @@ extension SagaShop {
         for child in example.advice?.awaitedChildren ?? [] where try closer(of: child.address) == "parent" {
             example.addClosedChild(child, childAdvice: try advice(of: child.address))
         }
+        guard example.status == .failed else { return }
+        for remedy in example.remedies(for: .failed) where remedy.arguments[1] == "rewind" {
+            try expectRepeatedWork(in: remedy, for: example.address.description)
+        }
+    }
+
+    /// W291: the advice for a rewind has every clause of its preview that names repeated work.
+    private func expectRepeatedWork(in remedy: Remedy, for actor: String) throws {
+        let rewind = ActorCommand.rewind(step: remedy.arguments.last ?? "", isPreview: true)
+        let preview: String = try send(rewind, .rollback, to: actor)
+        for clause in preview.split(separator: "; ") where clause.hasPrefix("these ") {
+            guard clause.contains("repeat") || clause.contains("run again") else { continue }
+            #expect(remedy.purpose.contains(clause))
+        }
     }
 
     private func advice(of actor: String) throws -> ReadAdvice.Output {
