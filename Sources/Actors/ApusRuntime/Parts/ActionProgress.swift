@@ -18,7 +18,9 @@ struct ActionProgress {
             }
         }
 
-        /// Assigns an identifier to the next operation. Throws if the action has already used `name`.
+        /// Assigns an identifier to the next operation. Throws if the action has already used `name`, even
+        /// for a turn that committed nothing. Otherwise a retry of that turn would receive its fallback's
+        /// record, and report changes that were never made.
         mutating func next(_ name: String?, of noun: String) throws -> ActionTurn.Name {
             guard let name else {
                 unnamedCount += 1
@@ -105,5 +107,9 @@ struct ActionProgress {
 private struct TurnNameReused: Error, CustomStringConvertible {
     let name: String
     let noun: String
-    var description: String { "the action already has a \(noun) named \"\(name)\"" }
+
+    var description: String {
+        let problem: String = "the action already has a \(noun) named \"\(name)\""
+        return noun == "turn" ? "\(problem); \(ActionWarnings.adviceForAlternativeTurns)" : problem
+    }
 }

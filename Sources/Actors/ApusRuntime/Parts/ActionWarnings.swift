@@ -4,6 +4,10 @@ import ApusProtocol
 
 /// Warns of the forms of an asynchronous action in which a retry can repeat or skip work (A11).
 struct ActionWarnings {
+    /// A shared name is no remedy: a retry would take the other branch's turn for its own.
+    static let adviceForAlternativeTurns: String =
+        "if only one of several turns may commit, use one turn that chooses the change and returns its choice"
+
     private let action: RunningAction
     private let host: any PartHost
 
@@ -60,7 +64,7 @@ struct ActionWarnings {
         host.warn(
             """
             a retry of \(action.subject) did not reach the committed turn \(name)\(others), whose changes \
-            stay in effect; if only one of several turns may commit, give them the same name
+            stay in effect; \(Self.adviceForAlternativeTurns)
             """)
     }
 

@@ -2,6 +2,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 import ApusRuntime
+import Synchronization
 import Testing
 
 /// Its actions stop at `hold`, until the meter is opened.
@@ -29,6 +30,26 @@ private struct Meter: DurableActor {
             let price: String = hasVoucher ? "discounted" : "full"
             try await context.turn(sharesName ? "debit" : price) { $0.state.debits.append(price) }
             guard try await context.state.isOpen else { throw ActorError("closed", "the carrier is down") }
+        }
+        let redeemOrDebit = AsyncAction<NoInput, String> { context in
+            _ = try await context.wait("voucher", within: .zero) { $0.hasVoucher }
+            let price: String = try await context.turn("debit") { turn in
+                let price: String = turn.state.hasVoucher ? "discounted" : "full"
+                turn.state.debits.append(price)
+                return price
+            }
+            if try await !context.wait("open", within: .seconds(5), until: { $0.isOpen }) {
+                throw ActorError("closed", "the carrier is down")
+            }
+            return price
+        }
+        let debitInFallback = AsyncAction<Bool, NoOutput> { context, waits in
+            if waits {
+                _ = try await context.wait("debit", within: .zero, until: { $0.hasVoucher }, commit: { _ in })
+            } else {
+                try? await context.turn("debit") { _ in throw ActorError("no_voucher", "no voucher") }
+            }
+            try await context.turn("debit") { $0.state.debits.append("full") }
         }
         /// The input lists what the action uses.
         let print = StreamAction<Set<String>, String> { context, uses, stream in
@@ -60,6 +81,7 @@ private struct Post: Registry {
 @Suite("Warnings about asynchronous actions whose retries can repeat work")
 struct ActionWarningTests {
     private static let path = "meter/a"
+    private static let advice: String = "use one turn that chooses the change and returns its choice"
 
     private func request(_ action: String, _ input: String) throws -> ActorRequest {
         ActorRequest(
@@ -107,6 +129,32 @@ struct ActionWarningTests {
         #expect(try node.json("state", "debits", of: Self.path) == debits)
         let lines: [String] = node.logLines(with: "did not reach")
         #expect(lines.map { $0.contains(#""full""#) && $0.contains(Self.path) } == (sharesName ? [] : [true]))
+        #expect(lines.allSatisfy { $0.hasSuffix(Self.advice) })
+    }
+
+    @Test("A fallback that reuses the name of an uncommitted turn gets advice", arguments: [false, true])
+    func reusedNameGetsAdvice(waits: Bool) throws {
+        let node = try SteppedNode(Post())
+        try node.submit(.action("debitInFallback", input: Payload("\(waits)")), to: Self.path)
+        try node.run(for: .seconds(1))
+        #expect(node.logLines(with: "already has a turn").map { $0.hasSuffix(Self.advice) } == [true])
+    }
+
+    @Test("After the advice, a retry keeps the first choice and returns it", arguments: [false, true])
+    func advisedTurnKeepsItsChoice(crashes: Bool) throws {
+        let node = try SteppedNode(Post())
+        let payment: ActorRequest = try request("redeemOrDebit", "null")
+        node.host.submit(payment) { _ in }
+        try node.run(for: .seconds(crashes ? 1 : 10))
+        if crashes { node.restart() }
+        try node.perform(.action("addVoucher", input: .null), on: Self.path)
+        try node.perform(.action("open", input: .null), on: Self.path)
+        let reply = Mutex<ActorReply?>(nil)
+        node.host.submit(payment) { result in reply.withLock { $0 = try? result.get() } }
+        try node.run(for: .seconds(1))
+        #expect(reply.withLock { $0 } == .output(Payload(#""full""#)))
+        #expect(try node.json("state", "debits", of: Self.path) == #"["full"]"#)
+        #expect(node.logLines(with: "did not reach").isEmpty)
     }
 
     @Test(
