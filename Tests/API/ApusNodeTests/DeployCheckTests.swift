@@ -58,6 +58,30 @@ private struct Renamed: Registry {
 }
 private struct ChangedRegistry: Registry { var shelf = Shelf<Int, NoState>() }
 
+private struct Till: DurableActor {
+    struct State: DurableState { var fees: Int = 0 }
+    struct Actions: Declarations {
+        let fee = AsyncAction<NoInput, NoOutput> { context in
+            if context.key.description != "idle" { try await context.turn { $0.state.fees += 1 } }
+            _ = try await context.wait(within: .hours(1)) { _ in false }
+        }
+        let arm = Action<NoInput, NoOutput> { turn in turn.schedule(after: .milliseconds(1)) { $0.fee() } }
+        let forward = Action<String, NoOutput> { turn, key in turn.call(\Tills.till, key) { $0.fee() } }
+    }
+
+    let options = ActorOptions(actionTimeout: .hours(2))
+}
+
+private struct SynchronousTill: DurableActor {
+    typealias State = Till.State
+    struct Actions: Declarations {
+        let fee = Action<NoInput, NoOutput> { turn in turn.state.fees += 1 }
+    }
+}
+
+private struct Tills: Registry { let till = Till() }
+private struct SynchronousTills: Registry { let till = SynchronousTill() }
+
 @Suite("The deploy check against stored data", .systemTier, .timeLimit(.minutes(2)))
 struct DeployCheckTests {
     private func copyData(of node: Node, through backups: String, to copy: String) async throws {
@@ -71,6 +95,43 @@ struct DeployCheckTests {
             try await command?.run()
         }
         umask(mask)
+    }
+
+    @Test("A call or a firing with committed turns is undecided if its action becomes synchronous")
+    func checkReportsInterruptedActions() async throws {
+        let directory = NSTemporaryDirectory() + "apus-\(UUID())"
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let node = try await Node.start(
+            Tills(), configuration: NodeConfiguration(dataDirectory: directory, port: 0),
+            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+        ) { Issue.record($0) }
+        let client = try Client(Tills.self, node: "http://127.0.0.1:\(node.port)")
+        for key in ["idle", "called"] {
+            try await client.till(key).create()
+            try await client.till("sender").forward(key)
+        }
+        try await client.till("scheduled").arm()
+        for key in ["called", "scheduled"] {
+            #expect(try await eventually { try await client.till(key).snapshot().state.fees == 1 })
+        }
+        await client.close()
+        let copy = "\(directory)/copy"
+        try await copyData(of: node, through: "\(directory)/backups", to: copy)
+        await node.simulateCrash()
+
+        func check(_ registry: some Registry, accept: [String] = []) async throws -> DeployCheck {
+            var check = DeployCheck(cluster: "\(ClusterID(high: 1, low: 2))", kinds: [])
+            check.files = try FileManager.default.subpathsOfDirectory(atPath: copy)
+                .filter { $0.hasSuffix(".db") }.map { "\(copy)/\($0)" }
+            check.accepted = accept
+            try await check.run(with: registry)
+            return check
+        }
+        #expect(try await check(Tills()).hasPassed)
+        let changed: DeployCheck = try await check(SynchronousTills())
+        #expect(changed.problems.flatMap(\.examples).sorted() == ["till/called", "till/scheduled"])
+        #expect(changed.undecidedCount == 2)
+        #expect(try await check(SynchronousTills(), accept: ["fee"]).hasPassed)
     }
 
     @Test("The check reports exactly the actors whose data the new program cannot use")

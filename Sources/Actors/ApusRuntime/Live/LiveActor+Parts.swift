@@ -159,6 +159,7 @@ extension LiveActor: QueueHost {
 
 extension LiveActor: ScheduleHost {
     var originalID: UInt64 { run.record.lineage.origin ?? id.rawValue }
+    var recordedTurns: RecordedTurns { parts.actions.recordedTurns }
 
     var mayFireSchedules: Bool {
         // Block schedules if the run is stalled with no wake time, which means that it crashed the process.

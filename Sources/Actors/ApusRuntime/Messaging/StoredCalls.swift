@@ -400,8 +400,10 @@ extension InboxPosition {
     }
 
     /// Identifies a call in storage.
-    var id: [UInt8] {
-        TurnOperation.itemID(UInt64(source.rawValue)) + TurnOperation.itemID(number)
+    var id: [UInt8] { Self.id(ofCall: number, from: UInt64(source.rawValue)) }
+
+    static func id(ofCall number: UInt64, from source: UInt64) -> [UInt8] {
+        TurnOperation.itemID(source) + TurnOperation.itemID(number)
     }
 
     fileprivate init(id: [UInt8], in partition: OwnedPartition) throws(WireError) {

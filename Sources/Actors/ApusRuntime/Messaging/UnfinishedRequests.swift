@@ -60,7 +60,7 @@ final class UnfinishedRequests {
 
 extension RequestIdentityID {
     /// Returns the two numbers that follow the prefix in one of the host's own keys.
-    fileprivate func numbers(after prefix: String) -> (UInt64, UInt64)? {
+    func numbers(after prefix: String) -> (UInt64, UInt64)? {
         guard case .key(let key) = self, key.hasPrefix(prefix) else { return nil }
         let numbers: [UInt64] = key.dropFirst(prefix.count).split(separator: " ").compactMap { UInt64($0) }
         return numbers.count == 2 ? (numbers[0], numbers[1]) : nil

@@ -26,10 +26,16 @@ final class ActionPart: ActorPart, ActionOwner {
 
     init(_ deduplication: DeduplicationPart) { self.deduplication = deduplication }
 
+    func restore(_ host: any PartHost) { recordedTurns.mayHaveEarlierTurns = true }
+
     // MARK: Synchronous actions
 
     func perform(_ name: String, _ input: Payload, _ request: ShardRequest, _ host: any ActionHost) {
         guard !host.kind.asyncActions.contains(name) else { return start(name, input, request, host) }
+        if recordedTurns.mayHaveEarlierTurns {
+            let identity: RequestIdentityID? = request.request.identity?.identityInActor
+            recordedTurns.warnIfCommitted(by: identity, beforeSynchronous: name, host)
+        }
         respond(to: request, .action(name), isQuery: host.kind.queries.contains(name), host) { now in
             try call(
                 name, input.bytes, at: now, outputBytesMax: RecordedValue.bytesMax,

@@ -1,3 +1,4 @@
+import Apus
 import ApusActorCore
 import ApusActorData
 import ApusBase
@@ -10,6 +11,8 @@ final class RecordedTurns {
     private var turns: [[UInt8]: [[UInt8]: ActionTurn]]?
     /// The requests whose turns were read from storage, so that other code may have committed them.
     private var loadedRequests: Set<[UInt8]> = []
+    /// Whether an earlier activation, which can have run another program, may have left turns.
+    var mayHaveEarlierTurns: Bool = false
 
     /// Loads the turns, and deletes those of requests that can no longer be retried.
     func load(_ host: any PartHost) throws {
@@ -29,6 +32,26 @@ final class RecordedTurns {
     }
 
     func wasLoaded(_ request: RequestIdentityID) -> Bool { loadedRequests.contains(request.encoded) }
+
+    /// Warns if the request that a synchronous action is about to execute has committed turns. The action
+    /// still executes, because it can be idempotent, or complete the work of those turns.
+    func warnIfCommitted(
+        by request: RequestIdentityID?, beforeSynchronous action: String, _ host: any PartHost
+    ) {
+        guard mayHaveEarlierTurns, let request, !host.kind.queries.contains(action) else { return }
+        // A failed read must not fail an action that needs no turns.
+        try? load(host)
+        mayHaveEarlierTurns = !loadedRequests.isEmpty
+        guard wasLoaded(request), let stored = turns?[request.encoded] else { return }
+        let isKeyReused: Bool =
+            stored.values.contains { Self.hasExpired($0, host) } && !host.isUnfinished(request)
+        if isKeyReused { return }
+        host.warn(
+            """
+            a retry of action \(action) executes synchronously, but has already committed turns as an \
+            asynchronous action; their changes stay in effect, so check the actor for repeated changes
+            """)
+    }
 
     /// Returns the names of a request's turns that its current attempt has not reached.
     func names(of request: RequestIdentityID?, notIn reached: ActionProgress.Names) -> [ActionTurn.Name] {

@@ -14,6 +14,7 @@ protocol ScheduleHost: TurnHost {
     var mayFireSchedules: Bool { get }
     /// The actor's original ID. Unlike `id`, it is preserved when a destroyed actor is restored.
     var originalID: UInt64 { get }
+    var recordedTurns: RecordedTurns { get }
     /// Prepares a request from the actor to itself, and returns a closure that performs it. `done` is called
     /// between turns.
     func prepareOwnRequest(
@@ -253,6 +254,8 @@ final class SchedulePart: ActorPart {
             if host.kind.asyncActions.contains(firing.action) {
                 begin(firing, changes.operations, host)
             } else {
+                host.recordedTurns.warnIfCommitted(
+                    by: .key(key(of: firing, host)), beforeSynchronous: firing.action, host)
                 perform(firing, changes.operations, host)
             }
         }
@@ -286,8 +289,7 @@ final class SchedulePart: ActorPart {
     /// Records the start of an asynchronous action, and performs it as a request with an idempotency key.
     /// After a crash, the action therefore continues after its completed turns (A13).
     private func begin(_ firing: Firing, _ advance: [TurnOperation], _ host: any ScheduleHost) {
-        let actor = firing.keyIncludesWorkID ? host.originalID : host.id.rawValue
-        let key = "\(RequestIdentityID.firingKeyPrefix)\(actor) \(firing.number)"
+        let key: String = key(of: firing, host)
         let request = ActorRequest(
             target: host.address, operation: .action(firing.action, input: Payload(firing.input)),
             identity: .key(key))
@@ -296,6 +298,11 @@ final class SchedulePart: ActorPart {
             self.handleResult(firing, $0, host)
         }
         host.record(advance + table.markStarted(firing).operations, perform)
+    }
+
+    private func key(of firing: Firing, _ host: any ScheduleHost) -> String {
+        let actor: UInt64 = firing.keyIncludesWorkID ? host.originalID : host.id.rawValue
+        return "\(RequestIdentityID.firingKeyPrefix)\(actor) \(firing.number)"
     }
 
     private func handleResult(

@@ -51,7 +51,10 @@ struct DeployCheckRun {
                 for actor in page where !actor.isTombstone && !actor.address.isLimit {
                     if let families { try Self.saveIfInFamily(actor, of: file, in: cluster, to: families) }
                     guard isSelected(actor.address) else { continue }
-                    let found = try await checker.findings(of: actor, items: file.reader(of: actor.id))
+                    var found = try await checker.findings(of: actor, items: file.reader(of: actor.id))
+                    if let kind = kinds.first(where: { $0.name == actor.address.kind.name }) {
+                        found += InterruptedActions(of: actor.id, in: file).findings(in: kind)
+                    }
                     check.actorCount += 1
                     try add(found, of: actor.address) {
                         try DeploySample(actor, cluster: cluster) { try file.items(of: actor.id, space: $0) }

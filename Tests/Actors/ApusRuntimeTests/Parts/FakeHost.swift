@@ -174,6 +174,8 @@ extension FakeHost: QueueHost {
 }
 
 extension FakeHost: ActionHost, ScheduleHost {
+    var recordedTurns: RecordedTurns { parts.actions.recordedTurns }
+
     func launch(_ action: RunningAction, input: [UInt8]) -> any ActionTask {
         let task = FakeTask(action)
         tasks.append(task)

@@ -34,24 +34,25 @@ final class SteppedNode {
     /// Called after a test has submitted a request.
     var afterSubmit: (SteppedNode, ActorRequest) -> Void = { _, _ in }
     private(set) var host: ActorHost
-    private let makeHost: (MemoryStore, ManualClock) -> ActorHost
+    private var kinds: [any ActorKindDefinition]
+    private let makeHost: ([any ActorKindDefinition], MemoryStore, ManualClock) -> ActorHost
     private let lines = Collected<String>()
     /// The unanswered requests, which a restart repeats.
     private var requests: [(ActorRequest, Collected<Result<ActorReply, ActorError>>)] = []
     private var requestCount = 0
 
     init(_ registry: some Registry, configure: (inout HostSettings) -> Void = { _ in }) throws {
-        let kinds = try RegistryReader.kinds(of: registry)
+        kinds = try RegistryReader.kinds(of: registry)
         var settings = HostSettings(shards: 2)
         settings.steppedSeed = 1
         settings.replayAudit = ForcedDisturbance.makeReplayAudit()
         configure(&settings)
         let logger = Logger(label: "stepped") { [lines] _ in Handler(lines: lines) }
         clock = ManualClock()
-        makeHost = { [settings] store, clock in
+        makeHost = { [settings] kinds, store, clock in
             ActorHost(kinds: kinds, store: store, clock: clock, settings: settings, logger: logger) { _ in }
         }
-        host = makeHost(store, clock)
+        host = makeHost(kinds, store, clock)
     }
 
     deinit { host.crashAndTearDown() }
@@ -66,9 +67,15 @@ final class SteppedNode {
         store.crash()
         host.crashAndTearDown()
         store = reopened
-        host = makeHost(store, clock)
+        host = makeHost(kinds, store, clock)
         requests.removeAll { !$1.values.withLock(\.isEmpty) }
         for (request, results) in requests { submit(request, results) }
+    }
+
+    /// Crashes now, and restarts with another program.
+    func deploy(_ registry: some Registry) throws {
+        kinds = try RegistryReader.kinds(of: registry)
+        restart()
     }
 
     /// Returns a function that crashes the node, and restarts it with the data and the time that it has now.
@@ -81,7 +88,7 @@ final class SteppedNode {
             forgetRequests()
             store = saved.reopened(crashAfter: nil)
             clock = ManualClock(start: time)
-            host = makeHost(store, clock)
+            host = makeHost(kinds, store, clock)
         }
     }
 
