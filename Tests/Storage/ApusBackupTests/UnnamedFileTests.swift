@@ -1,5 +1,6 @@
 import ApusBase
 import ApusStorage
+import ApusTransport
 import Foundation
 import Testing
 
@@ -40,5 +41,15 @@ struct UnnamedFileTests {
         try #require(dup2(second.descriptor, first.descriptor) >= 0)
         #expect(try StateStoreCopy(path: second.path).end.position == .zero)
         #expect(throws: StoreError.self) { _ = try StateStoreCopy(path: first.path) }
+    }
+
+    @Test("A failure to write a backup's file does not advise a restart")
+    func writeFailureAdvisesNoRestart() {
+        let folder: String = "/dev/null/backups"
+        let failures: [OperatorFailure?] = [
+            #expect(throws: OperatorFailure.self) { try ScratchFile(in: folder, isAnonymous: true) },
+            #expect(throws: OperatorFailure.self) { try ScratchFile(in: folder, isAnonymous: false) },
+        ]
+        for failure in failures { #expect(failure?.description.hasSuffix("the system log") == true) }
     }
 }

@@ -18,14 +18,14 @@ package final class ScratchFile: Sendable {
         guard isAnonymous else {
             path = Self.uniquePath(in: directory)
             descriptor = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-            guard descriptor >= 0 else { throw .ended("\(StoreFile.errnoError("creating", path))") }
+            guard descriptor >= 0 else { throw .fileFailure(StoreFile.errnoError("creating", path)) }
             return
         }
         let file: UnnamedFile
         do {
             file = try UnnamedFile(in: directory)
         } catch {
-            throw .ended("\(error)")
+            throw .fileFailure(error)
         }
         path = file.path
         descriptor = file.descriptor
@@ -43,7 +43,7 @@ package final class ScratchFile: Sendable {
         do {
             try StoreFile.writeAll(descriptor, bytes, at: offset, path: path)
         } catch {
-            throw .ended("\(error)")
+            throw .fileFailure(error)
         }
     }
 

@@ -124,7 +124,7 @@ package struct LocalStore: BackupStore {
         do {
             return try work()
         } catch {
-            throw .ended("\(error)")
+            throw .fileFailure(error)
         }
     }
 }

@@ -88,7 +88,7 @@ struct BackupCommand: AsyncParsableCommand {
                 }
                 report.print(isJSON: false)
                 let verdict = report.damagedFiles.isEmpty ? "is intact" : "can be restored"
-                Console.print("\(point.name) \(verdict): \(count) partitions")
+                Console.print("\(point.name) \(verdict): \(Phrases.partitions(count))")
             }
         }
     }

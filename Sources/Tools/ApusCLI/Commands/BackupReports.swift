@@ -24,7 +24,7 @@ struct CreatedBackupReport: Encodable {
 
     var line: String {
         """
-        \(name): \(partitions) partitions, \(Phrases.bytes(UInt64(bytes))) \
+        \(name): \(Phrases.partitions(partitions)), \(Phrases.bytes(UInt64(bytes))) \
         (\(Phrases.bytes(UInt64(copiedBytes))) newly copied)
         """
     }

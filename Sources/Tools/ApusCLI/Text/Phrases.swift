@@ -4,6 +4,8 @@ import Foundation
 
 /// Formats times, sizes and values for display.
 package enum Phrases {
+    static func partitions(_ count: Int) -> String { count == 1 ? "1 partition" : "\(count) partitions" }
+
     /// Formats a duration, such as `340 ms`, `4.2 s`, `3m 12s`, `5h 03m` or `2d 04h`.
     package static func duration(_ seconds: Double) -> String {
         let seconds = max(0, seconds)
