@@ -337,6 +337,120 @@ final class RestoreReviewTests {
         try await node.stop()
     }
 
+    @Test("The review reports a pause that a restore or an undo brings back", arguments: [false, true])
+    func returningPauseIsReported(isUndo: Bool) async throws {
+        try await pay(0)
+        try await perform(.steer(Steering(.pause(reason: "fraud"), by: "ada")))
+        var image = try await backUp()
+        #expect(try await review(image).warnings.isEmpty)
+        if isUndo {
+            _ = try await restore.apply(image, from: "then")
+            image = try await restore.replacedImage()
+        }
+        try await perform(.steer(Steering(.resume)))
+        let review: RestoreReview = try await review(image, isUndo: isUndo)
+        #expect(review.warnings.contains { $0.contains("will be paused again (paused by ada: fraud)") })
+        #expect(image.summary.contains("  run       paused"))
+        _ = try await restore.apply(image, from: "then", isUndo: isUndo)
+        #expect(try await describe().run?.status == .paused)
+        #expect(await review.describePause()?.contains("apus runs resume") == true)
+        try await node.stop()
+    }
+
+    @Test("The review names a schedule that the restore pauses again")
+    func pausedScheduleIsNamed() async throws {
+        try await perform(.action("plan", input: .null))
+        let name: String = try #require(try await describe().schedules?.first?.name)
+        try await perform(.steer(.pauseSchedule(name: name)))
+        let image = try await backUp()
+        try await perform(.steer(.resumeSchedule(name: name)))
+        try await expectWarning("these schedules will be paused again: \(name)", restoring: image)
+        try await node.stop()
+    }
+
+    @Test("The review names a message that was removed after the backup")
+    func removedMessageIsNamed() async throws {
+        let delay = MessageOptions(delayMillis: 3_600_000)
+        try await perform(.send(queue: "payments", body: Payload("1"), options: delay))
+        let image = try await backUp()
+        #expect(try await review(image).warnings.isEmpty)
+        let number: UInt64 = try #require(try await currentRun().queuedMessages.first?.number)
+        try await perform(.steer(Steering(.purge(queue: "payments"))))
+        try await expectWarning("will be queued again: \(number) in payments", restoring: image)
+        try await node.stop()
+    }
+
+    /// Restores the actor from a new backup after deleting it, and stores a blob.
+    private func restoreDeletedActorAndStoreBlob() async throws -> BlobRequest {
+        try await pay(0)
+        let image = try await backUp()
+        try await perform(.destroy)
+        _ = try await restore.apply(image, from: "then")
+        var part = BlobWrite(
+            id: String(repeating: "a", count: 32), name: nil, contentType: nil, from: .trusted)
+        part.advance(to: [1, 2, 3], isLast: true)
+        try await perform(.blob(.write(part)))
+        return .get(id: part.id)
+    }
+
+    @Test("The review of an undo that destroys the actor names the command that saves its blobs")
+    func destroyedBlobsAreReported() async throws {
+        let read: BlobRequest = try await restoreDeletedActorAndStoreBlob()
+        let empty = try await restore.replacedImage()
+        let review: RestoreReview = try await review(empty, isUndo: true)
+        #expect(review.warnings.contains { $0.contains("blobs") && $0.contains("apus backup create") })
+        let result: [String] = await review.describeResult(isParked: false)
+        #expect(result.first == "payer/a was destroyed; its last restore is reverted")
+        #expect(result.last?.contains("blobs") == true)
+
+        var later = restore
+        let name: String = try await BackupRun(from: connection, to: later.folder, rate: nil).run().name
+        _ = try await restore.apply(empty, from: RestoreReview.undoSource, isUndo: true)
+        #expect(try await self.review(empty, isUndo: true).warnings.isEmpty)
+        let image = try await later.image(in: later.folder.restorePoint(named: name))
+        _ = try await later.apply(image, from: "later")
+        try await perform(.blob(read))
+        try await node.stop()
+    }
+
+    @Test(
+        "The review of an undo reports missing blobs exactly if the actor was deleted in the meantime",
+        arguments: ["kept", "deleted", "created again", "undone"])
+    func missingBlobsAreReported(change: String) async throws {
+        let read: BlobRequest = try await restoreDeletedActorAndStoreBlob()
+        if change == "undone" {
+            _ = try await restore.apply(restore.replacedImage(), from: RestoreReview.undoSource, isUndo: true)
+        } else {
+            _ = try await restore.apply(backUp(), from: "then")
+            if change != "kept" { try await perform(.destroy) }
+            if change == "created again" { try await perform(.getOrCreate(input: nil)) }
+        }
+        let image = try await restore.replacedImage()
+        let review: RestoreReview = try await review(image, isUndo: true)
+        _ = try await restore.apply(image, from: RestoreReview.undoSource, isUndo: true)
+        let isLost: Bool = (try? await perform(.blob(read))) == nil
+        #expect(isLost == (change != "kept"))
+        #expect(review.warnings.contains { $0.contains("without its blobs") } == isLost)
+        #expect(await review.describeResult(isParked: false).last?.contains("blobs") == isLost)
+        try await node.stop()
+    }
+
+    @Test("An undo that was interrupted after it destroyed the actor can be repeated and reverted")
+    func interruptedDestructionCanBeReverted() async throws {
+        _ = try await restoreDeletedActorAndStoreBlob()
+        try await pay(1)
+        let status: StatusDocument = try await connection.fetch(NodeAPI.status.request())
+        let images = ReplacedImages(
+            of: address, cluster: status.cluster, timeline: status.timeline, folder: restore.folder)
+        try await images.save(backUp(), isUndo: true, staysParked: false)
+        try await perform(.destroy)
+        for _ in 0..<2 {
+            _ = try await restore.apply(restore.replacedImage(), from: RestoreReview.undoSource, isUndo: true)
+        }
+        #expect(try await perform(.action("paid", input: .null)) == .output(Payload("[0,1]")))
+        try await node.stop()
+    }
+
     @Test("The review names a paused schedule that the restore resumes")
     func resumedScheduleIsNamed() async throws {
         try await perform(.action("plan", input: .null))
@@ -374,6 +488,8 @@ final class RestoreReviewTests {
         try await waitUntil("the child") { try await backUp().run?.children.isEmpty == false }
         let image = try await backUp()
         #expect(try await review(image).warnings.isEmpty)
+        let destruction: [String] = try await review(ActorImage(), isUndo: true).warnings
+        #expect(destruction.contains { $0.contains("payer/child") })
         try await perform(.destroy)
         _ = try await node.host.perform(ActorRequest(target: child, operation: .destroy))
         let warnings: [String] = try await review(image).warnings

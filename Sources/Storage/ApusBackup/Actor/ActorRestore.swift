@@ -177,13 +177,13 @@ package struct ActorRestore: Sendable {
     ) async throws(OperatorFailure) -> Bool {
         let chunks = try Self.encodedChunks(of: image)
         let replaced = try await replacedImages()
-        let preparation = try await parkAndSave(in: replaced, isUndo: isUndo) {
+        let preparation = try await parkAndSave(in: replaced, isUndo: isUndo, destroys: !image.actorExists) {
             (current) throws(OperatorFailure) in
             if let createdAt { try requireNoLoss(of: current, byRestoring: image, createdAt: createdAt) }
         }
         guard image.actorExists else {
             // The image is empty when undoing the restore of an actor that did not exist.
-            _ = try await performOnce(.destroy)
+            try await destroyIfPresent()
             try await replaced.finish()
             return false
         }
@@ -205,6 +205,14 @@ package struct ActorRestore: Sendable {
         return preparation.staysParked
     }
 
+    private func destroyIfPresent() async throws(OperatorFailure) {
+        do {
+            _ = try await performOnce(.destroy)
+        } catch {
+            guard case .refused(let refusal) = error, refusal.is(.actorNotFound) else { throw error }
+        }
+    }
+
     /// Reverts `parkAndSave`, unless an earlier attempt may have replaced some of the actor's data.
     private func revert(_ preparation: Preparation, in replaced: ReplacedImages) async throws(OperatorFailure)
     {
@@ -221,7 +229,7 @@ package struct ActorRestore: Sendable {
     /// Uploads the blobs that are in the backup but missing from the actor. Blobs created after the backup
     /// are kept, because queued messages and the image for `--undo` may refer to them.
     private func restoreBlobs(of image: ActorImage) async throws(OperatorFailure) {
-        // An undo has no backup file, and needs none, because a restore deletes no blobs.
+        // An undo has no backup file, so it cannot restore the blobs that a deletion has removed.
         guard let backupFile, let head = image.head else { return }
         do {
             let blobs = try BackupBlobs(of: head.id, inTables: backupFile.path)
@@ -286,13 +294,18 @@ package struct ActorRestore: Sendable {
     /// For an actor that does not exist, saves an empty image, so that `--undo` destroys the actor again.
     /// After an interrupted restore, skips `check` and saves nothing, because the original image is saved.
     private func parkAndSave(
-        in replaced: ReplacedImages, isUndo: Bool, check: (ActorImage) throws(OperatorFailure) -> Void
+        in replaced: ReplacedImages, isUndo: Bool, destroys: Bool,
+        check: (ActorImage) throws(OperatorFailure) -> Void
     ) async throws(OperatorFailure) -> Preparation {
         let parked: SteeringOutcome
         do {
             parked = try await sendCommand(.park(reason: Self.parkingReason))
         } catch {
             guard case .refused(let refusal) = error, refusal.is(.actorNotFound) else { throw error }
+            // An interrupted undo has destroyed the actor. An empty image would hide the one that it saved.
+            if destroys, try await replaced.unfinishedRestore()?.undoes != nil {
+                return Preparation(staysParked: false, didSaveImage: false)
+            }
             try await replaced.save(ActorImage(), isUndo: isUndo, staysParked: false)
             return Preparation(staysParked: false, didSaveImage: true)
         }

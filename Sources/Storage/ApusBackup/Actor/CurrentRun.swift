@@ -1,15 +1,19 @@
 import ApusActorCore
+import ApusBase
 import ApusWorkflowCore
 import Foundation
 
 /// The run that a restore would replace, decoded from the response to `ReadSavedRun`. Unlike an image, it can
 /// be read without parking the actor. Items that cannot be decoded are skipped.
 package struct CurrentRun: Decodable, Sendable {
+    private let id: UInt64
     private let run: Data?
     private let history: [Data]
     /// The oldest messages of each queue. Nodes of early releases omit them.
     private let messages: [Data]?
 
+    /// The actor's ID, which changes when the actor is deleted and created again.
+    package var actorID: ActorID { ActorID(rawValue: id) }
     package var record: RunRecord? { run.flatMap { try? RunRecord.decode(Array($0)) } }
     var entries: [HistoryEntry] { history.compactMap { try? HistoryEntry.decode(Array($0)) } }
     /// Whether the run record and all history entries can be decoded.

@@ -18,6 +18,8 @@ package struct RepeatedMessages {
     package private(set) var withUnknownKeys: [TakenMessage] = []
     /// The dead letters of the image that have since been redelivered or removed.
     package private(set) var returningDeadLetters: [TakenMessage] = []
+    /// The other messages of the image that have left the queues, but are not in the current history.
+    package private(set) var returningUntaken: [TakenMessage] = []
 
     /// - Parameter run: Nil if the actor does not exist.
     package init(restoring image: ActorImage, over run: CurrentRun?) {
@@ -32,6 +34,7 @@ package struct RepeatedMessages {
                 returningDeadLetters.append(Self.taken(message))
             } else {
                 requeued.append(Self.taken(message))
+                if taken[message.number] == nil { returningUntaken.append(Self.taken(message)) }
             }
         }
         if restored.run?.hasWorkflowEnded != true { compareKeys(requeuing: requeued, with: taken) }

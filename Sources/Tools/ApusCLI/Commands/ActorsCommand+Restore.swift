@@ -69,8 +69,9 @@ extension ActorsCommand {
                     }
                 }
             let source = name.map { "backup \($0)" } ?? RestoreReview.undoSource
-            if !common.json { Console.print(["\(address) in \(source):"] + image.summary) }
-            var report = RestoredActorReport(address, image, from: point)
+            let plan: [String] = undo ? image.undoSummary : image.summary
+            if !common.json { Console.print(["\(address) in \(source):"] + plan) }
+            var report = RestoredActorReport(address, image, from: point, plan: plan)
             let review = await RestoreReview(
                 restoring: image, to: address, isUndo: undo,
                 followsRestore: try await restore.hasFinishedRestore(), at: node)
@@ -86,11 +87,8 @@ extension ActorsCommand {
                 image, from: source, createdAt: name.flatMap(BackupFolder.time(of:)), isUndo: undo)
             report.changed = true
             report.parked = isParked
-            var outcome: String = "\(address) was restored\(isParked ? " and is still parked" : "")"
-            if let pause = await review.describePause() { outcome += "; \(pause)" }
-            let reverted: String = review.revertsUndo ? "--undo" : "restore"
-            let advice: String = undo ? "its last \(reverted) is reverted" : "revert with --undo"
-            Console.print(report, asJSON: common.json, or: ["\(outcome); \(advice)"])
+            let result: [String] = await review.describeResult(isParked: isParked)
+            Console.print(report, asJSON: common.json, or: result)
         }
     }
 }
@@ -109,17 +107,23 @@ private struct RestoredActorReport: Encodable {
     var changed: Bool = false
     var parked: Bool?
 
-    init(_ address: ActorAddress, _ image: ActorImage, from point: RestorePoint?) {
+    init(_ address: ActorAddress, _ image: ActorImage, from point: RestorePoint?, plan: [String]) {
         kind = address.kind.name
         key = address.key.parts
         backup = point?.name
         timeline = point.map { $0.timeline ?? $0.manifest.cluster }
         existed = image.head != nil
-        plan = image.summary.map { $0.trimmingCharacters(in: .whitespaces) }
+        self.plan = plan.map { $0.trimmingCharacters(in: .whitespaces) }
     }
 }
 
 extension ActorImage {
+    /// A description of an undo, which has no backup from which to restore blobs.
+    var undoSummary: [String] {
+        guard head != nil else { return summary }
+        return summary + ["blobs that were deleted since the copy was saved will not return"]
+    }
+
     /// A description of the restore, for the operator to confirm.
     var summary: [String] {
         guard let head else {
@@ -127,17 +131,20 @@ extension ActorImage {
         }
         func count(_ space: ItemSpace) -> Int { items.count { $0.space == space } }
         let state = String(decoding: DateMarker.asText(head.state), as: UTF8.self)
+        let suspension: String? = run.flatMap { $0.workflowStatus.isSuspended ? $0.workflowStatus.name : nil }
+        let progress: String = suspension ?? "in progress"
         var lines = [
             "  state     \(state.prefix(2_000))\(state.count > 2_000 ? "…" : "")",
-            "  run       \(run?.status.hasEnded == true ? run?.status.name ?? "" : "in progress")",
+            "  run       \(run?.status.hasEnded == true ? run?.status.name ?? "" : progress)",
             "  history   \(count(.history))", "  messages  \(count(.message))",
             "  database  \(Phrases.bytes(UInt64(max(0, count(.page) - 1) * PageDelta.pageBytes)))",
         ]
         if run?.status.hasEnded != true {
+            let condition: String = suspension.map { " once it is no longer \($0)" } ?? ""
             lines.append(
                 """
-                the run will continue from this point: later steps, calls and messages to other actors \
-                will be repeated
+                the run will continue from this point\(condition): later steps, calls and messages to other \
+                actors will be repeated
                 """)
             lines.append(
                 "steps and calls keep their idempotency keys until a message has a different body or key")

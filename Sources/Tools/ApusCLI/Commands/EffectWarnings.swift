@@ -20,12 +20,37 @@ struct EffectWarnings {
         if let run {
             let rollbacks = RevertedRollbacks(restoring: image, over: run, owed: owed)
             addUnfinished(rollbacks)
-            if restoresRun { addSettled(rollbacks) }
+            if restoresRun {
+                addSettled(rollbacks)
+            } else {
+                addCancelled(children: run.record?.children ?? [])
+            }
         }
         guard restoresRun else { return }
         let messages = RepeatedMessages(restoring: image, over: run)
         add(messages)
-        add(RevertedWork(since: image, in: run, isUndo: isUndo), uncertain: messages.withUnknownKeys)
+        let work = RevertedWork(since: image, in: run, isUndo: isUndo)
+        // A history with a gap cannot distinguish a removed message from a processed one.
+        if work.gap == nil { addRemoved(messages.returningUntaken) }
+        add(work, uncertain: messages.withUnknownKeys)
+    }
+
+    private mutating func addCancelled(children: [String]) {
+        guard let names = Self.list(children) else { return }
+        all.append(
+            """
+            destroying the actor cancels the unfinished runs of its children, and a second --undo does not \
+            resume them: \(names)
+            """)
+    }
+
+    private mutating func addRemoved(_ messages: [TakenMessage]) {
+        guard let names = Self.list(messages) else { return }
+        all.append(
+            """
+            these messages have left their queues, and will be queued again: \(names); if you had purged or \
+            cancelled one, pause the run first, and remove it afterward with `apus queues cancel`
+            """)
     }
 
     private mutating func addUnfinished(_ rollbacks: RevertedRollbacks) {

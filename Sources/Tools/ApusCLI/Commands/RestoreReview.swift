@@ -16,6 +16,8 @@ struct RestoreReview {
     /// Whether this is an undo that reverts another undo.
     private(set) var revertsUndo: Bool = false
     private var wasPaused: Bool = false
+    private var wasMissing: Bool = false
+    private var loss: UndoLoss?
     private let address: ActorAddress
     private let image: ActorImage
     private let isUndo: Bool
@@ -31,14 +33,20 @@ struct RestoreReview {
         self.isUndo = isUndo
         self.node = node
         var current: CurrentRun?
+        // Assume the loss until the node has shown that there is no actor to destroy.
+        if image.head == nil { loss = .destruction }
         do throws(OperatorFailure) {
             current = try await readCurrentRun()
+            wasMissing = current == nil
+            if isUndo { loss = UndoLoss(restoring: image, over: current) }
             try await checkEffects(of: current)
-            if current != nil { try await checkPausedSchedules() }
+            try await checkPausedSchedules()
         } catch {
             warnings.append("cannot compare the current data of \(address) with the copy: \(error)")
         }
         wasPaused = current?.record?.workflowStatus == .paused
+        if !wasPaused { checkReturningPause() }
+        if let loss { warnings.append(loss.warning(for: address)) }
         if followsRestore { checkUndo(after: current?.record?.lastRestore) }
         do {
             try await checkOtherActors()
@@ -47,10 +55,45 @@ struct RestoreReview {
         }
     }
 
-    /// Returns whether the finished restore has preserved a pause, in words. Earlier releases do not.
+    /// Returns the lines that report the finished restore or undo.
+    func describeResult(isParked: Bool) async -> [String] {
+        var clauses: [String] = []
+        if image.head == nil {
+            clauses.append("\(address) \(wasMissing ? "does not exist" : "was destroyed")")
+        } else {
+            clauses.append("\(address) was restored\(isParked ? " and is still parked" : "")")
+        }
+        if let pause = await describePause() { clauses.append(pause) }
+        clauses.append(isUndo ? "its last \(revertedCommand) is reverted" : "revert with --undo")
+        var lines: [String] = [clauses.joined(separator: "; ")]
+        if let loss { lines.append(loss.result) }
+        return lines
+    }
+
+    private var revertedCommand: String {
+        // Only the run's record shows which command was the last.
+        if wasMissing { return "restore or --undo" }
+        return revertsUndo ? "--undo" : "restore"
+    }
+
+    /// Returns whether the run is paused after the restore, in words. It asks the node, because earlier
+    /// releases do not preserve a pause.
     func describePause() async -> String? {
-        guard wasPaused, let record = try? await readCurrentRun()?.record else { return nil }
-        return record.workflowStatus == .paused ? "its run is still paused" : "its run is no longer paused"
+        let mayBePaused: Bool = wasPaused || image.run?.workflowStatus == .paused
+        guard mayBePaused, let record = try? await readCurrentRun()?.record else { return nil }
+        guard record.workflowStatus == .paused else { return "its run is no longer paused" }
+        return wasPaused ? "its run is still paused" : "its run is paused until you run `apus runs resume`"
+    }
+
+    private mutating func checkReturningPause() {
+        guard let run = image.run, run.workflowStatus == .paused else { return }
+        // During a retry of owed rollbacks, the record's detail describes that retry.
+        let reason: String = run.status == .paused ? " (\(Phrases.oneLine(run.detail)))" : ""
+        warnings.append(
+            """
+            the run was paused when the copy was made, and will be paused again\(reason); it processes no \
+            messages until you run `apus runs resume`
+            """)
     }
 
     /// Returns nil if the actor does not exist.
@@ -102,15 +145,26 @@ struct RestoreReview {
     }
 
     private mutating func checkPausedSchedules() async throws(OperatorFailure) {
-        let actor: ActorDocument = try node.decode(from: await node.perform(.describe, on: address))
+        var actor = ActorDocument()
+        if !wasMissing { actor = try node.decode(from: await node.perform(.describe, on: address)) }
         var restored = ScheduleTable()
         for item in image.items where item.space == .schedule {
             try? restored.restore(id: item.id, value: item.body)
         }
         let paused: [String] = (actor.schedules ?? []).filter { $0.paused != nil }.map(\.name)
         let resumed: [String] = paused.filter { restored[$0] != nil && restored.statuses[$0].pause == nil }
-        guard !resumed.isEmpty else { return }
-        warnings.append("these paused schedules will fire again: \(resumed.joined(separator: ", "))")
+        if !resumed.isEmpty {
+            warnings.append("these paused schedules will fire again: \(resumed.joined(separator: ", "))")
+        }
+        let pausedAgain: [String] = restored.schedules.values.map(\.name).sorted().filter {
+            restored.statuses[$0].pause != nil && !paused.contains($0)
+        }
+        guard !pausedAgain.isEmpty else { return }
+        warnings.append(
+            """
+            these schedules will be paused again: \(pausedAgain.joined(separator: ", ")); resume them with \
+            `apus schedules resume`
+            """)
     }
 
     /// Warns of the missing children, and of the missing targets of pending calls.
