@@ -9,6 +9,8 @@ public struct HTTPAnswer: Sendable {
     public var headers: [(name: String, value: String)]
     /// The response body.
     public var body: [UInt8]
+    /// Whether the client resent the request, which the server may therefore have received twice.
+    var wasResent: Bool = false
 
     /// Creates a response.
     public init(status: Int, headers: [(name: String, value: String)] = [], body: [UInt8] = []) {

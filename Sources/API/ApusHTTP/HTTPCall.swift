@@ -25,7 +25,8 @@ public struct HTTPCall: Sendable {
     public var sendsIdempotencyKey = true
     /// Whether the request may be resent if a reused connection closes before any response.
     ///
-    /// A `POST` or `PATCH` request without an idempotency key is never resent.
+    /// A `POST` or `PATCH` request without an idempotency key is never resent. In a step with
+    /// `retry: .never`, only a key in `headers` counts.
     public var allowsResending = true
 
     /// Creates a request without sending it.
@@ -73,7 +74,21 @@ public struct HTTPCall: Sendable {
         return sendsIdempotencyKey && !hasIdempotentMethod ? StepAttempt.current?.idempotencyKey : nil
     }
 
-    /// Whether the transport may resend the request. This requires `allowsResending`, and either an
-    /// idempotent method or an idempotency key.
-    var isRepeatable: Bool { allowsResending && (hasIdempotentMethod || idempotencyKey != nil) }
+    /// How the transport treats a connection that the server may close while it is idle.
+    enum IdleConnectionPolicy {
+        /// Use it, and resend the request if it closes before any response.
+        case resend
+        /// Use it, and fail if it closes.
+        case fail
+        /// Open a new connection instead.
+        case avoid
+    }
+
+    var idleConnectionPolicy: IdleConnectionPolicy {
+        guard allowsResending else { return .fail }
+        if hasIdempotentMethod || self[header: "Idempotency-Key"] != nil { return .resend }
+        guard sendsIdempotencyKey, let attempt = StepAttempt.current else { return .fail }
+        // The service of a step without retries may ignore the step's key.
+        return attempt.isOnlyAttempt ? .avoid : .resend
+    }
 }

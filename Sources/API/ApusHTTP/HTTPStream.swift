@@ -25,9 +25,11 @@ public final class HTTPStream: Sendable {
     /// Whether the response has a length or chunked framing. If not, a lost connection is indistinguishable
     /// from the end of the body.
     private let hasLength: Bool
+    private let wasResent: Bool
     private let isDiscarded = Atomic(false)
 
-    init(_ head: HTTPResponseHead, _ exchange: HTTPExchange, for call: HTTPCall) {
+    init(_ head: HTTPResponseHead, _ exchange: HTTPExchange, for call: HTTPCall, wasResent: Bool) {
+        self.wasResent = wasResent
         status = Int(head.status.code)
         self.exchange = exchange
         bytesMax = call.answerBytesMax
@@ -79,6 +81,7 @@ public final class HTTPStream: Sendable {
     /// Reads the rest of the body, up to ``HTTPCall/answerBytesMax``.
     public func collect() async throws -> HTTPAnswer {
         var answer = HTTPAnswer(status: status, headers: headers)
+        answer.wasResent = wasResent
         while true {
             let chunk: [UInt8]?
             // For an error response, ignore a truncated or damaged body, because the status alone determines

@@ -18,6 +18,8 @@ package final class HTTPTransport: Sendable {
         var proxy: HTTPClient.Configuration.Proxy?
         var hostnameCheck: HostnameCheck
         var pool: Int
+        /// Whether every request asks to close its HTTP/1 connection, so that none is ever idle.
+        var closesConnections: Bool
     }
 
     private let settings: ConnectionSettings
@@ -56,10 +58,13 @@ package final class HTTPTransport: Sendable {
     private func send(
         _ call: HTTPCall, to address: ServiceAddress, deadline: inout NIODeadline?
     ) async throws -> HTTPStream {
-        let request = try call.request(to: address)
+        let policy: HTTPCall.IdleConnectionPolicy = call.idleConnectionPolicy
+        var request = try call.request(to: address)
+        // HTTP/2 omits this header. Its servers report the requests that they have not processed instead.
+        if policy == .avoid { request.headers.replaceOrAdd(name: "Connection", value: "close") }
         let proxy = try settings.proxy(for: address.server)
         let timeout = [call.timeout, StepAttempt.current?.timeout].compactMap { $0 }.min()
-        var resends = call.isRepeatable ? Self.resendsMax : 0
+        var resends: Int = 0
         let ownPool = address.server.isSecure ? HostnameCheck(exactly: address.server.host) : .unnecessary
         var check: HostnameCheck = ownPool == .unnecessary ? .unnecessary : .anyHost
         if check == .anyHost, clients.withLock({ $0.keys.contains { $0.hostnameCheck == ownPool } }) {
@@ -76,13 +81,14 @@ package final class HTTPTransport: Sendable {
             if deadline == nil { deadline = call.timeout.map { .now() + TimeAmount($0) } }
             let span = TraceSpan.startHTTPCall(call.method, to: address.server)
             let exchange = HTTPExchange(permit: permit, span: span)
+            let key = ClientKey(
+                proxy: proxy, hostnameCheck: check, pool: permit.pool + busyPools,
+                closesConnections: policy == .avoid)
             exchange.start(
-                request.addingTraceHeaders(span?.trace),
-                on: client(ClientKey(proxy: proxy, hostnameCheck: check, pool: permit.pool + busyPools)),
-                deadline: deadline,
+                request.addingTraceHeaders(span?.trace), on: client(key), deadline: deadline,
                 idleTimeout: call.idleTimeout)
             do {
-                return HTTPStream(try await exchange.head(), exchange, for: call)
+                return HTTPStream(try await exchange.head(), exchange, for: call, wasResent: resends > 0)
             } catch let failure as HostnameCheck.Failure {
                 guard check == .anyHost, failure.covers(address.server.host) else {
                     throw HTTPCallError.unreachable(TLSProblem.wrongHostMessage)
@@ -96,10 +102,9 @@ package final class HTTPTransport: Sendable {
                 refusals += 1
             } catch {
                 // Resend if the server may have closed a reused idle connection just as the request was sent.
-                guard resends > 0, permit.mayReuseConnection, exchange.failure?.isClosed == true else {
-                    throw error
-                }
-                resends -= 1
+                let mayHaveBeenIdle: Bool = permit.mayReuseConnection && exchange.failure?.isClosed == true
+                guard policy == .resend, mayHaveBeenIdle, resends < Self.resendsMax else { throw error }
+                resends += 1
             }
         }
     }
