@@ -48,6 +48,7 @@ export class Blobs {
     }
     try {
       for await (let bytes of chunks(source)) {
+        if (bytes.length > 0) this.didReceiveContent()
         while (bytes.length > 0) {
           if (filled === partBytes) await send(source.size)
           const count = Math.min(bytes.length, partBytes - filled)
@@ -82,6 +83,12 @@ export class Blobs {
       },
     })
   }
+
+  /**
+   * Called when the source of an upload yields bytes, which may not fill a part.
+   * @protected
+   */
+  didReceiveContent() {}
 
   /**
    * @protected

@@ -24,7 +24,8 @@ export class JobBlobs extends Blobs {
 
   /**
    * @param {import("./lease.js").Host} host
-   * @param {{ lease: string, path: string, signal: AbortSignal }} job with the path of its actor
+   * @param {{ lease: string, path: string, signal: AbortSignal, heartbeat: () => unknown }} job with the path
+   *   of its actor
    * @param {(action: string, input: object) => Promise<any>} call performs a blob action under the lease
    */
   constructor(host, job, call) {
@@ -34,6 +35,22 @@ export class JobBlobs extends Blobs {
     super(actor, /** @type {any} */ ({ actor: () => actor }))
     this.#host = host
     this.#job = job
+  }
+
+  /**
+   * @param {import("../types/index.js").BlobContent} content
+   * @param {import("../types/index.js").StoreOptions} [options]
+   */
+  store(content, options) {
+    const stored = super.store(content, options)
+    // The end of the job must not end the process of a handler that does not await its upload.
+    stored.catch(() => {})
+    return stored
+  }
+
+  /** @protected */
+  didReceiveContent() {
+    this.#job.heartbeat()
   }
 
   /** @param {import("./blobs.js").Part} part @param {Uint8Array} bytes @param {Limits} limits */

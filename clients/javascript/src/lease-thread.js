@@ -2,13 +2,13 @@ import { report } from "./errors.js"
 
 /**
  * The thread's program. It is text, because a bundler could make a function depend on its surroundings.
- * A message names a lease, and replaces the earlier message for that lease.
+ * A message names a lease, and either reports its progress or replaces the earlier message for that lease.
  */
 const program = `
-const timers = new Map()
+const renewals = new Map()
 const thread = process.getBuiltinModule("node:worker_threads")
 let killTimer
-// Any message from the main thread shows that its event loop runs.
+// Any message from the main thread, except one about progress, shows that its event loop runs.
 const killUnlessAnswered = delayMs => {
   killTimer ??= setTimeout(() => {
     const message = "exiting, because a cancelled handler has not returned and blocks the event loop\\n"
@@ -18,33 +18,57 @@ const killUnlessAnswered = delayMs => {
   }, Math.min(delayMs, 2 ** 31 - 1))
   thread.parentPort.postMessage("ping")
 }
-thread.parentPort.on("message", ({ lease, urls, paths, token, periodMs, killAfterMs }) => {
-  clearTimeout(killTimer)
-  killTimer = undefined
-  clearInterval(timers.get(lease))
-  if (!urls) return timers.delete(lease)
+const startRenewal = ({ lease, urls, paths, token, periodMs, progressAgeMs, killAfterMs }) => {
   const headers = { "Content-Type": "application/json", ...token && { Authorization: "Bearer " + token } }
-  const beat = { method: "POST", body: JSON.stringify({ lease }) }
   const statusOf = async (url, request) => {
-    const signal = AbortSignal.timeout(Math.ceil(periodMs / 3))
+    const signal = AbortSignal.timeout(Math.ceil(Math.max(periodMs / 3, 500)))
     const response = await fetch(url, { ...request, headers, signal }).catch(() => undefined)
     response?.body?.cancel().catch(() => {})
     return response?.status
   }
-  const renewAt = async url => {
+  const renewAt = async (url, beat) => {
     const status = await statusOf(url + paths.escaped, beat)
     if (status !== 404 || paths.escaped === paths.plain) return status
     // A node before release 0.6 lacks the escaped form.
     const probed = await Promise.all(paths.probes.map(probe => statusOf(url + probe)))
     return probed.every(status => status === 405) ? statusOf(url + paths.plain, beat) : undefined
   }
-  timers.set(lease, setInterval(async () => {
+  const renew = async progress => {
+    const beat = { method: "POST", body: JSON.stringify({ lease, progress }) }
     for (const url of urls) {
-      const status = await renewAt(url)
+      const status = await renewAt(url, beat)
       if (status === 409 && killAfterMs) killUnlessAnswered(killAfterMs)
       if (status === 200 || status === 409) return
     }
-  }, periodMs))
+  }
+  const timer = setInterval(renew, periodMs)
+  let progressTimer
+  let progressSentAt = performance.now() - progressAgeMs
+  const sendProgress = () => {
+    progressTimer = undefined
+    progressSentAt = performance.now()
+    renew(true)
+  }
+  return {
+    // The delay lets a running event loop send the progress first.
+    noteProgress() {
+      progressTimer ??= setTimeout(sendProgress, Math.max(progressSentAt + periodMs - performance.now(), 100))
+    },
+    stop() {
+      clearInterval(timer)
+      clearTimeout(progressTimer)
+    },
+  }
+}
+thread.parentPort.on("message", message => {
+  const { lease, urls, isProgress } = message
+  // A handler reports progress even while it blocks the event loop.
+  if (isProgress) return renewals.get(lease)?.noteProgress()
+  clearTimeout(killTimer)
+  killTimer = undefined
+  renewals.get(lease)?.stop()
+  if (urls) renewals.set(lease, startRenewal(message))
+  else renewals.delete(lease)
 })`
 
 /** The thread, or null if the platform has none. @type {any} */
@@ -55,7 +79,8 @@ let thread
  * next renewal by `periodMs`, and a call without `renewal` ends the renewals.
  * @param {string} lease
  * @param {{ urls: string[], paths: { plain: string, escaped: string, probes: string[] },
- *   token: string | undefined, periodMs: number, killAfterMs?: number }} [renewal]
+ *   token: string | undefined, periodMs: number, progressAgeMs: number, killAfterMs?: number }} [renewal]
+ *   `progressAgeMs` is the time since the event loop last sent progress.
  */
 export function renewWhileBlocked(lease, renewal) {
   if (thread === undefined) {
@@ -73,4 +98,12 @@ export function renewWhileBlocked(lease, renewal) {
     thread?.unref()
   }
   thread?.postMessage({ lease, ...renewal })
+}
+
+/**
+ * Restarts the step's timeout from the thread, unless `renewWhileBlocked` is called first.
+ * @param {string} lease
+ */
+export function reportProgressWhileBlocked(lease) {
+  thread?.postMessage({ lease, isProgress: true })
 }

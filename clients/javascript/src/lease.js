@@ -2,7 +2,7 @@ import { Address, byteCount } from "./address.js"
 import { ApusError } from "./errors.js"
 import { JobBlobs } from "./job-blobs.js"
 import { format } from "./json.js"
-import { renewWhileBlocked } from "./lease-thread.js"
+import { renewWhileBlocked, reportProgressWhileBlocked } from "./lease-thread.js"
 import { escapedPath, probePaths } from "./node-urls.js"
 
 /** @typedef {import("../types/index.js").Job} Job */
@@ -26,6 +26,7 @@ const batchValuesMax = 1000
 const released = '"released":true'
 /** A handler that awaits only its reports lets the event loop run at this interval. */
 const yieldMs = 20
+const threadPeriodMsMin = 100
 
 /** The result of starting a job that has lost several workers and may crash this one. */
 export const suspect = Symbol("suspect")
@@ -77,8 +78,9 @@ export class Lease {
   #isProgress = false
   #progressSentAt = -Infinity
   #yieldedAt = -Infinity
+  #threadNotifiedAt = -Infinity
   #beatMs = 0
-  #leaseMs = 0
+  #hasTimeout = false
   #wake = () => {}
 
   /**
@@ -100,7 +102,7 @@ export class Lease {
    * @param {any} started the result of `start`
    */
   async run(task, handler, started) {
-    this.#leaseMs = started.leaseMs
+    this.#hasTimeout = Boolean(started.timeoutMs)
     this.#beatMs = Math.min(started.leaseMs, started.timeoutMs ?? Infinity) / 3
     await this.#postponeThread()
     if (!this.#cancellation.signal.aborted) {
@@ -161,7 +163,8 @@ export class Lease {
   /** @param {string} task @param {any} started @returns {Job} */
   #job(task, { step, attempt, idempotencyKey, checkpoint, traceparent }) {
     const { signal } = this.#cancellation
-    const lease = { lease: this.#name, path: this.#actorPath, signal }
+    const heartbeat = () => this.#report(undefined, undefined)
+    const lease = { lease: this.#name, path: this.#actorPath, signal, heartbeat }
     const blobs = new JobBlobs(this.#host, lease, async (action, input) => {
       signal.throwIfAborted()
       const members = format({ op: action.replace("apus:blob-", ""), ...input }) ?? ""
@@ -192,6 +195,7 @@ export class Lease {
     const saved = hasCheckpoint ? encode(checkpoint, checkpointBytesMax, "checkpoint") : undefined
     let batch = this.#batches.at(-1)
     this.#isProgress = true
+    if (this.#host.world.clock.now() - this.#threadNotifiedAt >= yieldMs) this.#notifyThread()
     if (!this.#outcome && !this.#isLost && (value ?? saved)) {
       if (!batch || batch.values.length >= batchValuesMax || batch.size >= batchBytesMax) {
         this.#batches.push(batch = new Batch())
@@ -275,7 +279,18 @@ export class Lease {
     const urls = this.#host.urls()
     let token
     try { token = await this.#host.world.getToken?.() } catch { return }
-    renewWhileBlocked(this.#name, { urls, paths, token, periodMs: 0.4 * this.#leaseMs, killAfterMs })
+    // The period is longer than that of the regular beats, but too short for the node to count a lost worker.
+    const periodMs = Math.max(1.2 * this.#beatMs, threadPeriodMsMin)
+    const progressAgeMs = this.#host.world.clock.now() - this.#progressSentAt
+    renewWhileBlocked(this.#name, { urls, paths, token, periodMs, progressAgeMs, killAfterMs })
+    if (this.#isProgress) this.#notifyThread()
+  }
+
+  /** Passes unsent progress to the thread, because the handler may block the event loop next. */
+  #notifyThread() {
+    if (!this.#hasTimeout) return
+    this.#threadNotifiedAt = this.#host.world.clock.now()
+    reportProgressWhileBlocked(this.#name)
   }
 
   /**

@@ -311,6 +311,16 @@ def test_only_a_handlers_own_heartbeats_restart_the_timeout(node, client, task, 
         busy.result(timeout=120)
 
 
+def test_a_slow_upload_restarts_the_timeout_before_it_has_filled_a_part(node, client, task):
+    def trickle(job):
+        for _ in range(8):
+            job.sleep(0.5)
+            yield b"x"
+
+    with working(node.url, task, lambda job, _: job.blobs.store(trickle(job)).size):
+        assert begin(client, task, timeoutMs=3000, retries=0).result(timeout=120) == 8
+
+
 def test_a_rejected_token_ends_the_worker(node, task):
     other = node.post("/access", {"may": ["work"], "tasks": ["other"]})["token"]
     for token in ("wrong", other):

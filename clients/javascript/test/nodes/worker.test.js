@@ -124,6 +124,43 @@ test("a job continues through a restart of its node", async context => {
 
 const needsThread = { skip: !process.getBuiltinModule && "needs Node.js 20.16" }
 
+test("only the reports of a handler that blocks the event loop restart its timeout", needsThread, async context => {
+  const task = work(context, (job, reports) => {
+    for (let index = 0; index < 8; index++) {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 600)
+      if (reports) job.emit(index)
+    }
+    return job.attempt
+  })
+  const options = { timeoutMs: 2_500, retries: 0 }
+  assert.equal(await output(await start(task, true, options)), 1)
+  const silent = await start(task, false, options)
+  await ended(silent)
+  assert.match(JSON.stringify(await silent.history()), /TimedOut/)
+})
+
+test("a slow upload restarts the timeout before it has filled a part", async context => {
+  async function* trickle() {
+    for (let index = 0; index < 8; index++) yield pause(500, new Uint8Array(1))
+  }
+  const task = work(context, async job => (await job.blobs.store(trickle())).size)
+  assert.equal(await output(await start(task, null, { timeoutMs: 2_500, retries: 0 })), 8)
+})
+
+test("an upload that outlives its job causes no unhandled rejection", async context => {
+  let hasEnded = false
+  const task = work(context, job => {
+    job.blobs.store((async function* () {
+      await until("the run ends", () => hasEnded)
+      yield new Uint8Array(1)
+    })())
+    return 1
+  })
+  assert.equal(await output(await start(task, null)), 1)
+  hasEnded = true
+  await pause(1_000)
+})
+
 test("a blocked event loop keeps its lease, and SIGTERM releases a job", needsThread, async context => {
   const task = randomUUID()
   const program = `

@@ -43,6 +43,7 @@ class AsyncBlobTransfers(ABC):
         upload = {"id": secrets.token_hex(16), "name": name, "contentType": content_type}
         offset, pending = 0, bytearray()
         written_at = time.monotonic()
+        reported_at = written_at
 
         async def write(part: bytes, size: int | None) -> Any:
             members = {**upload, "offset": offset, "bytes": part, "size": size}
@@ -60,6 +61,9 @@ class AsyncBlobTransfers(ABC):
                         del pending[:count]
                         offset += count
                         written_at = time.monotonic()
+                    if len(piece) > 0 and time.monotonic() - max(written_at, reported_at) > SLOW_PART_SECONDS:
+                        await self._report_progress()
+                        reported_at = time.monotonic()
             return decode(await write(bytes(pending), offset + len(pending)), Blob)
         except Exception:
             # The node deletes an abandoned upload only after an hour.
@@ -89,6 +93,10 @@ class AsyncBlobTransfers(ABC):
                 yield content
 
         return AsyncStream(parts(offset))
+
+    async def _report_progress(self) -> None:
+        """Called when a slow source yields bytes that do not fill a part."""
+        return
 
     @abstractmethod
     async def _read_part(self, owner: Address | None, blob_id: str, offset: int) -> bytes:

@@ -49,6 +49,7 @@ MESSAGE_LENGTH_MAX: int = 4000
 logger: logging.Logger = logging.getLogger("apus.worker")
 
 # Performs "report", "blob" or "schema" for a job. It raises `lease.lost` after the job was cancelled.
+# "progress" is a report that an upload sends, instead of the handler.
 Call: TypeAlias = Callable[[str, dict[str, Any]], Coroutine[Any, Any, Any]]
 # The JSON member of `apus:job-finish` that states how the job ended, such as `"output":1`.
 Outcome: TypeAlias = bytes
@@ -171,6 +172,9 @@ class _JobBlobs(AsyncBlobTransfers):
 
     def __init__(self, call: Call) -> None:
         self._job_call: Call = call
+
+    async def _report_progress(self) -> None:
+        await _perform(self._job_call, "progress", {"value": None, "checkpoint": None})
 
     async def _read_part(self, owner: Address | None, blob_id: str, offset: int) -> bytes:
         return bytes(await self._call(owner, "read", {"id": blob_id, "offset": offset}))

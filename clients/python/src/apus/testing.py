@@ -75,7 +75,7 @@ class FakeStep:
             raise lease_lost()
         if operation == "schema":
             return UNKNOWN
-        if operation == "blob":
+        if operation in ("blob", "progress"):
             return await self._transfer(operation, members)
         if members["value"] is not None:
             self.emitted.append(parse(members["value"]))
@@ -85,6 +85,8 @@ class FakeStep:
         self._cancel_if_due()
 
     async def _transfer(self, operation: str, members: dict[str, Any]) -> Any:
+        if operation == "progress":
+            return None
         blob_id = members["id"]
         if members["op"] == "write":
             self._contents.setdefault(blob_id, bytearray()).extend(members["bytes"])
