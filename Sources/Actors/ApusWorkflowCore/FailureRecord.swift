@@ -69,7 +69,7 @@ extension FailureRecord {
         return marked
     }
 
-    var leavesOutcomeUnknown: Bool {
+    package var leavesOutcomeUnknown: Bool {
         [
             Self.interrupted, Self.timedOut, Self.unstorableResult, RunCore.crashFailureType, Self.workerLost,
             Self.failedByOperator,

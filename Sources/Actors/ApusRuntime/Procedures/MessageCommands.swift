@@ -143,7 +143,8 @@ struct MessageCommands {
         let moved: [QueuedMessage] = letters.filter { numbers.contains($0.number) }
         let subject: String = moved.count == 1 ? "message \(moved[0].number)" : "\(moved.count) messages"
         let correction: String = body == nil ? "" : " with a corrected body"
-        let warning: String = actor.kind.queuesWithReplies.contains(target) ? Remedy.failedRequestWarning : ""
+        var warning: String = UncertainSteps.warning(forRedelivering: moved)
+        if actor.kind.queuesWithReplies.contains(target) { warning += Remedy.failedRequestWarning }
         let detail: String =
             "\(subject) \(verb(for: moved.count)) moved from queue \"\(queue)\" to queue \"\(target)\""
             + correction + Self.remainder(total - plan.messages.count) + text.queueConsequences + warning

@@ -260,6 +260,7 @@ extension ReadAdvice: ActorReader {
             // Only the advice for its parent continues a closed child.
             advice.canContinueIfPermitted = true
         }
+        advice.uncertainRecoverySteps = UncertainSteps(of: run).list(in: recovery)
         advice.retryingRollback = Rollbacks(in: run.history).retrying.map { "\(run.history.path(of: $0))" }
         advice.heldMessages = run.skippableMessages.prefix(heldMessagesMax).map { message in
             HeldMessage {

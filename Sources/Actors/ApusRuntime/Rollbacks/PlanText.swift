@@ -247,7 +247,7 @@ struct PlanText {
         abridged(messages.map { "\($0.number) in \"\($0.queue)\"" })
     }
 
-    private static func abridged(_ names: [String]) -> String {
+    static func abridged(_ names: [String]) -> String {
         let first: String = names.prefix(listedMax).joined(separator: ", ")
         return names.count > listedMax ? "\(first) and \(names.count - listedMax) more" : first
     }

@@ -68,7 +68,8 @@ package struct RunPlan: Sendable {
     package var cancelledChildren: [HistoryPath] = []
     /// The starts that are rolled back and run again. Only the child knows whether a checkpoint keeps work.
     package var restartedChildren: [HistoryPath] = []
-    /// The steps, calls and sends that run again without having been reversed.
+    /// The steps, calls and sends that run again without having been reversed. A recovery lists only the
+    /// steps whose outcome is unknown.
     package var repeatedEffects: [HistoryPath] = []
     /// The loops that repeat iterations which the history no longer has, and whose work is not reversed.
     package var repeatedLoops: [HistoryPath] = []
@@ -196,6 +197,16 @@ package struct StoredRun {
         let operation = history.parent(of: rollback).flatMap(history.recordedOperation)
         guard case .call(_, _, .answered(let reply))? = operation else { return true }
         return !isFailure(reply)
+    }
+
+    /// Returns the steps among `paths` whose last attempt may have taken effect without a result.
+    package func stepsWithUnknownOutcome(among paths: [HistoryPath]) -> [HistoryPath] {
+        paths.filter { path in
+            guard let operation = history.node(at: path).flatMap(history.recordedOperation) else {
+                return false
+            }
+            return operation.kind == .step && operation.isOutcomeUnknown
+        }
     }
 
     /// Decides what a command does, without changing anything.

@@ -104,6 +104,7 @@ struct RunPlanner {
             // The rollbacks are retried even if the workflow cannot continue.
             if plan.awaited.isEmpty { plan.refusal = refusal }
         }
+        plan.repeatedEffects = run.stepsWithUnknownOutcome(among: plan.recovery?.reopenedPaths ?? [])
         return plan
     }
 

@@ -79,6 +79,9 @@ package struct ProblemExample: Sendable {
         _ purpose: String, at address: ActorAddress, advice: ReadAdvice.Output?
     ) -> Remedy {
         var text: String = purpose
+        if let steps = advice?.uncertainRecoverySteps {
+            text += Remedy.unknownOutcomeWarning(for: steps, keepsKey: true)
+        }
         if advice?.repeatsActionTurns == true { text += Remedy.repeatedTurnsWarning }
         if advice?.resendsRequest == true { text += Remedy.resentRequestWarning }
         return remedy(text, "runs recover", [:], at: address)
@@ -184,7 +187,7 @@ package struct ProblemExample: Sendable {
         switch status {
         case .failed: return failureRemedies
         case .quarantined: return quarantineRemedies
-        case .stalled: return [remedy("Deploy compatible code, then continue", "runs recover")]
+        case .stalled: return [recovery("Deploy compatible code, then continue")]
         case .retrying, .rollingBack: return retryRemedies
         case .paused: return [remedy("Resume the run", "runs resume")]
         case .parked: return [parkingRemedy]

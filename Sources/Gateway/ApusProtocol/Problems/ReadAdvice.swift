@@ -15,6 +15,8 @@ package struct ReadAdvice: ReadOperation {
         package var repeatsActionTurns: Bool?
         /// Whether `recover` repeats a call that may be a request to a queue.
         package var resendsRequest: Bool?
+        /// The quoted paths of the steps with an unknown outcome that `recover` repeats.
+        package var uncertainRecoverySteps: String?
         /// Whether the failed run would process requests whose senders may have received an error.
         package var keepsFailedRequests: Bool?
         /// The dead-letter queues of the queues with replies.

@@ -33,6 +33,20 @@ package struct Remedy: Codable, Hashable, Sendable {
         failed firing, so check or reverse their effects
         """
 
+    /// Returns the clause for a command that repeats steps whose outcome is unknown.
+    /// - Parameters:
+    ///   - steps: The quoted paths of the steps.
+    ///   - keepsKey: Whether the steps keep their idempotency keys. A service that deduplicates such a key
+    ///     would not repeat an effect that was reversed by hand.
+    package static func unknownOutcomeWarning(for steps: String, keepsKey: Bool) -> String {
+        let condition: String = keepsKey ? "unless its service deduplicates the idempotency key, " : ""
+        return """
+            ; the outcome of \(steps) is unknown, so its effect may happen twice; \(condition)check first \
+            whether the effect has happened, and if so, reverse it by hand or deploy a step or worker that \
+            skips it
+            """
+    }
+
     package let purpose: String
     /// The arguments after `apus`.
     package let arguments: [String]

@@ -303,6 +303,8 @@ struct RemoteStepTests {
                 try await node.advance(seconds: 30)
             }
             #expect(try await node.describe("lab", "a").failure.contains("stopped responding"))
+            let recovery = try await node.perform("lab", "a", .steer(Steering(performing: .recover)))
+            #expect(recovery.blobOutput.text.contains("may happen twice"))
         }
     }
 

@@ -58,8 +58,8 @@ struct RecoveryCommands {
         let clauses: [String] = releaseClauses + describe(plan)
         guard !clauses.isEmpty else { return try finishWithoutReopening(plan) }
         let detail: String =
-            clauses.joined(separator: "; ") + consequences(of: plan, actions)
-            + requestWarnings(for: plan, of: stored, actions)
+            clauses.joined(separator: "; ") + UncertainSteps(of: stored).warning(for: plan)
+            + consequences(of: plan, actions) + requestWarnings(for: plan, of: stored, actions)
         // Like a restart, a retry must not interrupt a step that has only one attempt.
         let check = { if !plan.awaited.isEmpty { try commands.requireInterruptibleSteps() } }
         if isPreview { return commands.preview(detail, of: plan, check: check) }
