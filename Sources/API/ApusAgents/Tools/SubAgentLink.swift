@@ -41,6 +41,14 @@ extension Turn {
         if link.call != nil { scheduleRequest(.poll(id: id, stops: false)) }
     }
 
+    /// Fetches the status of a finished task again if any of its calls is still unfinished in this
+    /// transcript. A restore of this chat loses the notifications that followed the backup.
+    mutating func refreshRelayedCalls(of id: String, beside call: CallKey) throws {
+        guard let step = try Transcript(db: db).message(call.message) else { return }
+        let isStale: Bool = step.relayedCalls.contains { $0.call.link == id && !$0.row.state.isFinished }
+        if isStale { scheduleRequest(.poll(id: id, stops: false)) }
+    }
+
     /// Releases the budget grant of a tool call that has ended. If the grant belongs to a sub-agent,
     /// schedules a request that stops the sub-agent and charges its usage.
     mutating func releaseGrant(_ id: String) throws {

@@ -83,6 +83,7 @@ where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
         // Discard the rollback, which a loop would otherwise keep, and owe once it is pruned.
         try await FinalTurn.run("settle", in: &workflow) { turn in
             try UsageLedger(db: turn.db).settle(grant: id, answer.usage)
+            if let call = site.key { try turn.refreshRelayedCalls(of: id, beside: call) }
         }
         guard answer.status == .completed else {
             throw ToolError(answer.error ?? "the sub-agent's answer was \(answer.status)")

@@ -28,8 +28,11 @@ final class PlannedQueues {
         run.isQueued = { self.mailbox().containsMessage($0) }
         run.place = place
         run.keepsAsDeadLetter = { message, isInLoop in
+            // A chat's signals only wake its run, so an operator has nothing to redeliver.
+            if self.kind.queues[message.queue] is any CleanupHook { return false }
             // Outside a loop, a plain message is part of the run's own input, and stays in its history.
-            (isInLoop && self.format.supports(.defaultDeadLetters)) || self.kind.requiresCompletion(message)
+            if isInLoop, self.format.supports(.defaultDeadLetters) { return true }
+            return self.kind.requiresCompletion(message)
         }
         run.mayHaveExpired = { message, releasedAt in
             let queue: String = self.kind.storedNames.queue(message.queue)
