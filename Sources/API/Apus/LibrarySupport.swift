@@ -1,6 +1,7 @@
 import ApusActorCore
 import ApusBase
 import ApusProtocol
+import ApusWorkflowCore
 
 /// A queue declaration that gives a library its own lifecycle hooks, which run regardless of the hooks that
 /// the actor implements.
@@ -73,6 +74,23 @@ extension Workflow {
         try await driver.remainingOperations(in: scope).compactMapValues { kind in
             RemovedOperation.allCases.first { $0.kind == kind }
         }
+    }
+}
+
+/// Gives a library access to the effects of a workflow's current scope.
+package enum ScopeEffects {
+    /// Returns the operations that a compensation of the scope does not reverse.
+    package static func lasting<Definition>(
+        in workflow: borrowing Workflow<Definition>
+    ) async throws -> [HistoryEntry] {
+        try await workflow.driver.lastingWork(in: workflow.scope)
+    }
+
+    /// Reports that the library will discard the pending rollbacks of the scope.
+    package static func reportDiscardedRollbacks<Definition>(
+        in workflow: borrowing Workflow<Definition>, because reason: String
+    ) async throws {
+        try await workflow.driver.reportDiscardedRollbacks(in: workflow.scope, because: reason)
     }
 }
 

@@ -87,6 +87,11 @@ package protocol RunDriver: AnyObject, Sendable {
     @concurrent func checkpoint(_ name: String, in scope: WorkflowCore.Node) async throws
     /// Returns the recorded operations of a scope that the replay has not reached.
     @concurrent func remainingOperations(in scope: WorkflowCore.Node) async throws -> [String: OperationKind]
+    /// Returns the operations of a scope that its compensation does not reverse. See `LastingWork`.
+    @concurrent func lastingWork(in scope: WorkflowCore.Node) async throws -> [HistoryEntry]
+    /// Reports to the log or the deploy check that the pending rollbacks of a scope will be discarded.
+    @concurrent func reportDiscardedRollbacks(
+        in scope: WorkflowCore.Node, because reason: String) async throws
     /// Enters an `attempt` scope, whose failure can be returned as a value (W44).
     @concurrent func enterScope(
         _ name: String, in scope: WorkflowCore.Node

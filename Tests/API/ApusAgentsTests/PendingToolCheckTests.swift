@@ -34,6 +34,7 @@ private struct Clerk<Input: Codable & Sendable>: DurableActor {
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         let waiting: Tool<Self> = .workflow(toolName, "") { (scope, _: Input) in
+            try await scope.step("charge", {}, rollback: {})
             try await scope.sleep("wait", for: .days(1))
             return "paid"
         }
@@ -66,6 +67,9 @@ struct PendingToolCheckTests {
         #expect(try await mismatch(Office<RenamedOrder>()).contains("Invalid arguments"))
         #expect(try await mismatch(Office<Order>(clerk: Clerk(toolName: "send"))).contains("no tool named"))
         #expect(try await mismatch(Office<Order>(clerk: Clerk(isWorkflow: false))).contains("is abandoned"))
+        let removal: String = try await mismatch(Office<Order>(clerk: Clerk(toolName: "send")))
+        #expect(removal.contains(#"the rollback of "charge" is discarded"#), "\(removal)")
+        #expect(!removal.contains("stalls"), "\(removal)")
     }
 
     @Test("The check reports a renamed tool or argument of a pending call, and a renamed part of a response")

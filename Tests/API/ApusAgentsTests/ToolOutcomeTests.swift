@@ -8,7 +8,9 @@ import Testing
 
 @Suite("Tool calls with an unknown outcome", .timeLimit(.minutes(5)))
 struct ToolOutcomeTests {
-    enum Form: CaseIterable { case step, singleAttempt, workflow }
+    enum Form: CaseIterable { case step, singleAttempt, workflow, branch }
+
+    private typealias Body = @Sendable (inout Workflow<Support>) async throws -> Void
 
     private static let lost: HTTPCallError = .brokenOff("closed by the peer")
 
@@ -31,12 +33,27 @@ struct ToolOutcomeTests {
                 .workflow("pay", "Pay") { (scope, _: NoInput) -> Void in
                     try await scope.step("pay", retry: retry) { try await pay() }
                 }
+            case .branch:
+                .workflow("pay", "Pay") { (scope, _: NoInput) -> Void in
+                    try await scope.forEach("each", over: [1]) { branch, _ in
+                        try await branch.step("pay", retry: retry) { try await pay() }
+                    }
+                }
             }
+        return try await isWarned(by: tool)
+    }
+
+    private func isWarned(after body: @escaping Body) async throws -> Bool {
+        try await isWarned(by: .workflow("pay", "Pay") { (scope, _: NoInput) in try await body(&scope) })
+    }
+
+    private func isWarned(by tool: Tool<Support>) async throws -> Bool {
         let model = ScriptedModel(.call("pay"), .text("Sorry."))
         let node = try await TestNode(model: model) { $0.extraTools = [tool] }
         try await node.ask("Go")
         let result = try #require(model.requests.last?.messages.last?.toolResults.first)
         await node.stop()
+        #expect(result.isError)
         return result.content.hasSuffix(". The call may have had an effect.")
     }
 
@@ -53,6 +70,7 @@ struct ToolOutcomeTests {
         #expect(try await isWarned(.step, after: [Self.lost, Self.status(429)]))
         #expect(try await isWarned(.step, after: [Self.lost, ToolError("already paid")]))
         #expect(try await isWarned(.workflow, after: [Self.lost, Self.status(503)]))
+        #expect(try await isWarned(.branch, after: [Self.lost, Self.status(503)]))
     }
 
     @Test("The model is warned of a gateway's timeout, whether or not the tool retries")
@@ -60,5 +78,70 @@ struct ToolOutcomeTests {
         #expect(try await isWarned(.step, after: [Self.status(504)]))
         #expect(try await isWarned(.singleAttempt, after: [Self.status(504)]))
         #expect(try await !isWarned(.step, after: [Self.status(404)]))
+    }
+
+    enum Work: CaseIterable {
+        case nothing, step, turn, branch, longLoop, reversedStep, finalStep, modelCall, toolOfModel
+
+        var staysInEffect: Bool { ![.nothing, .reversedStep, .modelCall].contains(self) }
+
+        func perform(in scope: inout Workflow<Support>) async throws {
+            switch self {
+            case .nothing: try await scope.sleep("wait", for: .zero)
+            case .step: try await scope.step("first") {}
+            case .turn: try await scope.turn("first") { $0.state.text = "paid" }
+            case .branch:
+                try await scope.forEach("each", over: [1]) { branch, _ in try await branch.step("first") {} }
+            case .longLoop:
+                _ = try await scope.loop("poll", state: 0) { (loop, count) -> LoopStep<Int> in
+                    if count == 0 { try await loop.step("first") {} }
+                    try await loop.sleep("wait", for: .zero)
+                    count += 1
+                    return count < 45 ? .again : .done(count)
+                }
+            case .reversedStep, .finalStep:
+                try await scope.step("first", {}, rollback: {})
+                if self == .finalStep { try await scope.rollbackCheckpoint("final") }
+            case .modelCall:
+                _ = try await scope.generate(
+                    "plan", model: ScriptedModel(.text("A")), messages: [.user("Go")])
+            case .toolOfModel:
+                let model = ScriptedModel(.call("first"), .text("A"))
+                let tool = Tool<Support>.step("first", "") { (_: NoInput) -> Void in }
+                _ = try await scope.generate("plan", model: model, messages: [.user("Go")], tools: [tool])
+            }
+        }
+    }
+
+    @Test("A failed workflow tool warns of the work that stays in effect", arguments: Work.allCases)
+    func earlierWorkIsReported(work: Work) async throws {
+        let afterRejection: Bool = try await isWarned { scope in
+            try await work.perform(in: &scope)
+            try await scope.step("second", retry: .never) { () -> Void in throw Self.status(402) }
+        }
+        let afterModelFailure: Bool = try await isWarned { scope in
+            try await work.perform(in: &scope)
+            let model = ScriptedModel { _ in throw ModelError(.unauthorized, "wrong key") }
+            _ = try await scope.generate("check", model: model, messages: [.user("Go")])
+        }
+        #expect(afterRejection == work.staysInEffect)
+        #expect(afterModelFailure == work.staysInEffect)
+    }
+
+    @Test("A workflow tool's own error has no warning, because its steps may only have read")
+    func ownErrorIsUnchanged() async throws {
+        for error in [ToolError("no such order"), ActorError("no_order", "no such order")] as [any Error] {
+            let inBody: Bool = try await isWarned { scope in
+                try await scope.step("find") {}
+                throw error
+            }
+            let inBranch: Bool = try await isWarned { scope in
+                try await scope.step("find") {}
+                try await scope.forEach("each", over: [1]) { branch, _ in
+                    try await branch.step("check", retry: .never) { () -> Void in throw error }
+                }
+            }
+            #expect(!inBody && !inBranch, "\(error)")
+        }
     }
 }

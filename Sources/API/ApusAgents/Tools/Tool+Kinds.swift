@@ -167,10 +167,10 @@ extension Tool {
 struct SubAgentInput: Codable, Sendable { var task: String }
 
 extension Workflow {
-    /// Runs the body of a workflow tool. A sub-agent needs no `warnsOfUnknownOutcome`, because the toolbox
+    /// Runs the body of a workflow tool. A sub-agent needs no `warnsOfEffects`, because the toolbox
     /// adds the warning to all its failures.
     mutating func runToolBranch<Output: Encodable & SendableMetatype>(
-        _ name: String, _ site: ToolCallContext<Definition>, warnsOfUnknownOutcome: Bool = false,
+        _ name: String, _ site: ToolCallContext<Definition>, warnsOfEffects: Bool = false,
         _ body: @escaping @Sendable (inout Workflow<Definition>) async throws -> Output
     ) async throws -> ToolOutput {
         // Use a single-branch join, which records any error as a failure that triggers compensation.
@@ -183,7 +183,7 @@ extension Workflow {
                 } catch  where !(error is RunClosed) {
                     scope.logToolFailure(error, of: site.call)
                     var failure: ChatFailure = scope.failure(error, of: site.call)
-                    if warnsOfUnknownOutcome, ToolOutcome.isUnknown(after: error) {
+                    if warnsOfEffects, try await ToolOutcome.mayHaveHadEffect(in: scope, after: error) {
                         failure = failure.warningOfEffect()
                     }
                     throw failure.toolError

@@ -67,7 +67,7 @@ extension Tool {
         _ body: @escaping @Sendable (inout Workflow<Definition>, Input, PromptOrigin) async throws -> Output
     ) -> Tool {
         typedTool(name, description, needsApproval, operation: .join) { workflow, input, site in
-            try await workflow.runToolBranch(name, site, warnsOfUnknownOutcome: true) {
+            try await workflow.runToolBranch(name, site, warnsOfEffects: true) {
                 try await body(&$0, input, site.origin ?? PromptOrigin())
             }
         }

@@ -1,4 +1,5 @@
 import Apus
+import ApusProtocol
 import ApusWorkflowCore
 
 /// Decides whether a failed tool call may have had an effect, so that the model does not simply repeat it.
@@ -14,13 +15,19 @@ enum ToolOutcome {
     ]
     private static let statusType: String = "HTTPStatusError"
 
-    /// Returns whether the outcome of a workflow tool's failed step is unknown. It is false for a step in a
-    /// branch, because a branch does not record the type of its step's error.
-    static func isUnknown(after error: any Error) -> Bool {
-        let cause: any Error = (error as? AttemptFailure)?.wrapped ?? error
-        guard let failure = cause as? StepFailure else { return false }
-        let isRetriedStatus: Bool = failure.type == statusType && failure.attempts > 1
-        return isRetriedStatus || inconclusiveTypes.contains(failure.type)
+    /// Returns whether a failed workflow tool leaves work that may have succeeded and is not rolled back.
+    ///
+    /// The history does not distinguish a read from a write, so an error that the program has written for
+    /// the model is trusted to describe the outcome.
+    static func mayHaveHadEffect<Definition>(
+        in scope: borrowing Workflow<Definition>, after error: any Error
+    ) async throws -> Bool {
+        if isOwnError(error) { return false }
+        let work: [HistoryEntry] = try await ScopeEffects.lasting(in: scope)
+        let modelCalls: [HistoryPath] = work.compactMap(modelCall(admittedBy:))
+        return work.contains { entry in
+            mayHaveSucceeded(entry.operation) && !modelCalls.contains { isPart(entry.path, ofModelCall: $0) }
+        }
     }
 
     /// Returns whether the outcome of a step tool with the policy `retry`, or of a turn tool, is unknown.
@@ -32,5 +39,42 @@ enum ToolOutcome {
         // Without retries, the number of attempts does not distinguish status 504 from status 404.
         guard failure.type == statusType, retry?.isExhausted(after: 1) == true else { return false }
         return failure.record.value?.decoded(as: ErrorSummary.self)?.rejectionReason == nil
+    }
+
+    /// Whether an error, or the error of each failed step or branch, is a `ToolError` or the program's own
+    /// `ActorError`.
+    private static func isOwnError(_ error: any Error) -> Bool {
+        guard let causes = error.recordedCauses else {
+            return error is ToolError || (error as? ActorError)?.group == "user"
+        }
+        let failure: any Error = (error as? AttemptFailure)?.wrapped ?? error
+        // An error that is not `Codable` has no recorded cause.
+        guard causes.count >= (failure as? BranchesFailed)?.branches.count ?? 1 else { return false }
+        return causes.allSatisfy { cause in
+            cause.decoded(as: ToolError.self) != nil || cause.decoded(as: ActorError.self)?.group == "user"
+        }
+    }
+
+    private static func mayHaveSucceeded(_ operation: HistoryOperation) -> Bool {
+        guard case .step(.failed(let failure, _), let attempts, let log, _) = operation else { return true }
+        if failure.type == statusType, attempts > 1 { return true }
+        let types: [String] = [failure.type] + log.failures.map(\.failure.type)
+        return !inconclusiveTypes.isDisjoint(with: types)
+    }
+
+    /// Returns the path of the loop of `callModel`, if `entry` is the turn that counts one of its attempts.
+    private static func modelCall(admittedBy entry: HistoryEntry) -> HistoryPath? {
+        guard entry.path.name == "count", case .turn(.completed(let value)) = entry.operation,
+            (try? PayloadCoding.decode(UsageLedger.Admission.self, from: value)) != nil
+        else { return nil }
+        return HistoryPath(entry.path.components.dropLast(2))
+    }
+
+    /// Whether an operation belongs to a model call, or to the preparation and accounting of its `generate`.
+    private static func isPart(_ path: HistoryPath, ofModelCall call: HistoryPath) -> Bool {
+        if path.components.starts(with: call.components) { return true }
+        guard path.components.dropLast() == call.components.dropLast() else { return false }
+        return ["\(call.name)-budget", "\(call.name)-usage"].contains(path.name)
+            || path.name.hasPrefix("\(call.name)-tools-")
     }
 }

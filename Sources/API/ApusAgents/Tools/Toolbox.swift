@@ -224,6 +224,11 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             workflow.reportFinding?(DeployFinding(reason, .undecided(site.call.name)))
         }
         try await workflow.skip(recorded.filter { !$0.key.hasPrefix("tool-changed") })
+        if recorded["call"] != nil {
+            // A deploy check stops at the next operation, and does not reach the checkpoint.
+            try await ScopeEffects.reportDiscardedRollbacks(
+                in: workflow, because: "the tool \"\(site.call.name)\" was changed or removed")
+        }
         try await workflow.turn("tool-changed") { turn in
             _ = try site.store(&turn, .toolChanged)
             if let key = site.key { try turn.releaseGrants(of: key) }

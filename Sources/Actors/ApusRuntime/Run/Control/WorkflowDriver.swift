@@ -1,5 +1,6 @@
 import Apus
 import ApusActorCore
+import ApusActorData
 import ApusBase
 import ApusExecutor
 import ApusProtocol
@@ -223,6 +224,21 @@ final class WorkflowDriver: RunDriver {
         try await run.scheduler.performImmediately { [self] in
             try run.recorder.requireOpen(scope)
             return shared.core.history.unvisitedOperations(in: scope)
+        }
+    }
+
+    @concurrent func lastingWork(in scope: Node) async throws -> [HistoryEntry] {
+        try await run.scheduler.performImmediately { [self] in
+            try run.recorder.requireOpen(scope)
+            return LastingWork(in: shared.core.history, isFailure: ReplyRecord.isFailure).entries(
+                under: scope)
+        }
+    }
+
+    @concurrent func reportDiscardedRollbacks(in scope: Node, because reason: String) async throws {
+        try await run.scheduler.performImmediately { [self] in
+            try run.recorder.requireOpen(scope)
+            run.compensations.reportDiscarded(under: scope, because: reason)
         }
     }
 

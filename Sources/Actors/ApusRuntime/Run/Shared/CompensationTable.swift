@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusWorkflowCore
+import Logging
 
 /// Tracks the pending compensations of a run's operations (W50 to W54).
 ///
@@ -41,6 +42,8 @@ struct CompensationTable {
         fileprivate(set) var isIncomplete: Bool = false
         /// The number of handlers above which `removePruned` examines them again.
         fileprivate var pruneThreshold: Int = 0
+        /// The compensations that a deploy check has reported as discarded. They need no code.
+        fileprivate var discarded: Set<Node> = []
     }
 
     let host: any RunHost
@@ -163,6 +166,7 @@ struct CompensationTable {
         return (history.rollbacks(under: scope) + history.deferredRollbacks(under: scope)).filter { node in
             // A child run has its own code, and pruned rollbacks have none.
             self[node] == nil && !Rollbacks(in: history).isPruned(node)
+                && !shared.compensations.discarded.contains(node)
                 && history.parent(of: node).flatMap(history.recordedOperation)?.startsChild != true
         }
     }
@@ -204,6 +208,24 @@ struct CompensationTable {
         let entry = recorder.addEntry(.checkpoint, at: node)
         let deletions = shared.core.history.rollbacks(before: node).flatMap(delete)
         host.record([entry] + deletions, then: call.succeed)
+    }
+
+    /// Reports the pending compensations of a scope, which a library is about to discard with a checkpoint.
+    func reportDiscarded(under scope: Node, because reason: String) {
+        let history: WorkflowCore = shared.core.history
+        // A replay that only registers compensations does not record the checkpoint.
+        guard shared.core.rollbackCause == nil else { return }
+        for node in history.rollbacks(under: scope) {
+            guard let path = history.parent(of: node).map({ history.path(of: $0) }) else { continue }
+            let consequence: String = "is discarded, because \(reason); reverse its effect by hand"
+            if let check = host.replayCheck {
+                shared.compensations.discarded.insert(node)
+                let text: String = "the rollback of \"\(path.name)\" \(consequence)"
+                check.report(DeployFinding(text, .undecided(path.name)))
+            } else {
+                host.logger.warning("\(host.address): the rollback of \"\(path)\" \(consequence)")
+            }
+        }
     }
 
     func remove(of operation: Node) -> [TurnOperation] {
