@@ -22,6 +22,7 @@ package final class HarnessNode<R: Registry>: Sendable {
 
     package let clock = ManualClock()
     package let effects: EffectLog
+    package let hostLog: CollectedLog = CollectedLog()
     private let kinds: Mutex<[any ActorKindDefinition]>
     private let settings: Mutex<HostSettings>
     private let instance: Mutex<HostInstance>
@@ -61,7 +62,7 @@ package final class HarnessNode<R: Registry>: Sendable {
         let store = MemoryStore(crashAfter: crashAfter)
         instance = Mutex(
             HostInstance(
-                number: 0, store: store, host: Self.host(kinds, store, clock, settings)))
+                number: 0, store: store, host: Self.host(kinds, store, clock, settings, hostLog)))
         clock.onAdvance { [weak self] in self?.current.host.clockDidAdvance() }
         restartAfterForcedCrash()
     }
@@ -78,12 +79,9 @@ package final class HarnessNode<R: Registry>: Sendable {
 
     private static func host(
         _ kinds: [any ActorKindDefinition], _ store: MemoryStore, _ clock: ManualClock,
-        _ settings: HostSettings
+        _ settings: HostSettings, _ log: CollectedLog
     ) -> ActorHost {
-        var logger = Logger(label: "trial")
-        logger.logLevel = .critical
-        return ActorHost(kinds: kinds, store: store, clock: clock, settings: settings, logger: logger) { _ in
-        }
+        ActorHost(kinds: kinds, store: store, clock: clock, settings: settings, logger: log.logger) { _ in }
     }
 
     private var current: HostInstance { instance.withLock { $0 } }
@@ -120,7 +118,8 @@ package final class HarnessNode<R: Registry>: Sendable {
                 $0[instance.number + 1] = Self.completedSteps(in: store, addresses.withLock { $0 })
             }
             instance = HostInstance(
-                number: instance.number + 1, store: store, host: Self.host(kinds, store, clock, settings))
+                number: instance.number + 1, store: store,
+                host: Self.host(kinds, store, clock, settings, hostLog))
             return ended
         }
         guard let ended else { return }

@@ -298,6 +298,7 @@ struct RemoteSteps {
         job.leaseMillis = beat.leaseMillis ?? job.leaseMillis
         if job != claim.record.job { host.claims?.lease(claim, storing: job) }
         let operations = applyCheckpoint(of: beat, to: step)
+        emitter.warnOfUnkeptBlobs(in: values, of: step)
         host.record(operations)
         // If the actor had nothing to record, the change of the claim is still pending.
         host.claims?.recordChanges()

@@ -67,6 +67,23 @@ struct StepEmitter {
         BlobService.perform(.write(write), at: nil, for: host, call)
     }
 
+    /// Warns if a job with a checkpoint emits one of its own blobs that the checkpoint does not keep (W114).
+    func warnOfUnkeptBlobs(in values: some Sequence<Payload>, of step: StepExecution) {
+        guard let job = step.request.job, job.progress != nil, let checkpoint = step.checkpoint,
+            let holder = step.blobHolder, host.blobs.hasBlobs(heldBy: holder)
+        else { return }
+        let emitted: Set<String> = Set(values.flatMap(\.blobs).map(\.id))
+        let unkept: Set<String> = emitted.subtracting(BlobPart.blobIDs(in: checkpoint))
+        guard unkept.contains(where: { (try? host.blobs.record(of: $0))?.holder == holder }) else { return }
+        host.warnOnce(
+            about: "the emitted blobs of task \(job.task)",
+            """
+            a job of task "\(job.task)" emits a blob that its checkpoint does not contain; if the attempt \
+            fails or its worker stops, the blob is deleted, and a resumed attempt does not store it again; \
+            emit each blob with a checkpoint that contains all of them, or use one step for each blob
+            """)
+    }
+
     /// Closes the current attempt's stream output, and publishes or deletes its blobs. The caller must then
     /// record the attempt's outcome.
     /// - Parameter reason: Why the output is abandoned, or nil if the attempt succeeded.
