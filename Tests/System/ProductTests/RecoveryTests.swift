@@ -156,11 +156,23 @@ struct RecoveryTests {
                 try await send(.GET, "/metrics").text.contains("\napus_cluster_majority_reachable 0")
             }
             #expect(try await send(.GET, "/metrics").text.contains("\napus_partitions_at_risk NaN"))
+            let survivor: String = deployment.directories[2]
             let directory = deployment.newPath()
-            try await recover([deployment.directories[2], "--data", directory])
+            try await recover([survivor, "--data", directory])
             try await deployment.bootstrap(from: directory)
             try await expectActors()
+            await deployment.crash(deployment.nodes)
+            expectNoChoice(between: [survivor, directory])
+            expectNoChoice(between: [directory, survivor])
         } catch { Issue.record(error) }
         await deployment.remove()
+    }
+
+    /// The versions of two deployments' maps do not show which is newer, so the advice must favor neither.
+    private func expectNoChoice(between directories: [String]) {
+        let error = #expect(throws: (any Error).self) { try ClusterRecovery(directories: directories) }
+        let text: String = error.map { "\($0)" } ?? ""
+        #expect(directories.allSatisfy(text.contains), "\(text)")
+        #expect(text.contains("newest record") && !text.contains("omit"), "\(text)")
     }
 }

@@ -7,8 +7,10 @@ import Foundation
 /// The newest partition map in the directories of stopped members.
 package struct SurvivingMap {
     package private(set) var warnings: [String] = []
-    private var map: ClusterMap?
+    private var newest: (map: ClusterMap, directory: String)?
     private let nodes: [RecoverySource]
+
+    private var map: ClusterMap? { newest?.map }
 
     /// - Throws: `.configuration` if a directory does not belong to the map's cluster.
     package init(of sources: [RecoverySource]) throws(StoreError) {
@@ -20,20 +22,21 @@ package struct SurvivingMap {
                     "the bootstrap in \(node.path) was interrupted; start its node with --mesh to finish it")
             }
             let files = MemberFiles(node.path)
-            adoptIfNewer(try files.savedMap()?.map)
+            adoptIfNewer(try files.savedMap()?.map, from: node)
             do {
                 // Uncommitted entries are applied too. That is safe, because commits wait for a replica as
                 // soon as the owner proposes adding it to the in-sync set (R3).
                 let replica = ReplicaID(node: identity.node, store: identity.store)
-                adoptIfNewer(try files.controlLog(of: replica).latestMap())
+                adoptIfNewer(try files.controlLog(of: replica).latestMap(), from: node)
             } catch {
                 warnings.append("cannot read the control log in \(node.path): \(error)")
             }
         }
-        guard let map else {
+        guard let (map, directory) = newest else {
             warnings.append("no partition map survives; check the new cluster's settings and access tokens")
             return
         }
+        try requireOneCluster(map, from: directory)
         guard map.shareHolders == nil else {
             throw .configuration(
                 """
@@ -41,12 +44,11 @@ package struct SurvivingMap {
                 are all surviving directories, erase them, and restore the backup again
                 """)
         }
-        try requireOneCluster(map)
     }
 
     /// Detects a mix of directories from a cluster and its restored copy, which has the same ID. A removed or
     /// replaced node is accepted, because it has the certificate authority of the current members.
-    private func requireOneCluster(_ map: ClusterMap) throws(StoreError) {
+    private func requireOneCluster(_ map: ClusterMap, from directory: String) throws(StoreError) {
         func isMember(_ node: RecoverySource) -> Bool {
             node.identity.map { map[$0.node]?.store == $0.store } ?? false
         }
@@ -56,13 +58,18 @@ package struct SurvivingMap {
         let authorities: Set<[UInt8]> = Set(nodes.filter(isMember).compactMap(authority))
         for node in nodes where !isMember(node) {
             if let own = authority(of: node), authorities.contains(own) { continue }
+            // A restored copy starts again at map version 1, so the versions do not show which is newer.
             throw .configuration(
-                "\(node.path) is not a member according to the newest partition map: omit it")
+                """
+                \(node.path) is not a member according to the partition map in \(directory); if a restore or \
+                a recovery separates them, either can be the newer one, so examine the directories of each \
+                deployment separately, and use those whose newest record is from the time of the outage
+                """)
         }
     }
 
-    private mutating func adoptIfNewer(_ other: ClusterMap?) {
-        if let other, map.map({ $0.version < other.version }) ?? true { map = other }
+    private mutating func adoptIfNewer(_ other: ClusterMap?, from node: RecoverySource) {
+        if let other, map.map({ $0.version < other.version }) ?? true { newest = (other, node.path) }
     }
 
     /// Identifies a member without its identity file. Its incarnation is unknown, so it is never in sync.
