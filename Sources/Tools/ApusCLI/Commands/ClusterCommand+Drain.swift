@@ -24,7 +24,8 @@ extension ClusterCommand {
                   apus cluster drain NODE
                   apus cluster leave NODE      after the node is empty
                 You do not need to drain a node to restart it: on SIGTERM, a node hands over its \
-                partitions before it stops.
+                partitions before it stops. Two remaining nodes have only one voter, whose failure \
+                stops the cluster.
                 """)
 
         @OptionGroup var common: CommonOptions
