@@ -100,8 +100,21 @@ struct RollbackRunner {
     ) throws -> Bool {
         guard shared.core.history.lastRollback(under: scope, among: selection) != nil else { return false }
         guard initiator == .workflowCode, shared.core.history.isReplayOnly(scope) else { return true }
-        guard recorder.isRegisteringCompensations(in: scope) else { throw RunClosed() }
+        guard recorder.isRegisteringCompensations(in: scope) || isCheckingLaterOperations(than: scope) else {
+            throw RunClosed()
+        }
         return false
+    }
+
+    /// Whether a deploy check has yet to reach recorded operations of the branch that contains `scope`. The
+    /// failure of an enclosing `attempt` has then made the compensations due, so the check must continue.
+    private func isCheckingLaterOperations(than scope: Node) -> Bool {
+        guard host.replayCheck != nil else { return false }
+        let history: WorkflowCore = shared.core.history
+        return history.ancestors(of: scope).contains { ancestor in
+            history.branch(of: ancestor) == history.branch(of: scope)
+                && !history.unvisitedOperations(in: ancestor).isEmpty
+        }
     }
 
     /// Runs the newest pending compensation, whose outcome resumes `continuation`.
