@@ -81,7 +81,8 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         if case .generatedValues = reason {
             return """
                 keep the earlier calls of `uuid()` and `random` in their order, even if you no \
-                longer use their values, and guard new calls with `workflow.version`
+                longer use their values, and guard new calls with `workflow.version`; put `removed` above \
+                the next operation's calls, and make those calls unconditional
                 """
         }
         if case .unvisited = reason { return "if you removed an operation, \(removal)" }

@@ -13,7 +13,7 @@ package enum OperationKind: UInt8, Sendable, CaseIterable {
         self == .completion || self == .rollback || self == .items || self == .processed || self == .pruned
     }
     /// Whether operations of this kind contain other operations.
-    var isScope: Bool { self == .loop || self == .join || self == .race || self == .attempt }
+    package var isScope: Bool { self == .loop || self == .join || self == .race || self == .attempt }
 
     /// Whether operations of this kind wait for an event and have no external effect.
     var onlyWaits: Bool { self == .next || self == .sleep || self == .wait }

@@ -305,7 +305,35 @@ struct GeneratedValueTests {
         }
         let findings = try await node.check("lottery/a", with: Lotteries(lottery: Lottery(body: changed)))
         #expect(findings.contains { $0.severity == .problem })
-        #expect(try await deploy(changed, on: node).run?.status == "stalled")
+        let run = try await deploy(changed, on: node).run
+        #expect(run?.status == "stalled" && run?.reason?.contains("put `removed` above") == true)
+    }
+
+    enum RemovedCall: CaseIterable { case kept, movedBelow, deletedBesideOwnCall }
+
+    @Test(
+        "W8: a deploy check is undecided if the call of a removed operation may have moved below it",
+        arguments: RemovedCall.allCases, [false, true])
+    func callBelowRemovalIsUndecided(call: RemovedCall, hasEdition: Bool) async throws {
+        let ownCount: Int = call == .deletedBesideOwnCall ? 1 : 0
+        @Sendable func charge(_ workflow: inout Workflow<Lottery>) async throws {
+            try await workflow.step("charge") { () -> Void in throw RetryAfter(.hours(1)) }
+        }
+        let original: Body = { workflow in
+            try await workflow.issue("log", workflow.draw(1))
+            _ = workflow.draw(ownCount)
+            try await charge(&workflow)
+        }
+        let changed: Body = { workflow in
+            _ = workflow.draw(call == .kept ? 1 : 0)
+            try await workflow.removed("log", was: .turn)
+            _ = workflow.draw(call == .kept ? 0 : 1)
+            try await charge(&workflow)
+        }
+        let node = try await start(original, edition: hasEdition ? .v1 : nil)
+        let findings = try await node.check("lottery/a", with: Lotteries(lottery: Lottery(body: changed)))
+        #expect(!findings.contains { $0.severity == .problem })
+        #expect(findings.contains { $0.isUndecided && $0.reason.contains("moved") } == (call == .movedBelow))
     }
 
     @Test("W8: the values after a removed operation stay the same", arguments: [false, true], [false, true])

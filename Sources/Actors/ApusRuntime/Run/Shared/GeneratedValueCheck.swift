@@ -15,6 +15,8 @@ struct GeneratedValueCheck {
         /// For each scope, the number of its first calls that a deploy has only moved between operations.
         /// Counting them in order, without regard to the operations, gives them their recorded values.
         fileprivate var movedCallCounts: [HistoryPath: UInt64] = [:]
+        /// For each scope that has just skipped the values of a removed operation, the count after them.
+        fileprivate var countsAfterDeletedCalls: [Node: UInt64] = [:]
     }
 
     let host: any RunHost
@@ -30,6 +32,30 @@ struct GeneratedValueCheck {
         try compare(at: .start, of: node, in: scope)
     }
 
+    /// Reports values that the history lacks at the first operation after a `removed` whose calls are gone.
+    /// They come from new calls, or from those calls, which then have other values. Call this before `reach`.
+    func reportCallsBelowRemoval(before name: String, kind: OperationKind, in scope: Node) {
+        guard let skippedCount = shared.generatedValues.countsAfterDeletedCalls.removeValue(forKey: scope),
+            let node = history.node(named: name, in: scope)
+        else { return }
+        let recorded: GeneratedValues? = history.generatedValues.values(at: .start, of: node)
+        // A step can be in progress without an entry, also inside a scope.
+        let mayHaveBegun: Bool = recorded != nil || kind == .step || kind.isScope
+        let historyHasValues: Bool = (recorded?.count ?? 0) > skippedCount
+        let codeHasValues: Bool = shared.valueCounters.counter(of: scope).values.count > skippedCount
+        guard mayHaveBegun, codeHasValues, !historyHasValues else { return }
+        let reason: String = """
+            a call of `uuid()` or `random` before "\(name)" may have moved below `removed`, which changes \
+            its value
+            """
+        let advice: String = "keep the calls that preceded a removed operation above `removed`"
+        if let check = host.replayCheck {
+            check.report(DeployFinding(reason, .undecided(name), advice: advice))
+        } else {
+            host.warnOnce(about: "the values before \(name)", "\(reason); \(advice)")
+        }
+    }
+
     /// Compares or notes the values at the end of an `attempt`.
     func end(_ scope: Node) throws(RunClosed) {
         guard shared.hasGeneratedValues else { return }
@@ -42,6 +68,10 @@ struct GeneratedValueCheck {
             let recorded = history.generatedValues.values(at: .start, of: node),
             !isAmongMovedCalls(recorded, in: scope)
         else { return }
+        let hasDeletedCalls: Bool =
+            shared.valueCounters.counter(of: scope).values.count < recorded.count
+            || shared.generatedValues.countsAfterDeletedCalls[scope] == recorded.count
+        shared.generatedValues.countsAfterDeletedCalls[scope] = hasDeletedCalls ? recorded.count : nil
         let isSkipped: Bool = shared.valueCounters.skip(to: recorded, in: scope)
         // The values differ, so the comparison reports them.
         if !isSkipped { try reach(name, in: scope) }

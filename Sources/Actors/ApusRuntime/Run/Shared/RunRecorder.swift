@@ -130,7 +130,10 @@ struct RunRecorder {
         } catch {
             throw stop(after: error, in: scope)
         }
-        if shared.hasGeneratedValues { try generatedValues.reach(name, in: scope) }
+        if shared.hasGeneratedValues {
+            generatedValues.reportCallsBelowRemoval(before: name, kind: kind, in: scope)
+            try generatedValues.reach(name, in: scope)
+        }
         // The caller still registers the rollback of the operation at which skipped code stops.
         if mayBeSkipped, stopsSkippedCode(in: scope) { throw RunClosed() }
         guard let place else {
