@@ -260,8 +260,6 @@ public struct StepAttempt: Sendable {
     public var actor: String { details.address.map { "\($0)" } ?? "" }
     /// The maximum duration of the attempt, if it has one.
     package var timeout: Duration?
-    /// Whether the step's retry policy forbids a second attempt.
-    package var isOnlyAttempt: Bool = false
     private let details: Details
     /// The runtime's handler for this attempt's heartbeats, stream values and blob requests.
     package var control: (any AttemptControl)?

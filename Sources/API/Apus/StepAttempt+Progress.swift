@@ -7,6 +7,8 @@ import Synchronization
 /// The host operations that an attempt can call from any thread. Calls for an attempt that has ended are
 /// ignored.
 package protocol AttemptControl: AnyObject, Sendable {
+    /// Whether the step's retry policy forbids a second attempt.
+    var isSingleAttempt: Bool { get }
     func heartbeat(attempt: Int)
     func logger(for attempt: StepAttempt) -> Logger
     func delayHandover(upTo limit: Duration, attempt: Int)

@@ -89,6 +89,6 @@ public struct HTTPCall: Sendable {
         if hasIdempotentMethod || self[header: "Idempotency-Key"] != nil { return .resend }
         guard sendsIdempotencyKey, let attempt = StepAttempt.current else { return .fail }
         // The service of a step without retries may ignore the step's key.
-        return attempt.isOnlyAttempt ? .avoid : .resend
+        return attempt.control?.isSingleAttempt == true ? .avoid : .resend
     }
 }

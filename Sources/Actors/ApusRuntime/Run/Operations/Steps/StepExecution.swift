@@ -260,6 +260,8 @@ extension StepExecution: AttemptControl {
         return logger
     }
 
+    var isSingleAttempt: Bool { request.retry.retries == 0 }
+
     func heartbeat(attempt: Int) {
         host.executor.perform { self.runner.heartbeat(of: self, attempt: UInt64(attempt)) }
     }

@@ -311,7 +311,6 @@ struct StepRunner {
         var attempt = attempt(number, at: step.node)
         attempt.control = step
         attempt.timeout = step.request.timeout
-        attempt.isOnlyAttempt = step.request.retry.isExhausted(after: 1)
         let effect = step.effect(of: attempt)
         step.unsuspendedAttempt = number
         step.effectStart = SystemClock.uptimeMicros
