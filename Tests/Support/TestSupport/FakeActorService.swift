@@ -6,8 +6,8 @@ import Synchronization
 /// does.
 ///
 /// The `counter` kind has the actions `increment`, `count`, `echo`, `large`, `fail`, `crash` and `hold`, the
-/// queue `requests`, and the events `changed` and `@changes`. `hold` and queued requests remain pending until
-/// the test calls `completePending`.
+/// queue `requests`, and the events `changed` and `@changes`. `hold`, queued requests and the blob requests of
+/// the key `hold` remain pending until the test calls `completePending`.
 package final class FakeActorService: ActorService {
     /// A recorded call to the service.
     package enum RecordedCall: Sendable {
@@ -174,6 +174,7 @@ package final class FakeActorService: ActorService {
                 ?? .failure(.notFound(address))
         case .awaitRun, .subscribe: return nil
         case .connection: return .failure(ActorError(.connectionsUnsupported, "the kind has no connections"))
+        case .blob where address.key.parts == ["hold"]: return nil
         case .blob: return .failure(ActorError(.blobNotFound, "the actor has no blobs"))
         case .job: return .failure(.leaseLost)
         case .readStream: return .failure(ActorError(.streamNotFound, "the actor has no streams"))

@@ -65,21 +65,32 @@ package struct BlobDownload: Hashable, Sendable {
                 continuation.yield()
             }
         }
+        var unsent: Range<Int> = head.method == .HEAD ? 0..<0 : response.range
+        // Read the first chunk before the head is sent. Afterward, an error can only close the connection.
+        var bytes: [UInt8] = try await readChunk(of: unsent, from: owner, gateway)
         channel.yield(.head(status: response.status, headers: response.headers))
-        var unsent = response.range
         var credits = signals.makeAsyncIterator()
-        while !unsent.isEmpty, head.method != .HEAD {
-            let read = BlobRequest.read(id: id, offset: unsent.lowerBound, isBinary: true)
-            var bytes = try await ActorRequest(target: owner, operation: .blob(read))
-                .reply(from: gateway.service.submit).blobOutput.bytes
-            guard !bytes.isEmpty else { throw .noBlob(id) }
-            if bytes.count > unsent.count { bytes.removeLast(bytes.count - unsent.count) }
+        while !bytes.isEmpty {
             while !channel.hasCredit {
                 guard await credits.next(isolation: #isolation) != nil else { return }
             }
             channel.yield(.bytes(bytes))
             unsent = unsent.dropFirst(bytes.count)
+            bytes = try await readChunk(of: unsent, from: owner, gateway)
         }
+    }
+
+    /// Returns the start of a range, up to the end of its chunk. Only an empty range has an empty result.
+    private func readChunk(
+        of range: Range<Int>, from owner: ActorAddress, _ gateway: GatewayContext
+    ) async throws(ActorError) -> [UInt8] {
+        guard !range.isEmpty else { return [] }
+        let read = BlobRequest.read(id: id, offset: range.lowerBound, isBinary: true)
+        var bytes: [UInt8] = try await ActorRequest(target: owner, operation: .blob(read))
+            .reply(from: gateway.service.submit).blobOutput.bytes
+        guard !bytes.isEmpty else { throw .noBlob(id) }
+        if bytes.count > range.count { bytes.removeLast(bytes.count - range.count) }
+        return bytes
     }
 }
 
