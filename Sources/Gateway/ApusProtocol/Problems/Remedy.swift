@@ -23,7 +23,7 @@ package struct Remedy: Codable, Hashable, Sendable {
     package static let replacedChildWarning: String =
         "; its parent may have replaced its work with a fallback, so check the parent"
     /// Introduces the work that an advised rewind repeats.
-    package static let repeatedWorkCondition: String = ", and the following work can safely run twice"
+    package static let repeatedWorkCondition: String = ", and only if the following work can safely run twice"
     /// The clause for `queues redeliver`. The history may no longer have the work of a dead letter.
     package static let redeliveryWarning: String =
         "; the handler starts over, and repeats any work that was not rolled back"
