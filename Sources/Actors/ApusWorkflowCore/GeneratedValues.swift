@@ -55,10 +55,10 @@ package struct ValueCounter: Sendable {
     private var callSignatures: [UInt64] = []
     /// Whether a UUID has received another position than counting the calls in order gives it.
     private var hasDisplacedUUID: Bool = false
-    /// Whether the counter has continued after values that differ from the recorded ones.
-    private var hasResumed: Bool = false
-    /// The count that precedes each group of recorded values. Nil until it is needed.
+    /// The count that precedes each group of recorded values. Nil until `resume` is called.
     private var recordedStarts: Set<UInt64>?
+    /// Whether the counter has continued after values that differ from the recorded ones.
+    private var hasResumed: Bool { recordedStarts != nil }
     /// Whether the code has generated the values of a removed operation since its last other operation.
     private var hasKeptRemovedValues: Bool = false
     /// The position of the last value that the code has received.
@@ -181,7 +181,6 @@ package struct ValueCounter: Sendable {
         if count > values.count { hasOmittedValues = true }
         values = GeneratedValues(count: count, earlierCount: count, signature: recorded.signature)
         hasAddedValues = false
-        hasResumed = true
     }
 }
 
