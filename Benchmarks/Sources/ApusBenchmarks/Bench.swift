@@ -27,11 +27,11 @@ struct Bench {
     static func main() async throws {
         let arguments = Array(CommandLine.arguments.dropFirst())
         if arguments.first == "peer" { return try await Sections.runAsPeer(Array(arguments.dropFirst())) }
+        if setting("BENCH_CLOUD_DISK") == 1 { ModeledDisk.addLatency(for: .cached) }
         guard let child = arguments.first.flatMap({ children[$0] }) else {
             exit(await SectionRunner.run(arguments) ? 0 : 1)
         }
         exitWithParent()
-        if setting("BENCH_CLOUD_DISK") == 1 { ModeledDisk.addLatency(for: .cached) }
         do { try await child(Array(arguments.dropFirst())) } catch {
             log("\(arguments[0]): \(error)")
             exit(1)
