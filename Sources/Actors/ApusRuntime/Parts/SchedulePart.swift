@@ -33,7 +33,9 @@ final class SchedulePart: ActorPart {
     static let causeKey: String = "apus:cause"
     private static let hasWarnedOfBuiltInZone = Atomic<Bool>(false)
 
-    private(set) var table = ScheduleTable()
+    private(set) var table = ScheduleTable() { didSet { isEmpty = table.isEmpty } }
+    /// Caches `table.isEmpty`, which every turn needs. Each call into the table's module copies the table.
+    private var isEmpty: Bool = true
     /// The time until which due schedules are postponed because the actor has exceeded the outbox limit.
     private var postponedUntil: Timestamp?
     /// Whether the attention item `failedSchedule` is stored.
@@ -43,7 +45,7 @@ final class SchedulePart: ActorPart {
     /// The warnings that would otherwise repeat with each firing.
     private var loggedWarnings: Set<ScheduleWarning> = []
 
-    var wakeTime: Timestamp? { table.isEmpty ? nil : table.wakeTime }
+    var wakeTime: Timestamp? { isEmpty ? nil : table.wakeTime }
 
     func restore(_ host: any PartHost) throws {
         table = try ScheduleTable(host.storage.items(in: .schedule))
@@ -190,13 +192,13 @@ final class SchedulePart: ActorPart {
 
     /// Returns the operations that store which schedules `onWake` declares. Call it before the next turn.
     func noteWakeHook(_ turn: RecordableTurn, _ host: any PartHost) -> [TurnOperation] {
-        guard !table.isEmpty, host.admission.version.supports(.scheduleStatuses) else { return [] }
+        guard !isEmpty, host.admission.version.supports(.scheduleStatuses) else { return [] }
         return table.noteDeclaredOnWake(turn.hasSchedules ? lastDeclaredNames : []).operations
     }
 
     /// Corrects and records the due times after the rules of a time zone have changed.
     func applyTimeZoneChanges(_ host: any PartHost) {
-        let changes = table.isEmpty ? [] : table.applyTimeZoneChanges(at: host.now)
+        let changes = isEmpty ? [] : table.applyTimeZoneChanges(at: host.now)
         guard !changes.isEmpty else { return }
         host.record(changes.operations) {}
         host.deadlinesChanged()
@@ -206,7 +208,7 @@ final class SchedulePart: ActorPart {
 
     /// Returns the time at which the actor's timer must fire the next schedule, or nil if none may fire.
     func nextFiringTime(_ host: any ScheduleHost) -> Timestamp? {
-        table.isEmpty || !host.mayFireSchedules
+        isEmpty || !host.mayFireSchedules
             ? nil : table.timerDeadline.map { max($0, postponedUntil ?? $0) }
     }
 
@@ -218,7 +220,7 @@ final class SchedulePart: ActorPart {
     /// run.
     /// - Returns: Whether any schedule is blocked.
     func blockUndeliverable(at time: Timestamp, _ host: any TurnHost) -> Bool {
-        var isSettled = table.isEmpty
+        var isSettled = isEmpty
         while !exchange(&isSettled, with: true) {
             for call in table.candidates(at: time) {
                 let work = PendingWork.action(call.action, input: call.input)
@@ -234,7 +236,7 @@ final class SchedulePart: ActorPart {
 
     /// Performs at most one due action, so that other work can run before the next one.
     func fireNext(at time: Timestamp, _ host: any ScheduleHost) {
-        guard !table.isEmpty, host.mayFireSchedules else { return }
+        guard !isEmpty, host.mayFireSchedules else { return }
         if host.overflowTarget != nil, let due = table.timerDeadline, due <= time {
             postponedUntil = host.now + .seconds(1)
             return
