@@ -1,4 +1,3 @@
-#if SYSTEM_TIER
 import ApusBase
 import ApusProtocol
 import ApusRuntime
@@ -32,4 +31,3 @@ extension TestNode {
         return found
     }
 }
-#endif
