@@ -124,8 +124,10 @@ struct ColleagueApprovalTests {
     @Test("A manager is notified once and approves, and the asker cannot")
     func managerApproves() async throws { try await askAndApprove(delegates: false) }
 
+    #if SYSTEM_TIER
     @Test("A call is announced once, whenever the node crashes", .systemTier, .crashingAfterEachRecord)
     func announcementSurvivesCrashes() async throws { try await askAndApprove(delegates: false) }
+    #endif
 
     @Test("The call of a nested sub-agent is announced once, and each mayDecide knows who asked")
     func managerApprovesSubAgentsCall() async throws { try await askAndApprove(delegates: true) }
