@@ -6,8 +6,8 @@ import Synchronization
 /// does.
 ///
 /// The `counter` kind has the actions `increment`, `count`, `echo`, `large`, `fail`, `crash` and `hold`, the
-/// queue `requests`, and the events `changed` and `@changes`. `hold`, queued requests and the blob requests of
-/// the key `hold` remain pending until the test calls `completePending`.
+/// queue `requests`, and the events `changed` and `@changes`. `hold`, queued requests and the blob requests
+/// of the key `hold` remain pending until the test calls `completePending`.
 package final class FakeActorService: ActorService {
     /// A recorded call to the service.
     package enum RecordedCall: Sendable {
