@@ -113,12 +113,16 @@ export class Nodes {
     await this.whole()
   }
 
-  /** Waits until every partition has an owner and its copies. */
+  /**
+   * Waits until every partition has an owner and its replicas, and until three or more nodes can lose one.
+   * The replicas can be complete seconds before the joined nodes become voters.
+   */
   whole() {
     return until("the cluster is whole", async () => {
       const answers = await Promise.all(this.urls.map(url =>
         ask(`${url}/cluster`, "GET", undefined, this.token).catch(() => ({}))))
       return answers.every(facts => facts.nodesUp === this.count
+        && (this.count < 3 || facts.survivesNodeLoss)
         && ["AtRisk", "WithoutOwner", "Offline"].every(state => facts[`partitions${state}`] === 0))
     }, async () => JSON.stringify(await ask(`${this.urls[0]}/cluster`)))
   }
