@@ -99,6 +99,9 @@ export async function withExampleTab({ program, kind, key, view, fill, reveal },
     await body(async page => {
       await page.call("Page.navigate", { url: `${server.url}/#/actors/${kind}/${key}?view=${view}` })
       await page.shows(key)
+      // The Conversation tab's label waits for the actors' types, so its content can appear first.
+      await until("the tab has its label",
+        () => page.evaluate("Boolean(document.querySelector('.tabs [aria-current]'))"))
       await reveal(page, actor)
     })
   } finally {
