@@ -99,8 +99,9 @@ function parseResponse(text, status) {
  */
 export function followHealth(listener) {
   const check = () => ask("healthz", { signal: /** @type {any} */ (AbortSignal).timeout(5_000) })
+  // The check costs the node almost nothing, so a slow one must not delay the report of a recovery.
   return follow(check, (_, error) => listener(error && describeProblem(error)),
-    () => ({ least: 2_000, share: 0.1 }))
+    () => ({ least: 2_000, share: 1 }))
 }
 
 /** @param {any} error the failure of a health check @returns {string} */
