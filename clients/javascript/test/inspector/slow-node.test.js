@@ -107,25 +107,23 @@ test("the search offers the kinds after a temporary failure", async context => {
   await until("the kinds are listed", () => page.evaluate("!!document.querySelector('option[value=order]')"))
 })
 
-/** Runs in the page. The next health check times out after an hour of the page's clock. */
-function stallHealthCheck() {
+/** Runs in the page. Until the test calls `recover`, each health check times out after a simulated hour. */
+function stallHealthChecks() {
   const request = fetch
-  const now = performance.now.bind(performance)
+  globalThis.recover = () => { globalThis.fetch = request }
   globalThis.fetch = async (url, options) => {
     if (new URL(String(url)).pathname !== "/healthz") return request(url, options)
-    globalThis.fetch = request
+    const now = performance.now.bind(performance)
     performance.now = () => now() + 3_600_000
     throw new DOMException("timed out", "TimeoutError")
   }
-  new MutationObserver(() => {
-    globalThis.hasShownOutage ||= document.body.innerText.includes("This node does not respond")
-  }).observe(document.body, { subtree: true, childList: true, characterData: true })
 }
 
 test("a health check that times out does not delay the next one", async context => {
   const page = await open(context, shop, "#/cluster", {})
   await page.shows("single node")
-  await page.evaluate(`(${stallHealthCheck})()`)
-  await until("the page has shown the outage", () => page.evaluate("globalThis.hasShownOutage"))
+  await page.evaluate(`(${stallHealthChecks})()`)
+  await page.shows("This node does not respond")
+  await page.evaluate("recover()")
   await page.shows("single node")
 })
