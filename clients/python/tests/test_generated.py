@@ -91,4 +91,5 @@ def test_a_generated_client_drives_a_workflow(library, tools, tmp_path):
     (tmp_path / "settings.yaml").write_text("post_hooks: []")
     options = ["--path", "openapi.json", "--config", "settings.yaml", "--meta", "none", "--fail-on-warning"]
     run(tools, "-m", "openapi_python_client", "generate", *options, cwd=tmp_path)
-    run(tools, "-B", PROGRAMS / "use_client.py", library.url, TOKEN, cwd=tmp_path, PYTHONPATH=str(tmp_path))
+    modules = os.pathsep.join([str(tmp_path), str(PACKAGE / "tests")])
+    run(tools, "-B", PROGRAMS / "use_client.py", library.url, TOKEN, cwd=tmp_path, PYTHONPATH=modules)

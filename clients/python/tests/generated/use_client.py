@@ -2,7 +2,6 @@
 
 import json
 import sys
-import time
 from datetime import UTC, datetime
 from io import BytesIO
 from itertools import islice
@@ -31,18 +30,10 @@ from actors_client.api.video import (
     video_upload,
 )
 from actors_client.types import File
+from servers import wait_until
 
 URL, TOKEN = sys.argv[1:]
 client = AuthenticatedClient(URL, TOKEN)
-
-
-def wait_for_running_job(name):
-    deadline = time.monotonic() + 120
-    while not (task := task_get.sync(name, client=client)).running:
-        assert time.monotonic() < deadline, f"no job is running: {task}"
-        time.sleep(0.1)
-    return task
-
 
 for key, parts in {
     "acme,7": ["acme", "7"],
@@ -113,7 +104,8 @@ with client.get_httpx_client().stream(**request) as offers:
     job = actor_job_start.sync(*actor, client=client, body=models.ActorJobStartRequest(lease)).output
     assert (job.attempt, job.step, models.Blob.from_dict(job.input_)) == (1, "caption", file)
     # The task's queue learns of the start from a message, which can arrive after the response.
-    task = wait_for_running_job("caption")
+    wait_until(lambda: task_get.sync("caption", client=client).running, seconds=120)
+    task = task_get.sync("caption", client=client)
     assert (task.running, task.workers[0].name) == (1, "w-1")
     assert task_list.sync(client=client, limit=10).tasks == [task]
 read = models.ActorJobBlobRequest(id=file.id, lease=lease, op=models.JobBlobOperation.READ, offset=0)
