@@ -9,8 +9,7 @@ enum UpgradeOptions: SettingGroup {
             variables: [.value("APUS_KEEP_FORMAT_VERSION")],
             help: """
                 Do not raise the format version above this version automatically, so that you can roll back: \
-                1 for release 0.1, 2 for release 0.2, and so on. A new cluster always has the newest \
-                version.
+                10 for release 0.11. A new cluster always has the newest version.
                 """
         ) { $0.node.formatVersion = FormatVersion(rawValue: UInt8($1)) }
     ]

@@ -26,8 +26,10 @@ package struct FormatVersion: RawRepresentable, Hashable, Comparable, Sendable, 
     package static let v9: Self = Self(rawValue: 9)
     /// Adds the formats introduced after release 0.9. See docs/internals/formats.md.
     package static let v10: Self = Self(rawValue: 10)
+    /// Adds the formats introduced after release 0.11. See docs/internals/formats.md.
+    package static let v11: Self = Self(rawValue: 11)
     /// The newest version that this program supports.
-    package static let current = v10
+    package static let current = v11
 
     package var description: String { String(rawValue) }
 

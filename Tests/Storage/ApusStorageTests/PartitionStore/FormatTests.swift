@@ -210,8 +210,8 @@ import Testing
 
     @Test("A newer identity file is rejected as a newer format")
     func newerIdentityFileIsRejectedAsNewerFormat() {
-        #expect(throws: StoreError.newerFormat(what: "the identity file", found: 11, newest: 10)) {
-            try IdentityFile.decode(Array("apus-store 11\nwhatever\n".utf8))
+        #expect(throws: StoreError.newerFormat(what: "the identity file", found: 12, newest: 11)) {
+            try IdentityFile.decode(Array("apus-store 12\nwhatever\n".utf8))
         }
     }
 

@@ -57,14 +57,14 @@ struct FormatVersionTests {
         #expect(try tableVersion() == "1")
 
         let raised = try open()
-        #expect(try firstLine() == "apus-store 10", "marked before the store accepts a record")
+        #expect(try firstLine() == "apus-store 11", "marked before the store accepts a record")
         try raised.close()
         try append(keeping: .v2, creationBody("b"))
         let store = try open(keeping: .v2)
-        #expect(store.markedVersion == .v10, "a mark never decreases")
+        #expect(store.markedVersion == .v11, "a mark never decreases")
         #expect(try store.actors(in: partition, kind: nil, limit: 9, after: nil).count == 2)
         try store.close()
-        #expect(try tableVersion() == "10", "older releases must also refuse a backup of this file")
+        #expect(try tableVersion() == "11", "older releases must also refuse a backup of this file")
     }
 
     @Test(
@@ -146,13 +146,13 @@ struct FormatVersionTests {
     func tablesWithNewerSchemaAreReportedAsNewerFormat() throws {
         try append(creationBody("a"))
         try open().close()
-        try Connection(verifying: stateStorePath).execute("DROP TABLE meta; PRAGMA user_version=11")
+        try Connection(verifying: stateStorePath).execute("DROP TABLE meta; PRAGMA user_version=12")
         try Connection(verifying: stateStorePath).checkpoint()
         let what = "partition 0 (\(stateStorePath))"
-        let expected = StoreError.newerFormat(what: what, found: 11, newest: 10)
+        let expected = StoreError.newerFormat(what: what, found: 12, newest: 11)
         #expect(throws: expected) { try open() }
         #expect(try StoreExamination(of: scratch.subpath("data")).faults == [expected.description])
-        #expect(throws: StoreError.newerFormat(what: stateStorePath, found: 11, newest: 10)) {
+        #expect(throws: StoreError.newerFormat(what: stateStorePath, found: 12, newest: 11)) {
             try StagedBackup.verifyStateStore(stateStorePath, position: LogPosition(rawValue: 1), hash: 0)
         }
     }
@@ -160,10 +160,10 @@ struct FormatVersionTests {
     @Test("An examination does not call a directory of a newer release damaged")
     func examinationDoesNotCallDirectoryOfNewerReleaseDamaged() throws {
         try append(creationBody("a"))
-        try "apus-store 11\n".write(
+        try "apus-store 12\n".write(
             toFile: scratch.subpath("data/identity"), atomically: true, encoding: .utf8)
         let found = try StoreExamination(of: scratch.subpath("data"))
-        let expected = StoreError.newerFormat(what: "the identity file", found: 11, newest: 10)
+        let expected = StoreError.newerFormat(what: "the identity file", found: 12, newest: 11)
         #expect(found.hasNewerFormat && found.faults == [expected.description])
     }
 
