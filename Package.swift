@@ -138,9 +138,6 @@ let package = Package(
         .executable(name: "shop-node", targets: ["ApusShopNode"]),
         .executable(name: "mock-services", targets: ["ApusMockServicesCommand"]),
         .executable(name: "scripted-model", targets: ["ApusScriptedModelServer"]),
-        // The former names of example-node and mock-services
-        .executable(name: "announced", targets: ["ApusExampleNode"]),
-        .executable(name: "outside-world", targets: ["ApusMockServicesCommand"]),
     ],
     traits: [
         .trait(name: "TLS", description: "HTTPS and secure WebSockets in ApusClient and on the client port"),

@@ -10,7 +10,7 @@ BACKUPS ?= backups
 FILTER =
 MODULE =
 OUTPUT =
-PRODUCTS = apus apus-load announced outside-world chat-node demo $(if $(wildcard $(BOTH_TIERS)),steered-shop)
+PRODUCTS = apus apus-load example-node mock-services chat-node demo $(if $(wildcard $(BOTH_TIERS)),steered-shop)
 NAME =
 APUS =
 BRANCH =
@@ -63,7 +63,7 @@ check_module = $(if $(filter $(MODULE_TESTS),$(GOAL_TARGETS)),,$(if $(IS_SYSTEM_
 # The programs that all quick tests, or the tests of one target, start.
 programs_of_ = example-node
 programs_of_SmokeTests = example-node
-programs_of_ProcessTests = example-node announced mock-services
+programs_of_ProcessTests = example-node mock-services
 # SwiftPM passes the traits to the compiler in hash order, and a different order recompiles every module. Tests
 # run in a separate command, so they keep random hashing. SwiftPM also plans the build again whenever its
 # environment changes, so it receives none of the variables that differ between invocations of make.

@@ -57,13 +57,11 @@ RUN cc -std=c11 -O2 -Wall -Wextra -Werror -shared -fPIC -o /libchaos.so deploy/c
 
 FROM debian:bookworm-slim AS base
 COPY Scripts/install-missing /usr/local/sbin/install-missing
-# The link `announced` keeps commands working that were written for earlier images.
 RUN install-missing ca-certificates libsqlite3-0 libssl3 libuv1 tzdata \
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --gid 7420 apus \
     && useradd --system --uid 7420 --gid apus --home-dir /var/lib/apus --shell /usr/sbin/nologin apus \
-    && install -d -o apus -g apus -m 0750 /var/lib/apus \
-    && ln -s example-node /usr/local/bin/announced
+    && install -d -o apus -g apus -m 0750 /var/lib/apus
 COPY deploy/cluster-init /usr/local/bin/cluster-init
 USER apus
 ENV APUS_DATA=/var/lib/apus APUS_LISTEN=0.0.0.0:7420
@@ -84,10 +82,6 @@ COPY --from=build /out/ /usr/local/bin/
 COPY --from=build /versions/ /usr/local/share/apus/
 
 FROM runtime AS tools
-USER root
-# Earlier images had the mock services under this name.
-RUN ln -s mock-services /usr/local/bin/outside-world
-USER apus
 COPY --from=build-tools /tools/ /usr/local/bin/
 
 # deploy/chaos preloads libchaos.so, which delays disk writes, kills the node during a sync and shifts its clock.

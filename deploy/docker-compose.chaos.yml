@@ -26,7 +26,7 @@ services:
     <<: *chaos
     environment: *environment
     volumes: ["${CHAOS_DIR}/node3/control:/chaos/control", "${CHAOS_DIR}/tls:/chaos/tls:ro"]
-  outside-world:
+  mock-services:
     <<: *chaos
 
 volumes:

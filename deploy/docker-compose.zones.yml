@@ -12,7 +12,7 @@ x-node: &node
 
 x-environment: &environment
   APUS_MESH: 0.0.0.0:7430
-  APUS_OUTSIDE_URL: http://outside-world:7500
+  APUS_OUTSIDE_URL: http://mock-services:7500
   APUS_LOG: ${APUS_LOG:-notice}
 
 services:
@@ -94,8 +94,8 @@ services:
     restart: "no"
     healthcheck: {disable: true}
 
-  outside-world:
-    container_name: ${APUS_NAME:-apus}-outside-world
+  mock-services:
+    container_name: ${APUS_NAME:-apus}-mock-services
     image: ${APUS_TOOLS_IMAGE:-apus:tools}
     build:
       context: ..

@@ -6,10 +6,6 @@ import Foundation
 /// Runs the mock services that the examples call.
 @main
 struct MockServices: AsyncParsableCommand {
-    /// Scripts that start the program under its former name expect that name in its first line.
-    private static let name: String =
-        CommandLine.arguments.first?.hasSuffix("outside-world") == true ? "outside-world" : "mock-services"
-
     static let configuration = CommandConfiguration(
         commandName: "mock-services",
         abstract: "Serve mock services that record each call and can inject failures and delays.",
@@ -38,7 +34,7 @@ struct MockServices: AsyncParsableCommand {
         // Write without buffering, because a parent process waits for this line.
         let shown = host.contains(":") ? "[\(host)]" : host
         try FileHandle.standardOutput.write(
-            contentsOf: Data("\(Self.name) listening on \(shown):\(server.port)\n".utf8))
+            contentsOf: Data("mock-services listening on \(shown):\(server.port)\n".utf8))
         for await _ in signals { break }
         try await server.stop()
     }

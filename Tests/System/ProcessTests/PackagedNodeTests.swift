@@ -11,13 +11,12 @@ extension ProcessTests {
             "order", "orderProcessor", "remoteFiles", "remoteJob", "soakArchive", "soakRun", "verifyAccount",
             "verifyAlarm", "verifyReminder", "verifyTeller", "worker",
         ]
-        private static let programNames: [String] = ["example-node", "announced"]
 
         private let client = HTTPClient()
 
-        @Test("Every kind of the released package is still served", arguments: programNames)
-        func releasedKindsAreServed(program: String) async throws {
-            try await ProcessFixture.with(program: program) { fixture in
+        @Test("Every kind of the released package is still served")
+        func releasedKindsAreServed() async throws {
+            try await ProcessFixture.with { fixture in
                 try await fixture.startNode()
                 for kind in Self.releasedKinds {
                     let created = try await fixture.sendRetrying(client, .PUT, "/actors/\(kind)/new")
@@ -48,9 +47,9 @@ extension ProcessTests {
             }
         }
 
-        @Test("The poison kind exists only on request", arguments: programNames)
-        func poisonKindExistsOnlyOnRequest(program: String) async throws {
-            try await ProcessFixture.with(program: program) { fixture in
+        @Test("The poison kind exists only on request")
+        func poisonKindExistsOnlyOnRequest() async throws {
+            try await ProcessFixture.with { fixture in
                 let ping = "/actors/verifyPoison/p/actions/ping"
                 try await fixture.startNode(environment: ["APUS_EXAMPLE_POISON": "1"])
                 let served = try await fixture.sendRetrying(client, .POST, ping)

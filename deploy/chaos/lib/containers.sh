@@ -7,7 +7,7 @@ node_folder() { echo "$CHAOS_DIR/$1"; }
 node_control() { echo "$CHAOS_DIR/$1/control"; }
 node_disk() { echo "$CHAOS_DIR/$1/disk"; }
 node_url() { echo "http://$1:7420"; }
-outside_url() { echo "http://outside-world:7500"; }
+outside_url() { echo "http://mock-services:7500"; }
 
 compose() {
     local program=(docker-compose)
@@ -57,7 +57,7 @@ cluster_up() {
     docker image inspect apus:chaos > /dev/null 2>&1 || stop "image apus:chaos not found; run make image-chaos"
     for node in $(node_names); do make_disk "$node"; done
     certificate_make
-    compose up -d node1 node2 node3 outside-world
+    compose up -d node1 node2 node3 mock-services
     # Docker forwards lookups of a stopped container to the external DNS, and that delay would look like an
     # outage. Fixed addresses are safe because only one node is down at a time, so it regains its address.
     for node in $(node_names); do hosts+=(--add-host "$node:$(node_address "$node")"); done

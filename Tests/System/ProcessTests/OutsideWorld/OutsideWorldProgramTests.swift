@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// Tests the process behavior that scripts and other tests rely on.
-@Suite("The outside-world program", .timeLimit(.minutes(1)))
+@Suite("The mock-services program", .timeLimit(.minutes(1)))
 struct OutsideWorldProgramTests {
     @Test("The program prints its address and exits cleanly", arguments: [SIGTERM, SIGINT])
     func programPrintsItsAddressAndExitsCleanly(signal: Int32) async throws {
@@ -16,7 +16,7 @@ struct OutsideWorldProgramTests {
             line += more
         }
         let text = String(decoding: line, as: UTF8.self)
-        #expect(text.hasPrefix("outside-world listening on 127.0.0.1:"))
+        #expect(text.hasPrefix("mock-services listening on 127.0.0.1:"))
         let port = try #require(Int(text.split(separator: ":").last?.dropLast() ?? ""))
         #expect(port > 0)
         kill(process.processIdentifier, signal)
@@ -41,7 +41,7 @@ struct OutsideWorldProgramTests {
         let bundle = Bundle.allBundles.first { $0.bundlePath.hasSuffix(".xctest") }?.bundlePath
         let tests = URL(fileURLWithPath: bundle ?? "/proc/self/exe").resolvingSymlinksInPath()
         let process = Process()
-        process.executableURL = tests.deletingLastPathComponent().appendingPathComponent("outside-world")
+        process.executableURL = tests.deletingLastPathComponent().appendingPathComponent("mock-services")
         process.arguments = arguments
         let pipe = Pipe()
         process.standardOutput = pipe
