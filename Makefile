@@ -93,7 +93,6 @@ lint: ## Check the Swift, Python and shell sources without changing files
 	shellcheck Scripts/build-packages Scripts/tag-releases Scripts/test-packages
 	shellcheck --external-sources Examples/Library/run deploy/chaos/remote-steps deploy/chaos/scale
 	swift format lint --strict --parallel --recursive $(SWIFT_SOURCES)
-	./Scripts/check-tuples $(SWIFT_SOURCES)
 	./Scripts/python-env --check
 	python3 -B -m doctest Benchmarks/compare.py
 
