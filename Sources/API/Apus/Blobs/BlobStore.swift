@@ -190,7 +190,8 @@ public struct BlobChunks: AsyncSequence, Sendable {
 }
 
 extension StepAttempt {
-    /// The actor's blobs. New blobs commit with the step's result, and are deleted if the attempt fails.
+    /// The actor's blobs. New blobs commit with the step's result, or with an emitted value that refers to
+    /// them. If the attempt fails, its other blobs are deleted.
     ///
     /// Each transferred chunk counts as a ``heartbeat()``.
     public var blobs: BlobStore {

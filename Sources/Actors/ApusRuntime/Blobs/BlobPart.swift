@@ -228,21 +228,31 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
             .flatMap { publish($0, host) }
     }
 
+    /// Like `publish(_:heldBy:_:)`, but for a step that has not ended. The records keep their holder, so
+    /// that the step's jobs can still read and return the blobs (W95).
+    func publishEarly(_ ids: Set<String>, heldBy holder: String, _ host: any PartHost) -> [TurnOperation] {
+        ids.sorted().compactMap { pendingBlobs[$0] }
+            .filter { $0.isComplete(andHeldBy: [holder]) }
+            .flatMap { publish($0, keepingHolder: true, host) }
+    }
+
     /// Whether a blob is published, or `publish(_:heldBy:_:)` would publish it.
     func isAvailable(_ id: String, to holders: Set<String>) throws -> Bool {
         guard let record = try record(of: id) else { return false }
         return record.stage == .published || record.isComplete(andHeldBy: holders)
     }
 
-    func hasBlobs(heldBy holder: String) -> Bool { !pendingRecords { $0.holder == holder }.isEmpty }
+    func hasBlobs(heldBy holder: String) -> Bool { pendingBlobs.values.contains { $0.holder == holder } }
 
     // MARK: Items
 
-    private func publish(_ record: BlobRecord, _ host: any PartHost) -> [TurnOperation] {
+    private func publish(
+        _ record: BlobRecord, keepingHolder: Bool = false, _ host: any PartHost
+    ) -> [TurnOperation] {
         let removal = set(pendingBlobs.removeValue(forKey: record.id)?.itemIDs ?? [], to: nil, host)
         var record = record
         record.stage = .published
-        record.holder = nil
+        if !keepingHolder { record.holder = nil }
         record.expiresAt = nil
         return removal + set(record.itemIDs, to: record, host)
     }

@@ -35,6 +35,6 @@ enum JobOutput {
         guard blob.owner == host.address, let record = try host.blobs.record(of: blob.id) else {
             return false
         }
-        return record.stage == .held && record.holder == step.blobHolder
+        return record.stage != .uploading && record.holder != nil && record.holder == step.blobHolder
     }
 }

@@ -118,14 +118,16 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
 
     // MARK: Steps
 
-    /// Appends a value that a running step attempt emits.
-    /// - Parameter resume: Called when the attempt may emit its next value.
+    /// Appends a value that a running step attempt emits to the next record. Call `throttle` afterwards.
     func emit(
-        _ value: [UInt8], to stream: StreamSettings, by writer: StreamRegistry.Writer, _ host: any PartHost,
-        resume: @escaping () -> Void
+        _ value: [UInt8], to stream: StreamSettings, by writer: StreamRegistry.Writer, _ host: any PartHost
     ) throws {
         host.addToCommit(
             try updateRegistry(host, affectsExpiry: false) { try $0.emit(value, to: stream, by: writer) })
+    }
+
+    /// Calls `resume` when a step attempt may emit its next value.
+    func throttle(_ host: any PartHost, resume: @escaping () -> Void) {
         // Flush a large batch now, so that it cannot push an unrelated turn over the record size limit.
         host.flushIfOverLimit()
         if uncommittedBytes > Self.uncommittedBytesMax {

@@ -7,8 +7,8 @@ package struct BlobRecord: Hashable, Sendable {
     package enum Stage: UInt8, Sendable {
         /// The upload is in progress, so the content is incomplete.
         case uploading
-        /// The content is complete. The blob is published once the step result or message that refers to it
-        /// is stored.
+        /// The content is complete. The blob is published once the step result, stream value or message
+        /// that refers to it is stored.
         case held
         case published
     }
@@ -32,6 +32,7 @@ package struct BlobRecord: Hashable, Sendable {
     package var size: Int = 0
     package var stage: Stage = .uploading
     /// The step attempt or webhook delivery whose outcome determines whether the blob is published.
+    /// A published blob has a holder only if a stream value has published it.
     package var holder: String?
     /// The time at which a pending blob is deleted. If nil, the actor's next activation deletes the blob.
     package var expiresAt: UInt64?

@@ -233,6 +233,11 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     /// A new cluster waits until its nodes hold all shares of a restore.
     case restoreShares
 
+    // MARK: Version 11
+
+    /// A value that a job emits publishes its blobs.
+    case emittedBlobs
+
     /// The oldest format version that supports the feature. It never changes after a release.
     package var firstVersion: FormatVersion {
         switch self {
@@ -268,6 +273,8 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
         case .runEditions, .compensatedChildren, .closedProblems, .prunedRollbacks, .generatedValueCounts,
             .recordedActionWaits, .slowReplicasLeave, .restoreShares:
             .v10
+        case .emittedBlobs:
+            .v11
         }
     }
 }

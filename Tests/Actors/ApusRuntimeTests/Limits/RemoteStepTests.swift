@@ -260,32 +260,6 @@ struct RemoteStepTests {
         }
     }
 
-    enum EmittingJob: CaseIterable { case noCheckpoint, cursorWithValue, earlierCursor, checkpointWithBlob }
-
-    @Test(
-        "The node warns if a resumed job would neither keep nor emit a blob again",
-        arguments: EmittingJob.allCases)
-    func warnsOfEmittedBlob(form: EmittingJob) async throws {
-        try await runLive { workflow, _ in
-            let progress = DurableStream<[Blob]>("progress")
-            try await workflow.step("work", on: Self.render, input: "", progress: progress)
-        } _: { node in
-            try await node.create()
-            let (_, job, _) = try await node.take(as: "w")
-            let id = String(repeating: "a", count: 32)
-            let write = #""op":"write","id":"\#(id)","bytes":"aGk=","size":2"#
-            let blob = try await node.send("blob", job, write).text
-            if form == .earlierCursor { try await node.send("beat", job, #""checkpoint":0"#) }
-            var beat = #""offset":0,"values":[[\#(blob)]]"#
-            if form == .cursorWithValue { beat += #","checkpoint":1"# }
-            if form == .checkpointWithBlob { beat += #","checkpoint":[\#(blob)]"# }
-            #expect(try await node.send("beat", job, beat).text == "{}")
-            let isWarned = node.hostLog.lines.contains { $0.contains("emits a blob that its checkpoint") }
-            #expect(isWarned == (form == .cursorWithValue || form == .earlierCursor))
-            return true
-        }
-    }
-
     @Test("An attempt starts from the beginning if a blob of the checkpoint is missing")
     func checkpointWithoutItsBlobIsDropped() async throws {
         try await withSteps { node in

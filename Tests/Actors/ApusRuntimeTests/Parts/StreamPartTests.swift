@@ -50,7 +50,8 @@ extension FakeHost: StreamHost {
     private var visibleCount: UInt64? { host.parts.streams.stream(named: notes.name)?.committedOffset.index }
 
     private func emit(_ json: String, resume: @escaping () -> Void = {}) throws {
-        try host.parts.streams.emit(Array(json.utf8), to: notes.settings, by: writer, host, resume: resume)
+        try host.parts.streams.emit(Array(json.utf8), to: notes.settings, by: writer, host)
+        host.parts.streams.throttle(host, resume: resume)
     }
 
     @Test("A turn reads its own values and stores them in its record")

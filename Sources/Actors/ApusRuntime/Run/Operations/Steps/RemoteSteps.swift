@@ -293,12 +293,12 @@ struct RemoteSteps {
             // The epoch can end while the user's decoder runs.
             guard claim.phase != .removed else { throw ActorError.moved }
             job.streamAttempts = try host.streams.emit(encoded, to: stream.settings, by: job.attempt, host)
+            host.addToCommit(emitter.publishBlobs(in: encoded, of: step))
         }
         job.valueCount += UInt64(values.count)
         job.leaseMillis = beat.leaseMillis ?? job.leaseMillis
         if job != claim.record.job { host.claims?.lease(claim, storing: job) }
         let operations = applyCheckpoint(of: beat, to: step)
-        emitter.warnOfUnkeptBlobs(in: values, of: step)
         host.record(operations)
         // If the actor had nothing to record, the change of the claim is still pending.
         host.claims?.recordChanges()

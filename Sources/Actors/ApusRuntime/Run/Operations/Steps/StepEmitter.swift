@@ -36,14 +36,16 @@ struct StepEmitter {
                 number: Int(clamping: number))
         step.streamWriter = writer
         do {
-            try host.streams.emit(value, to: stream, by: writer, host, resume: call.succeed)
+            try host.streams.emit(value, to: stream, by: writer, host)
+            host.addToCommit(publishBlobs(in: [value], of: step))
+            host.streams.throttle(host, resume: call.succeed)
         } catch {
             call.resume(.failure(Unretryable((error as? ActorError)?.message ?? "\(error)")))
         }
     }
 
     /// Performs a blob request for a step attempt. Blobs that it writes stay unpublished until the attempt
-    /// succeeds.
+    /// emits them or succeeds.
     func perform(
         _ request: BlobRequest, at address: ActorAddress?, from step: StepExecution, attempt number: UInt64,
         _ call: OpenOperation<Payload>
@@ -67,21 +69,14 @@ struct StepEmitter {
         BlobService.perform(.write(write), at: nil, for: host, call)
     }
 
-    /// Warns if a job with a checkpoint emits one of its own blobs that the checkpoint does not keep (W114).
-    func warnOfUnkeptBlobs(in values: some Sequence<Payload>, of step: StepExecution) {
-        guard let job = step.request.job, job.progress != nil, let checkpoint = step.checkpoint,
-            let holder = step.blobHolder, host.blobs.hasBlobs(heldBy: holder)
-        else { return }
-        let emitted: Set<String> = Set(values.flatMap(\.blobs).map(\.id))
-        let unkept: Set<String> = emitted.subtracting(BlobPart.blobIDs(in: checkpoint))
-        guard unkept.contains(where: { (try? host.blobs.record(of: $0))?.holder == holder }) else { return }
-        host.warnOnce(
-            about: "the emitted blobs of task \(job.task)",
-            """
-            a job of task "\(job.task)" emits a blob that its checkpoint does not contain; if the attempt \
-            fails or its worker stops, the blob is deleted, and a resumed attempt does not store it again; \
-            emit each blob with a checkpoint that contains all of them, or use one step for each blob
-            """)
+    /// Returns the operations that publish the step's own blobs in `values`, so that they outlast a failed
+    /// attempt (W115). The caller must add them to the record that stores the values.
+    func publishBlobs(in values: [[UInt8]], of step: StepExecution) -> [TurnOperation] {
+        guard let holder = step.blobHolder, host.blobs.hasBlobs(heldBy: holder) else { return [] }
+        // An older node would reject a job's output that refers to a published blob.
+        guard step.request.job == nil || host.formatVersion.supports(.emittedBlobs) else { return [] }
+        let ids: Set<String> = Set(values.flatMap { Payload($0).blobs }.map(\.id))
+        return host.blobs.publishEarly(ids, heldBy: holder, host)
     }
 
     /// Closes the current attempt's stream output, and publishes or deletes its blobs. The caller must then
