@@ -64,6 +64,8 @@ package protocol ActorKindDefinition: Sendable {
     var asyncActions: Set<String> { get }
     /// The actions that clients cannot call.
     var internalActions: Set<String> { get }
+    /// The queues to which clients cannot send. Only a sub-agent has one, and clients cannot create it.
+    var internalQueues: Set<String> { get }
     /// Returns whether a call of an action may create an absent actor.
     func createsActor(calling action: String, input: [UInt8]) -> Bool
     /// The names of the streaming actions.
@@ -160,6 +162,8 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let internalActions: Set<String> = Set(
         DeclarationTable<Definition.Actions>.shared.members.filter { $0.declared.access == .internal }
             .map(\.name))
+    let internalQueues: Set<String> =
+        DeclarationTable<Definition.Queues>.shared.internalQueues(of: Definition.self)
     private let selectivelyCreatingActions: [String: any SelectivelyCreatingAction] =
         DeclarationTable<Definition.Actions>.shared.members.reduce(into: [:]) { actions, member in
             actions[member.name] = member.declared as? any SelectivelyCreatingAction

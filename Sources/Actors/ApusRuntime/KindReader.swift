@@ -75,11 +75,12 @@ package enum KindReader {
 }
 
 extension ActorKindDefinition {
-    /// Describes the kind without its internal actions.
+    /// Describes the kind without its internal actions and queues.
     fileprivate func clientDeclaration(_ shape: (any (Codable & Sendable).Type) -> TypeShape) -> DeclaredKind
     {
         var declared = declaration(shape)
         declared.actions.removeAll { internalActions.contains(storedNames.action($0.name)) }
+        declared.queues.removeAll { internalQueues.contains(storedNames.queue($0.name)) }
         return declared
     }
 }

@@ -27,7 +27,7 @@ private struct Assistant: ChatAgent {
     }
 }
 
-private struct Buyer: ChatAgent {
+private struct Buyer: SubAgent {
     let effects: Effects
 
     func run(_ workflow: inout Workflow<Self>) async throws {

@@ -12,8 +12,21 @@ private struct Desk: Registry {
         }
     }
 
+    struct Cashier: SubAgent {
+        struct Actions: ChatActionGroup {
+            let chat = ChatActions<Cashier>()
+            let execute = Action<String, NoOutput> { turn, sql in try turn.db.execute(SQL(text: sql)) }
+        }
+
+        func run(_ workflow: inout Workflow<Self>) async throws {
+            try await workflow.chat(
+                model: ScriptedModel(.call("refund", ["value": 100]), .text("Refunded.")),
+                tools: [.turn("refund", "", needsApproval: true) { (_, _: Int) in "Paid." }])
+        }
+    }
+
     var lead = Lead()
-    var support = Support(model: ScriptedModel(.call("refund", ["value": 100]), .text("Refunded.")))
+    var support = Cashier()
 }
 
 @Suite("The state that an ended answer leaves", .timeLimit(.minutes(5)))

@@ -19,6 +19,12 @@ private struct AlteringModel: ChatModel {
 
 private struct Assignment: Codable { var task: String }
 
+private struct Annex: Registry {
+    struct Helper: SubAgent {}
+
+    let helper = Helper()
+}
+
 @Suite("Chats recover without an operator", .systemTier, .timeLimit(.minutes(2)))
 struct ChatRecoveryTests {
     @Test(
@@ -121,7 +127,7 @@ struct ChatRecoveryTests {
                 .workflow("look", "") { (_, _: Int) in "other" },
                 .step("hold", "") { (_: Assignment) in "other" },
             ],
-            [.agent("hold", "", model: ScriptedModel())], [.agent("hold", "", kind: \Shop.support)],
+            [.agent("hold", "", model: ScriptedModel())], [.agent("hold", "", kind: \Annex.helper)],
         ]
         let calls = ScriptedModel.Reply.call("look", ["value": 1]) + .call("hold", ["task": "Wait"])
         let model = ScriptedModel(calls + .call("refund", ["value": 100]), .text("Done."))

@@ -39,7 +39,7 @@ private struct Assistant: TeamChat {
     }
 }
 
-private struct Broker: TeamChat {
+private struct Broker: TeamChat, SubAgent {
     var model = ScriptedModel(.call("ask", ["task": "Buy"]), .text("Done."))
 
     func run(_ workflow: inout Workflow<Self>) async throws {
@@ -48,7 +48,7 @@ private struct Broker: TeamChat {
     }
 }
 
-private struct Buyer: TeamChat {
+private struct Buyer: TeamChat, SubAgent {
     var model = ScriptedModel(.call("buy", ["cents": 9]), .text("Done."))
 
     func run(_ workflow: inout Workflow<Self>) async throws {
@@ -143,20 +143,6 @@ struct ColleagueApprovalTests {
         let requests = try await node.client.inbox("sales").requests()
         try #require(requests.map(\.use.askedBy) == [nil])
         #expect(try await !isAccepted(requests[0], by: node.user("max", claims: Self.manager)))
-    }
-
-    @Test("A user who prompts a sub-agent directly cannot approve its call")
-    func ownSubAgentIsGuarded() async throws {
-        let node = try await TestNode(Office(), timeout: .seconds(60))
-        let ada = try await node.user("ada", claims: Self.manager)
-        let buyer = ada.client.buyer("sales", "ada")
-        _ = try await buyer.prompt("Buy")
-        try await node.settle()
-        let use = try #require(try await buyer.transcript(nil).first?.toolUses.first)
-        let error = await #expect(throws: ActorError.self) {
-            try await buyer.approve(Approval(id: use.id, approved: true))
-        }
-        #expect(error?.is(.forbidden) == true)
     }
 
     @Test("An error of onApprovalRequest fails the answer and sends nothing", arguments: [false, true])

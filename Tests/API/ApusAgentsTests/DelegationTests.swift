@@ -21,7 +21,7 @@ private struct Team: Registry {
         }
     }
 
-    struct Expert: ChatAgent {
+    struct Expert: SubAgent {
         var model: any ChatModel = ScriptedModel()
 
         func mayDecide(on use: ToolUse, caller: RequestContext?) -> Bool {
@@ -164,15 +164,15 @@ struct DelegationTests {
 
     @Test("A prompt can only lower the budget")
     func aPromptCanOnlyLowerTheBudget() async throws {
-        let expert = ScriptedModel { _ in .call("think", ["value": 1]) }
-        let chat = try await node(lead: ScriptedModel(), expert: expert)
+        let model = ScriptedModel { _ in .call("note", ["value": "more"]) }
+        let chat = try await TestNode(model: model)
         defer { withExtendedLifetime(chat) {} }
         for (steps, used) in [(2, 2), (Int.max, 20)] {
             let prompt = Prompt("Go", budget: Budget(steps: steps))
-            #expect(try await chat.client.expert("e").request(prompt, to: \.prompts).usage.steps == used)
+            #expect(try await chat.chat.request(prompt, to: \.prompts).usage.steps == used)
         }
         await #expect(throws: ActorError.self) {
-            try await chat.client.expert("e").prompt(Prompt("Go", budget: Budget(tokens: -1)))
+            try await chat.chat.prompt(Prompt("Go", budget: Budget(tokens: -1)))
         }
     }
 }

@@ -19,7 +19,10 @@ private func relayModel() -> ScriptedModel {
 private struct Job: Codable { var task: String }
 
 private struct Agency: Registry {
-    struct Chat: ChatAgent {
+    enum Leading {}
+    enum Helping {}
+
+    struct Chat<Role>: ChatAgent {
         var model: any ChatModel = ScriptedModel()
         var effects = Effects()
         var isBroken: Bool = false
@@ -71,14 +74,17 @@ private struct Agency: Registry {
     }
 
     static func remoteTools<Kind: DurableActor>() -> [Tool<Kind>] {
-        ["ann", "bob"].map { .agent($0, "", kind: \Agency.chat, key: $0) }
-            + [.agent("new", "", kind: \Agency.chat)]
+        ["ann", "bob"].map { .agent($0, "", kind: \Agency.helper, key: $0) }
+            + [.agent("new", "", kind: \Agency.helper)]
     }
 
     let edition = Edition.v1
-    var chat = Chat()
+    var chat = Chat<Leading>()
+    var helper = Chat<Helping>()
     var plain = Plain()
 }
+
+extension Agency.Chat: SubAgent where Role == Agency.Helping {}
 
 extension Workflow {
     fileprivate mutating func delegate(_ task: String, _ model: any ChatModel) async throws -> String {
@@ -92,12 +98,14 @@ struct SubAgentStopTests {
     private let effects = Effects()
 
     private func node() async throws -> TestNode<Agency> {
-        let agency = Agency(chat: .init(model: model, effects: effects), plain: .init(model: model))
+        let agency = Agency(
+            chat: .init(model: model, effects: effects), helper: .init(model: model, effects: effects),
+            plain: .init(model: model))
         return try await TestNode(agency, timeout: .seconds(60))
     }
 
     private func statuses(of key: String, in node: TestNode<Agency>) async throws -> [AnswerStatus] {
-        try await node.client.chat(key).transcript(nil).map(\.answer.status)
+        try await node.client.helper(key).transcript(nil).map(\.answer.status)
     }
 
     @Test(
@@ -134,7 +142,8 @@ struct SubAgentStopTests {
         _ = try await node.client.chat(stopped).stop(nil)
         try await node.advance(by: .minutes(30))
         #expect(effects.count("pay") == 1)
-        #expect(try await statuses(of: stopped == "first" ? "second" : "first", in: node) == [.completed])
+        let other = node.client.chat(stopped == "first" ? "second" : "first")
+        #expect(try await other.transcript(nil).map(\.answer.status) == [.completed])
     }
 
     @Test("The rollback of a run stops the sub-agent of `generate`", arguments: [false, true])
@@ -168,7 +177,7 @@ struct SubAgentStopTests {
         let node = try await node()
         try await node.client.plain("deadline").create("ann book")
         try await node.settle()
-        if isParked { try node.deploy(Agency(chat: .init(isBroken: true), plain: .init(model: model))) }
+        if isParked { try node.deploy(Agency(helper: .init(isBroken: true), plain: .init(model: model))) }
         try await node.advance(by: .minutes(20))
         #expect(try await node.client.plain("deadline").awaitRun() == "late")
         #expect(effects.count("pay") == 0)
@@ -205,7 +214,8 @@ struct SubAgentStopTests {
             let call: ScriptedModel.Reply = .call(tool == "remote" ? "ann" : tool, ["task": "book"])
             return request.messages.count == 1 ? call : .text("Sorry.")
         }
-        let node = try await TestNode(Agency(chat: .init(model: lead)), timeout: .seconds(60))
+        let node = try await TestNode(
+            Agency(chat: .init(model: lead), helper: .init(model: lead)), timeout: .seconds(60))
         _ = try await node.client.chat("lead").request("Go", to: \.prompts)
         let result = try #require(lead.requests.last?.messages.last?.toolResults.first)
         #expect(result.content.hasSuffix(". The call may have had an effect."))

@@ -53,8 +53,8 @@ extension Member {
 }
 
 private struct Assistant: Member { let ledger: Ledger }
-private struct Researcher: Member { let ledger: Ledger }
-private struct Writer: Member { let ledger: Ledger }
+private struct Researcher: Member, SubAgent { let ledger: Ledger }
+private struct Writer: Member, SubAgent { let ledger: Ledger }
 
 private struct Office: Registry {
     var assistant = Assistant(ledger: Ledger())

@@ -64,7 +64,7 @@ export class ActorPage extends View {
     askTypes().then(document => {
       const actions = typesOf(document, this.kind)?.actions
       this.#actions = [...actions?.keys() ?? []].filter(name => !isInternal(name))
-      this.#hasChat = ["uiMessages", "prompt", "stop", "approve"].every(name => actions?.has(name))
+      this.#hasChat = ["uiMessages", "stop", "approve"].every(name => actions?.has(name))
       this.update()
     })
     document.title = displayed(`${this.kind} ${keyText(this.key)}`)

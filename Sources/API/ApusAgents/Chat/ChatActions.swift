@@ -14,7 +14,9 @@ public struct ChatActions<Definition: ChatAgent>: ChatActionGroup {
     }
 
     /// Stores a prompt and returns its ID.
-    public let prompt = ActorAction<Definition, Prompt, String> { turn, prompt in try turn.submit(prompt) }
+    public let prompt: ActorAction<Definition, Prompt, String> = .init(access: Definition.promptAccess) {
+        turn, prompt in try turn.submit(prompt)
+    }
 
     /// Stops answers, and returns the IDs of their prompts.
     public let stop = ActorAction<Definition, Stop?, [String]> { turn, stop in
@@ -32,7 +34,9 @@ public struct ChatActions<Definition: ChatAgent>: ChatActionGroup {
     }
 
     /// Answers the prompt with the given ID again, and deletes all later exchanges.
-    public let regenerateAnswer: ActorAction<Definition, String, NoOutput> = .init { turn, id in
+    public let regenerateAnswer: ActorAction<Definition, String, NoOutput> = .init(
+        access: Definition.promptAccess
+    ) { turn, id in
         try turn.regenerateAnswer(id: id, origin: PromptOrigin(caller: turn.caller))
     }
 

@@ -23,7 +23,8 @@ public protocol ChatAgent: DurableActor, _MayDecideNearMisses where OnRequestOut
     associatedtype Queues: ChatQueueGroup = ChatQueues
     associatedtype Events: ChatEventGroup = ChatEvents
 
-    /// Decides whether a caller may approve or deny a tool call. The default allows every caller.
+    /// Decides whether a caller may approve or deny a tool call. The default allows every caller, except in
+    /// a ``SubAgent``.
     func mayDecide(on use: ToolUse, caller: RequestContext?) -> Bool
     /// The form of `mayDecide` that can throw an `ActorError` or consult another service.
     ///
@@ -39,8 +40,10 @@ public protocol ChatAgent: DurableActor, _MayDecideNearMisses where OnRequestOut
 
 extension ChatAgent {
     /// By default, every caller may approve or deny a tool call. If the kind has a `mayDecide` with a wrong
-    /// signature, no caller may.
-    public func mayDecide(on use: ToolUse, caller: RequestContext?) -> Bool { !attemptsMayDecide }
+    /// signature, no caller may. A ``SubAgent`` accepts a user's decision only through its calling chat.
+    public func mayDecide(on use: ToolUse, caller: RequestContext?) -> Bool {
+        !attemptsMayDecide && !DecisionContext.bypassesCallingChat
+    }
 
     /// The default implementation does nothing.
     public func onApprovalRequest(_ turn: inout Turn<Self>, _ use: ToolUse) throws {}

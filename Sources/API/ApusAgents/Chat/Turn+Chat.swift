@@ -18,7 +18,8 @@ extension Turn where Definition: ChatAgent {
 
     /// Adds a prompt to the chat, and returns its ID.
     /// - Throws: The `ActorError` `invalid_prompt`, `prompt_id_reused`, `chat_busy` or `chat_full`.
-    ///   If the run has ended, the turn fails with `actor.run_ended`.
+    ///   If the run has ended, the turn fails with `actor.run_ended`. In a ``SubAgent``, a client's
+    ///   turn fails with `access.forbidden`.
     @discardableResult
     public mutating func submit(_ prompt: Prompt) throws -> String {
         try submit(prompt, origin: PromptOrigin(caller: caller, metadata: prompt.metadata))
@@ -27,6 +28,7 @@ extension Turn where Definition: ChatAgent {
     /// - Parameter reusesID: Whether this is an edit or a regeneration, even if it has no `replacing`.
     @discardableResult
     mutating func submit(_ prompt: Prompt, origin: PromptOrigin, reusesID: Bool = false) throws -> String {
+        try Definition.checkPrompt(from: caller)
         try Self.validate(prompt)
         try AgentSchema.chat.create(in: db)
         let transcript = Transcript(db: db)
@@ -322,15 +324,24 @@ extension ActionContext where Definition: ChatAgent {
         let uses: [ToolUse] = try await turn("tool-uses") { turn in
             try approvals.map { try turn.toolUseWithAsker($0.id) }
         }
-        var definition = definition
         for (use, approval) in zip(uses, approvals) where use.isApproved != approval.approved {
-            try await definition.requireDecision(on: use, caller: caller)
-            guard try await definition.mayDecide(on: use, caller: caller) else {
-                let reasons = ["you may not approve or deny \(use.name)"] + definition.mayDecideWarnings
-                throw ActorError(.forbidden, reasons.joined(separator: ": "))
-            }
+            try await checkDecision(on: use, by: caller)
         }
         if uses.contains(where: { $0.parentID != nil }) { try await forward(approvals, as: caller) }
         try await turn { turn in for approval in approvals { try turn.record(approval, by: caller?.name) } }
+    }
+
+    /// Throws unless `mayDecide` allows `decider`. If a chat has forwarded the decision, `caller` is nil.
+    private func checkDecision(on use: ToolUse, by decider: RequestContext?) async throws {
+        let isDirect: Bool = Definition.isSubAgent && caller?.scopes.allow(.operate) == false
+        try await definition.requireDecision(on: use, caller: decider)
+        let isAllowed: Bool = try await DecisionContext.$bypassesCallingChat.withValue(isDirect) {
+            var definition = definition
+            return try await definition.mayDecide(on: use, caller: decider)
+        }
+        if isAllowed { return }
+        var reasons: [String] = ["you may not approve or deny \(use.name)"] + definition.mayDecideWarnings
+        if isDirect { reasons.append("a sub-agent accepts only the users that its own `mayDecide` allows") }
+        throw ActorError(.forbidden, reasons.joined(separator: ": "))
     }
 }

@@ -84,7 +84,9 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
         let id: String
         do {
             id = try await workflow.turn("submit") {
-                try $0.submit(prompt, origin: PromptOrigin(caller: sender, metadata: prompt.metadata))
+                // The message can be older than the kind's declaration as a sub-agent.
+                try Definition.checkPrompt(from: sender)
+                return try $0.submit(prompt, origin: PromptOrigin(caller: sender, metadata: prompt.metadata))
             }
         } catch let failure as StepFailure {
             let error =

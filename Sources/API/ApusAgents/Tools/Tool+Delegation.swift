@@ -10,10 +10,10 @@ extension Tool {
     /// - Parameters:
     ///   - name: Up to 64 ASCII letters, digits, underscores and hyphens.
     ///   - description: Tells the model when to use the tool.
-    ///   - kind: The other chat's kind, as a key path into the registry.
+    ///   - kind: The other chat's kind, as a key path into the registry. It must be a ``SubAgent``.
     ///   - key: The other chat's key. By default, each call creates a new chat.
     ///   - budget: The most that one call may use.
-    public static func agent<R: Registry, Other: ChatAgent>(
+    public static func agent<R: Registry, Other: SubAgent>(
         _ name: String, _ description: String, kind: any KeyPath<R, Other> & Sendable, key: String? = nil,
         budget: Budget = .default
     ) -> Tool where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
@@ -25,7 +25,7 @@ extension Tool {
     ///
     /// If `sharesApprovals` is true, an authenticated user can approve or deny those calls without access to
     /// the other chat. The `mayDecide` methods of both chats still apply.
-    public static func agent<R: Registry, Other: ChatAgent>(
+    public static func agent<R: Registry, Other: SubAgent>(
         _ name: String, _ description: String, kind: any KeyPath<R, Other> & Sendable, key: String? = nil,
         budget: Budget = .default, sharesApprovals: Bool
     ) -> Tool where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
@@ -51,7 +51,7 @@ extension Tool {
 
 /// Starts and stops the task of a sub-agent in another actor. The budget grant and the sub-agent's prompt
 /// share one ID.
-private struct Delegation<Definition: DurableActor, R: Registry, Other: ChatAgent>: Sendable
+private struct Delegation<Definition: DurableActor, R: Registry, Other: SubAgent>: Sendable
 where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
     /// The timeout of each request that stops a sub-agent, which may be parked or busy with other prompts.
     private static var stopTimeout: Duration { .seconds(30) }

@@ -4,7 +4,7 @@ import ApusBase
 import ApusProtocol
 import Logging
 
-/// Enforces a kind's rules for creating actors and for calling internal actions.
+/// Enforces a kind's rules for creating actors and for using internal actions and queues.
 struct KindAdmission {
     let shard: Shard
 
@@ -17,6 +17,10 @@ struct KindAdmission {
             guard case .message(let message, _, _)? = shard.caller, message.isReturnedToHolder else {
                 throw .notFound(address)
             }
+        }
+        if !kind.internalQueues.isEmpty, isClientRequest(to: address) {
+            throw ActorError(
+                .forbidden, "\(address) does not exist, and only another actor can create a sub-agent")
         }
         if case .action(let name, let input)? = operation,
             !kind.createsActor(calling: name, input: input.bytes)
@@ -37,6 +41,11 @@ struct KindAdmission {
         var error = ActorError.notFound(address)
         error.message += "; actors of this kind must be created explicitly"
         throw error
+    }
+
+    private func isClientRequest(to address: ActorAddress) -> Bool {
+        guard case .request(let caller)? = shard.caller else { return false }
+        return caller.request.context != nil && caller.request.target == address
     }
 
     /// Describes an existing actor in the response to a creation. If the actor has no input and the creation
@@ -68,6 +77,13 @@ struct KindAdmission {
         guard request.isStoredCall || shard.store.formatVersion.supports(.internalActions) else {
             throw .upgradePending("calling an internal action", needs: .internalActions)
         }
+    }
+
+    /// Throws unless the sender of a message to an internal queue is another actor.
+    func checkSender(toInternalQueue name: String, _ request: ShardRequest) throws(ActorError) {
+        guard request.request.context != nil else { return }
+        throw ActorError(
+            .forbidden, "queue \"\(name)\" of a sub-agent is internal; only other actors can send to it")
     }
 }
 

@@ -131,6 +131,9 @@ extension Shard {
             guard kind.queues[queue] != nil else {
                 throw ActorError.queueUnknown(queue, kind: address.kind, known: Array(kind.queues.keys))
             }
+            if kind.internalQueues.contains(queue) {
+                try KindAdmission(shard: self).checkSender(toInternalQueue: queue, request)
+            }
             try perform(request, partition, on: loaded)
         }
     }
