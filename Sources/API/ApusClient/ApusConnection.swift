@@ -66,7 +66,8 @@ public final class ApusConnection: Sendable {
         for node in nodes {
             guard let address = NodeAddress(node) else {
                 throw ClientConfigurationError(
-                    description: "\"\(node)\" is not a valid node URL; expected \(NodeAddress.acceptedForms)")
+                    description: "\"\(node.redactedAsURL)\" is not a valid node URL; "
+                        + "expected \(NodeAddress.acceptedForms)")
             }
             seeds.append(address)
         }

@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import ApusProtocol
 
 /// An outgoing HTTP request and its options.
@@ -48,7 +49,7 @@ public struct HTTPCall: Sendable {
         timeout: Duration? = HTTP.defaultTimeout
     ) throws {
         do { body = DateMarker.asText(try PayloadCoding.encode(json)) } catch {
-            throw Unretryable("cannot encode the body of \(method) \(Self.redacted(url)): \(error)")
+            throw Unretryable("cannot encode the body of \(method) \(url.redactedAsURL): \(error)")
         }
         self.method = method
         self.url = url
@@ -61,10 +62,8 @@ public struct HTTPCall: Sendable {
         headers.first { $0.key.lowercased() == name.lowercased() }?.value
     }
 
-    /// The URL without its query, which can contain secrets.
-    var redactedURL: String { Self.redacted(url) }
-
-    private static func redacted(_ url: String) -> String { String(url.prefix { $0 != "?" && $0 != "#" }) }
+    /// The URL without its credentials and its query, which can contain secrets.
+    var redactedURL: String { url.redactedAsURL }
 
     private var hasIdempotentMethod: Bool { method != "POST" && method != "PATCH" }
 

@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import Foundation
 
 /// A validated URL, split into its server and its request target.
@@ -22,9 +23,8 @@ struct ServiceAddress: Hashable, Sendable {
 
     /// Parses a URL. Throws `Unretryable` if it is invalid.
     init(_ url: String) throws(Unretryable) {
-        let redacted = url.prefix { $0 != "?" && $0 != "#" }
         func invalidURLError(_ reason: String) -> Unretryable {
-            Unretryable("\"\(redacted)\" is not a valid URL: \(reason)")
+            Unretryable("\"\(url.redactedAsURL)\" is not a valid URL: \(reason)")
         }
         let isSecure: Bool
         var rest: Substring

@@ -15,7 +15,8 @@ package struct SeedHTTPCaller: SeedCaller {
 
     package func post(_ body: [UInt8], to path: String, at seed: String) async throws -> SeedReply {
         guard let address = NodeAddress(seed) else {
-            throw SetupError("\"\(seed)\" is not a valid address; expected \(NodeAddress.acceptedForms)")
+            throw SetupError(
+                "\"\(seed.redactedAsURL)\" is not a valid address; expected \(NodeAddress.acceptedForms)")
         }
         // Create a dialer for each attempt, so that a corrected CA file takes effect without a restart.
         let reply = try await NodeDialer(caFile: caFile).send(

@@ -128,7 +128,8 @@ package struct LoadCommand: AsyncParsableCommand {
         func check(_ isRight: Bool, _ sentence: String) throws {
             if !isRight { throw ValidationError(sentence) }
         }
-        try check(!nodes.isEmpty, "APUS_NODE is \"\(Self.nodeVariable)\"; expected http://HOST:PORT")
+        try check(
+            !nodes.isEmpty, "APUS_NODE is \"\(Self.nodeVariable.redactedAsURL)\"; expected http://HOST:PORT")
         try check(1...1_000_000 ~= actors, "--actors must be between 1 and 1000000")
         try check(1...5_000 ~= inFlight, "--in-flight must be between 1 and 5000")
         try check(

@@ -67,6 +67,15 @@ struct TransportTests {
         #expect(cycle.count == 11)
     }
 
+    @Test("An error does not contain the password of a URL")
+    func errorOmitsPassword() async throws {
+        let url = "http://api:secret@127.0.0.1:1/charges"
+        let invalid = await #expect(throws: Unretryable.self) { try await HTTP.get(url) }
+        #expect(invalid?.description.contains("http://***@127.0.0.1:1/charges") == true)
+        let unencodable = #expect(throws: Unretryable.self) { try HTTPCall("POST", url, json: Double.nan) }
+        #expect(unencodable?.description.contains("secret") == false)
+    }
+
     @Test("A compressed response is decompressed, and the size limit applies to the result")
     func limitAppliesAfterDecompression() async throws {
         // The letter "a" repeated 1,000 times, compressed with gzip.

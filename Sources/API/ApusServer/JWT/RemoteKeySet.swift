@@ -132,15 +132,17 @@ final class RemoteKeySet: Sendable {
             }
             let names = algorithms.joined(separator: ", ")
             if keys.isEmpty {
-                logger.warning("the key set at \(url) has no key for \(names); check --jwt-algorithm")
+                logger.warning(
+                    "the key set at \(url.redactedAsURL) has no key for \(names); check --jwt-algorithm")
             } else if state.withLock({ exchange(&$0.skippedKeys, with: skipped) }) != skipped,
                 !skipped.isEmpty
             {
-                logger.notice("skipped the keys \(skipped) at \(url), which are not valid for \(names)")
+                logger.notice(
+                    "skipped the keys \(skipped) at \(url.redactedAsURL), which are not valid for \(names)")
             }
             return keys
         } catch {
-            logger.error("cannot load the JWT key set from \(url): \(error)")
+            logger.error("cannot load the JWT key set from \(url.redactedAsURL): \(error)")
             return nil
         }
     }
@@ -155,8 +157,8 @@ final class RemoteKeySet: Sendable {
         if let issuer, let named = discovery["issuer"]?.string, named != issuer, !named.contains("{") {
             logger.error(
                 """
-                the discovery document at \(url) has the issuer "\(named.prefix(200))", but the node accepts \
-                only tokens from "\(issuer)"; correct --oidc-issuer or --jwt-issuer
+                the discovery document at \(url.redactedAsURL) has the issuer "\(named.prefix(200))", \
+                but the node accepts only tokens from "\(issuer)"; correct --oidc-issuer or --jwt-issuer
                 """)
         }
         try Self.check(url: location, allowsLoopback: !url.lowercased().hasPrefix("https://"))
@@ -172,7 +174,8 @@ final class RemoteKeySet: Sendable {
         }
         let isAllowedLoopback = isLoopback && allowsLoopback
         guard text.hasPrefix("https://") || isAllowedLoopback else {
-            throw SetupError("the key set URL \"\(url)\" must use https, unless its host is localhost")
+            throw SetupError(
+                "the key set URL \"\(url.redactedAsURL)\" must use https, unless its host is localhost")
         }
     }
 }

@@ -104,7 +104,8 @@ struct CommonOptions: ParsableArguments {
 
     func validate() throws {
         if url == nil, let text = Self.nodeFromEnvironment, NodeLocation(argument: text) == nil {
-            throw ValidationError("APUS_NODE is \"\(text)\"; expected \(NodeAddress.acceptedForms)")
+            throw ValidationError(
+                "APUS_NODE is \"\(text.redactedAsURL)\"; expected \(NodeAddress.acceptedForms)")
         }
     }
 
