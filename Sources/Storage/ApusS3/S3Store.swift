@@ -152,8 +152,9 @@ struct S3Store: BackupStore {
         return response.status >= 400 && codes.contains(response.awsCode ?? "")
     }
 
+    /// Status 404 alone proves nothing, because a proxy or a wrong endpoint also returns it.
     private static func isAbsent(_ response: HTTPAnswer) -> Bool {
-        response.status == 404 && response.awsCode != "NoSuchBucket"
+        response.status == 404 && response.awsCode == "NoSuchKey"
     }
 
     private func requireSuccess(_ response: HTTPAnswer, to action: String) throws(OperatorFailure) {

@@ -109,6 +109,27 @@ final class S3RenewalTests: Sendable {
         }
     }
 
+    @Test(
+        "Only NoSuchKey means that an object is absent",
+        arguments: ["<Code>NoSuchKey</Code>", "<Code>NoSuchBucket</Code>", "<h1>Not Found</h1>", ""])
+    func onlyNoSuchKeyMeansAbsent(body: String) async throws {
+        let server = try await StubHTTPServer { try await $1.send(404, body: Array(body.utf8)) }
+        let options = try S3Options.parse(["--s3-endpoint", server.url])
+        let environment = ["AWS_ACCESS_KEY_ID": "k", "AWS_SECRET_ACCESS_KEY": "s"]
+        let store = try #require(
+            options.folder(at: "s3://bucket", environment: environment).store as? S3Store)
+        if body.contains("NoSuchKey") {
+            #expect(try await store.read("f", range: nil) == nil)
+            #expect(try await store.attributes(of: "f") == nil)
+            try await store.delete("f")
+        } else {
+            await #expect(throws: OperatorFailure.self) { try await store.read("f", range: nil) }
+            await #expect(throws: OperatorFailure.self) { try await store.attributes(of: "f") }
+            await #expect(throws: OperatorFailure.self) { try await store.delete("f") }
+        }
+        await server.stop()
+    }
+
     @Test("A request is retried after SlowDown errors, up to a limit")
     func slowDownIsRetriedUpToLimit() async throws {
         try await withStore("file") { (store) async throws in
