@@ -1,3 +1,4 @@
+import ApusStorage
 import Foundation
 
 /// Measures a disk that has no journal writes, by syncing a temporary file. A slow node loses its replicas,
@@ -10,6 +11,7 @@ enum DiskProbe {
         queue.async {
             let url: URL = URL(fileURLWithPath: directory + "/disk-probe")
             let synced: Void? = try? {
+                try StoreFile.createFile(url.path)
                 try Data([0]).write(to: url)
                 try FileHandle(forWritingTo: url).synchronize()
             }()

@@ -43,6 +43,10 @@ struct NodeLossTests {
         #expect(counters.actualTotal == counters.acknowledgedTotal, "\(text)")
         #expect(report.model.transfers.count(.paid) > 0, "\(text)")
         for node in nodes { try await node.terminateAtOnce() }
+        for port in ports {
+            let exposed = try fileModes(below: "\(directory)/\(port)").filter { $0.value & 0o007 != 0 }
+            #expect(exposed.isEmpty, "other users get no permissions for a member's files")
+        }
     }
 
     private func startNode(port: Int) throws -> ChildProcess {

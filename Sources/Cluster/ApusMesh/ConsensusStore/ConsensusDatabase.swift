@@ -15,8 +15,9 @@ final class ConsensusDatabase {
 
     /// Creates the database with a replica's initial state. The caller must sync the directory.
     static func create(path: String, _ write: EncodedRaftWrite, seal: Seal) throws(ConsensusStoreError) {
+        try ConsensusFile.createFile(path)
         do {
-            let connection = try Connection(path: path, create: true)
+            let connection = try Connection(path: path, create: false)
             try connection.pragma("page_size=4096")
             try connection.pragma("journal_mode=WAL")
             try connection.pragma("synchronous=FULL")

@@ -112,7 +112,7 @@ package final class SnapshotServer: Sendable {
     private func recordSuccess() {
         let seconds = Int(Date().timeIntervalSince1970)
         guard (try? BackupLineage.preserve(in: directory)) != nil else { return }
-        try? Data("\(seconds)".utf8).write(to: timeFile)
+        try? StoreFile.replace(timeFile.path, with: Array("\(seconds)".utf8), syncName: false)
     }
 
     /// Describes the places in which this node keeps data that an erasure does not reach.

@@ -1,3 +1,4 @@
+import ApusBase
 import ApusStorage
 import ApusTransport
 import Foundation
@@ -12,7 +13,7 @@ package struct LocalStore: BackupStore {
     package static func validationError(for path: String) -> String? {
         guard !path.isEmpty else { return "the folder name is empty; expected a folder on this machine" }
         guard path.prefixMatch(of: /\s*[A-Za-z][A-Za-z0-9+.-]+:\//) != nil else { return nil }
-        return "\"\(path)\" is not a supported location; expected a folder on this machine"
+        return "\"\(path.redactedAsURL)\" is not a supported location; expected a folder on this machine"
     }
 
     package var scratchDirectory: String { path(PartitionArchive.directory) }
@@ -21,11 +22,16 @@ package struct LocalStore: BackupStore {
 
     package func create() throws(OperatorFailure) {
         do {
-            try FileManager.default.createDirectory(
-                atPath: path(PartitionArchive.directory), withIntermediateDirectories: true)
+            try Self.createWithParents(path(PartitionArchive.directory))
         } catch {
-            throw .ended("cannot create \(location): \(error.localizedDescription)")
+            throw .ended("cannot create \(location): \(error)")
         }
+    }
+
+    private static func createWithParents(_ directory: String) throws(StoreError) {
+        let parent: String = StoreFile.parent(of: directory)
+        if parent != directory, !StoreFile.exists(parent) { try createWithParents(parent) }
+        try StoreFile.createDirectory(directory, syncName: false)
     }
 
     package func read(_ name: String, range: Range<Int>?) throws(OperatorFailure) -> [UInt8]? {

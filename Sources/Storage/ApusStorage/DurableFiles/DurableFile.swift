@@ -41,6 +41,14 @@ package enum DurableFile<Failure: FileFailure> {
         }
     }
 
+    /// Creates an empty file if it does not exist. The caller must sync the parent directory.
+    ///
+    /// Call this before SQLite opens a new database, which it would make readable by all users. SQLite gives
+    /// the write-ahead log the permissions of its database.
+    package static func createFile(_ path: String) throws(Failure) {
+        close(try open(path, O_WRONLY | O_CREAT | O_CLOEXEC, operation: "creating"))
+    }
+
     /// Returns the parent directory of `path`.
     package static func parent(of path: String) -> String {
         guard let slash = path.lastIndex(of: "/") else { return "." }

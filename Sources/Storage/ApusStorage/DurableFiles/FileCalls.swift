@@ -3,7 +3,7 @@ import Synchronization
 
 /// The system calls that `DurableFile` uses. Tests replace them to simulate a failing disk.
 package struct FileCalls: Sendable {
-    /// Opens a file with the flags of open(2). A new file gets the mode 0644.
+    /// Opens a file with the flags of open(2). A new file gets the mode `FileMode.file`.
     package var open: @Sendable (_ path: UnsafePointer<CChar>, _ flags: Int32) -> Int32
     package var close: @Sendable (_ descriptor: Int32) -> Int32
     package var write:
@@ -26,7 +26,7 @@ package struct FileCalls: Sendable {
     /// The real system calls.
     package static var system: FileCalls {
         FileCalls(
-            open: { Foundation.open($0, $1, 0o644) },
+            open: { Foundation.open($0, $1, FileMode.file) },
             close: { Foundation.close($0) },
             write: { pwrite($0, $1, $2, off_t($3)) },
             sync: { descriptor, isWhole in
@@ -42,7 +42,7 @@ package struct FileCalls: Sendable {
                 defer { Foundation.close(descriptor) }
                 return flush(descriptor)
             },
-            makeDirectory: { mkdir($0, 0o755) },
+            makeDirectory: { mkdir($0, FileMode.directory) },
             rename: { Foundation.rename($0, $1) },
             unlink: { Foundation.unlink($0) })
     }

@@ -21,7 +21,7 @@ struct Ballast {
     }
 
     private func allocate(_ byteCount: Int) {
-        let descriptor = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o644)
+        let descriptor = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, FileMode.file)
         guard descriptor >= 0 else { return }
         defer { close(descriptor) }
         #if os(Linux)

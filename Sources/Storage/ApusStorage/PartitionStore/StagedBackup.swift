@@ -93,7 +93,7 @@ package struct StagedBackup {
     }
 
     private func markIncomplete() throws(StoreError) {
-        StoreFile.close(try StoreFile.open(markerPath, O_WRONLY | O_CREAT | O_CLOEXEC, operation: "creating"))
+        try StoreFile.createFile(markerPath)
         try StoreFile.syncDirectory(dataDirectory)
     }
 
@@ -127,6 +127,8 @@ package struct StagedBackup {
                     }
                 } else {
                     try FileManager.default.copyItem(atPath: source, toPath: path)
+                    try FileManager.default.setAttributes(
+                        [.posixPermissions: FileMode.file], ofItemAtPath: path)
                 }
             } catch {
                 throw .io(operation: "copying", path: source, reason: error.localizedDescription)

@@ -10,7 +10,8 @@ final class ReplacementFile {
     let handle: FileHandle
 
     /// Creates the temporary file. It has the permissions of the destination, if that exists, unless
-    /// `isPrivate` limits it to its owner. A symbolic link at `name` is followed.
+    /// `isPrivate` limits it to its owner. A new destination gives other users no permissions. A symbolic
+    /// link at `name` is followed.
     init(path name: String, isPrivate: Bool = false) throws(OperatorFailure) {
         let path: String = try Self.linkChain(from: name).last ?? name
         let partial: String = Self.temporaryPath(for: path)
@@ -20,7 +21,7 @@ final class ReplacementFile {
             throw .ended("cannot replace \(path), because it is not a regular file")
         }
         TemporaryPaths.add(partial)
-        let mode: mode_t = exists || isPrivate ? 0o600 : 0o666
+        let mode: mode_t = exists || isPrivate ? 0o600 : 0o660
         let descriptor: Int32 = open(partial, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode)
         guard descriptor >= 0 else {
             let failure: OperatorFailure = Self.systemFailure(path)

@@ -119,7 +119,7 @@ import Darwin
             let read = try NodeCredentials(directory: directory)
             #expect(read.certificate == both.certificate && read.authorities == both.authorities)
             #expect(mode(directory + "/node.pem") == 0o600 && mode(directory + "/authority.key") == 0o600)
-            #expect(mode(directory + "/cluster.pem") == 0o644)
+            #expect(mode(directory + "/cluster.pem") == 0o640)
             #expect(access(directory + "/node.pem.new", F_OK) != 0)
             chmod(directory + "/node.pem", 0o640)
             #expect(throws: CertificateError.openFile(path: directory + "/node.pem", mode: "640")) {

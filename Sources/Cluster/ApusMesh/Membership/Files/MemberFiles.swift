@@ -74,8 +74,11 @@ struct MemberFiles {
         guard StoreFile.exists(controlPath) else {
             throw .damaged(path: controlPath, detail: "it is missing")
         }
-        let copy: String = TemporaryFolder.path + "apus-control-\(UUID())"
-        defer { try? FileManager.default.removeItem(atPath: copy) }
+        // The copy starts with the original's permissions, so it needs a private parent.
+        let folder: String = TemporaryFolder.path + "apus-control-\(UUID())"
+        let copy: String = folder + "/control"
+        try ConsensusFile.createDirectory(folder, syncName: false)
+        defer { try? FileManager.default.removeItem(atPath: folder) }
         do {
             // The copy of a symbolic link would lead to the original files.
             let original: String = URL(filePath: controlPath).resolvingSymlinksInPath().path

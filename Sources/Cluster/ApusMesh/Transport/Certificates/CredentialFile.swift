@@ -6,7 +6,7 @@ import Foundation
 package enum CredentialFile {
     package enum Access: UInt32 {
         case secret = 0o600
-        case open = 0o644
+        case open = 0o640
     }
 
     package static func replace(

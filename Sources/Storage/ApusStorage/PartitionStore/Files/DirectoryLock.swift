@@ -13,7 +13,7 @@ package final class DirectoryLock: Sendable {
     /// - Throws: `.locked` if the lock is already held.
     package convenience init(directory: String) throws(StoreError) {
         let path = directory + "/identity.lock"
-        let opened = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o644)
+        let opened = open(path, O_RDWR | O_CREAT | O_CLOEXEC, FileMode.file)
         guard opened >= 0 else { throw StoreFile.errnoError("opening", path) }
         try self.init(opened, type: Int16(F_WRLCK), directory: directory)
     }

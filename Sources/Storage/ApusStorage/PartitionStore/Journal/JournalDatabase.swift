@@ -12,8 +12,9 @@ final class JournalDatabase {
 
     /// Creates an empty journal. The caller must sync the directory.
     static func create(path: String) throws(StoreError) {
+        try StoreFile.createFile(path)
         do {
-            let connection = try Connection(path: path, create: true)
+            let connection = try Connection(path: path, create: false)
             try connection.pragma("page_size=4096")
             try connection.pragma("journal_mode=WAL")
             try connection.execute("CREATE TABLE log(seq INTEGER PRIMARY KEY, body BLOB NOT NULL)")

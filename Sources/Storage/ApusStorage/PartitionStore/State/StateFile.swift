@@ -61,8 +61,9 @@ final class StateFile {
     /// - Parameter scratch: The path for a temporary file. Any existing file at this path is deleted.
     static func template(scratch: String, hasChecksums: Bool = false) throws(StoreError) -> [UInt8] {
         try StoreFile.remove(scratch)
+        try StoreFile.createFile(scratch)
         do {
-            try createTables(on: Connection(path: scratch, create: true), hasChecksums: hasChecksums)
+            try createTables(on: Connection(path: scratch, create: false), hasChecksums: hasChecksums)
         } catch {
             throw StoreError(error, what: "the state store template", path: scratch)
         }
