@@ -237,6 +237,8 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
 
     /// A value that a job emits publishes its blobs.
     case emittedBlobs
+    /// A connection stores the digest of its claims.
+    case connectionClaims
 
     /// The oldest format version that supports the feature. It never changes after a release.
     package var firstVersion: FormatVersion {
@@ -273,7 +275,7 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
         case .runEditions, .compensatedChildren, .closedProblems, .prunedRollbacks, .generatedValueCounts,
             .recordedActionWaits, .slowReplicasLeave, .restoreShares:
             .v10
-        case .emittedBlobs:
+        case .emittedBlobs, .connectionClaims:
             .v11
         }
     }
