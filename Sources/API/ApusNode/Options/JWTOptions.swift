@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import ApusServer
 import ArgumentParser
@@ -59,11 +60,13 @@ struct JWTOptions: SettingGroup {
             help: "The scopes of JWTs without an `apus.may` claim, such as call,follow."
         ) { $0.jwt.scopes.formUnion($1) },
         Setting(
-            "--jwt-kind", .text("kind").repeated, variables: [.list("APUS_JWT_KIND")], rules: [requiresKeys],
+            "--jwt-kind", kindList.repeated, variables: [.list("APUS_JWT_KIND")], rules: [requiresKeys],
+            rejectsEmptyVariables: true,
             help: "Restrict JWTs without an `apus.kinds` claim to this kind. Repeat for several kinds."
-        ) { $0.jwt.kinds += split($1) },
+        ) { $0.jwt.kinds += $1 },
         Setting(
             "--jwt-key", .text("pattern").repeated, variables: [.list("APUS_JWT_KEY")], rules: [requiresKeys],
+            rejectsEmptyVariables: true,
             help: """
                 Restrict JWTs without an `apus.keys` claim to this key pattern, in which {sub} is the \
                 subject. Repeat for several patterns.
@@ -86,6 +89,10 @@ struct JWTOptions: SettingGroup {
             scopes.formUnion(scope)
         }
         return scopes
+    }
+
+    private static let kindList: SettingFormat<[String]> = .parsed("kind", expected: "at least one kind") {
+        split($0).nonEmpty
     }
 
     private var providers: [String] = []
@@ -129,8 +136,8 @@ struct JWTOptions: SettingGroup {
             issuers[index].audiences = audiences
             issuers[index].algorithms = algorithms
             issuers[index].scopes = scopes
-            issuers[index].kinds = kinds
-            issuers[index].keyPatterns = keyPatterns
+            if !kinds.isEmpty { issuers[index].kinds = kinds }
+            if !keyPatterns.isEmpty { issuers[index].keyPatterns = keyPatterns }
             issuers[index].audienceClaims += audienceClaims
         }
         return issuers

@@ -24,12 +24,10 @@ struct SettingArguments: Sendable {
         var secrets: [SettingInput] = []
         for variable in setting.variables {
             guard let text = environment[variable.name] else { continue }
-            if text.isEmpty {
-                if setting.rejectsEmptyVariables {
-                    throw ValidationError("\(variable.name) is set but empty")
-                }
-                continue
+            if setting.rejectsEmptyVariables, text.allSatisfy(\.isWhitespace) {
+                throw ValidationError("\(variable.name) is set but empty")
             }
+            if text.isEmpty { continue }
             switch variable {
             case .value(let name):
                 values.append(SettingInput(name: name, origin: .variable, text: text))

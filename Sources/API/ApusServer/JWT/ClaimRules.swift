@@ -13,6 +13,15 @@ struct ClaimRules {
         guard !issuer.scopes.contains(.cluster) else {
             throw SetupError("a JWT cannot have the cluster scope; use `apus tokens create`")
         }
+        if issuer.restrictsKinds, issuer.kinds.isEmpty {
+            throw SetupError(
+                "JWTIssuer.kinds is empty; list at least one kind, or leave it unset to allow all")
+        }
+        if issuer.restrictsKeys, issuer.keyPatterns.isEmpty {
+            throw SetupError(
+                "JWTIssuer.keyPatterns is empty; list at least one pattern, or leave it unset to allow all"
+            )
+        }
         for template in issuer.keyPatterns where Self.patterns(template, claim: { _ in "x" }) == nil {
             throw SetupError("\"\(template)\" is not a valid key pattern; expected one like {sub}/*")
         }

@@ -39,15 +39,21 @@ public struct JWTIssuer: Sendable {
     public var algorithms: [String] = []
     /// The scopes of tokens that have no `apus.may` claim.
     public var scopes: AccessScopes = []
-    /// The actor kinds that a token can access if it has no `apus.kinds` claim. An empty list allows all
-    /// kinds.
-    public var kinds: [String] = []
-    /// Patterns for the actor keys that a token can access if it has no `apus.keys` claim. An empty list
-    /// allows all keys.
+    /// The actor kinds that a token can access if it has no `apus.kinds` claim. Leave it unset to allow all
+    /// kinds. The node does not start if you set an empty list.
+    public var kinds: [String] = [] {
+        didSet { restrictsKinds = true }
+    }
+    /// Patterns for the actor keys that a token can access if it has no `apus.keys` claim. Leave it unset to
+    /// allow all keys. The node does not start if you set an empty list.
     ///
     /// In a pattern, `{sub}` is replaced with the token's subject, and `{NAME}` with the string claim of that
     /// name.
-    public var keyPatterns: [String] = []
+    public var keyPatterns: [String] = [] {
+        didSet { restrictsKeys = true }
+    }
+    private(set) var restrictsKinds: Bool = false
+    private(set) var restrictsKeys: Bool = false
 
     /// Creates an issuer whose tokens are verified with `keys`.
     public init(_ keys: Keys, issuer: String? = nil, audience: String? = nil) {

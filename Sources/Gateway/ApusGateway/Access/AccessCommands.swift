@@ -1,16 +1,6 @@
 import ApusBase
 import ApusProtocol
 
-extension AccessOperation {
-    /// Returns a warning for each deprecated use in the body of this operation.
-    func deprecations(in body: Payload) -> [String] {
-        guard self == .create else { return [] }
-        return ["kinds", "keys"].filter { body[$0]?.elements?.isEmpty == true }.map {
-            "an empty \"\($0)\" list grants access to all \($0), and is deprecated; omit the member instead"
-        }
-    }
-}
-
 extension AccessGate {
     /// The maximum token lifetime in seconds.
     private static let lifetimeSecondsMax: UInt64 = 10 * 366 * 86_400
@@ -85,6 +75,17 @@ extension AccessGate {
         }
     }
 
+    /// Rejects a restriction without elements, which a grant would store as no restriction. Some languages
+    /// encode an empty list as `null`.
+    private static func rejectEmptyRestrictions(in body: Payload) throws(ActorError) {
+        for name in ["kinds", "keys"] {
+            guard let list = body[name], list == .null || list.strings == [] else { continue }
+            throw .validation(
+                "\"\(name)\" is empty; list at least one, or omit the member to allow all \(name)",
+                field: name)
+        }
+    }
+
     /// Creates the grant for a new token from a request body such as `{"may": ["call"], "name": "",
     /// "keys": ["org-1/*"], "expiresInSeconds": 3600, "requestsPerSecond": 50}`.
     private static func makeGrant(
@@ -95,6 +96,7 @@ extension AccessGate {
         if let unknown = try arguments.members().keys.sorted().first(where: { !known.contains($0) }) {
             throw .validation("unknown token field \"\(unknown.prefix(40))\"", field: "body")
         }
+        try rejectEmptyRestrictions(in: body)
         func texts(_ name: String) throws(ActorError) -> [String] {
             try arguments.value(name, "a string or an array of strings", \.strings) ?? []
         }

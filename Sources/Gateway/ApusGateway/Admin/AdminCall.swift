@@ -71,7 +71,7 @@ struct AdminCall: Sendable {
         case .node(let operation): try await NodeCommands(call: self).perform(operation)
         case .cluster(.describe): try await describeCluster()
         case .cluster(let operation): try await gateway.cluster.perform(operation, body)
-        case .access(let operation): try await manageTokens(operation)
+        case .access(let operation): try await gateway.access.perform(operation, body)
         case .backup(let operation): try await gateway.backups.perform(operation, session: body)
         case .limits(let operation): try await operation.perform(body, identity.get(), on: gateway.service)
         case .releaseHold: try await releaseHold()
@@ -92,14 +92,5 @@ struct AdminCall: Sendable {
         let isTrusted: Bool = knownCaller?.may(.cluster, at: nil) ?? false
         guard isTrusted else { return .object(whole.members(["member", "instance", "hasData", "share"])) }
         return whole.adding(["hold": gateway.backups.holdNotice])
-    }
-
-    private func manageTokens(_ operation: AccessOperation) async throws(ActorError) -> Payload {
-        let response: Payload = try await gateway.access.perform(operation, body)
-        let warnings: [String] = operation.deprecations(in: body)
-        for warning in warnings {
-            gateway.logger.warning("token \(response["id"]?.string ?? ""): \(warning)")
-        }
-        return response.adding(warnings, as: "warnings")
     }
 }

@@ -518,16 +518,17 @@ struct AccessMatrixTests {
         }
     }
 
-    @Test("An empty list of keys or kinds is accepted with a warning")
-    func emptyListIsDeprecated() async throws {
+    @Test(
+        "An empty list of keys or kinds creates no token", arguments: ["keys", "kinds"],
+        ["[]", "[ ]", "null"])
+    func emptyListIsRejected(member: String, list: String) async throws {
         try await Self.withGateway { running, _ in
             let http = try await running.connect()
-            for (lists, count) in [(#""keys":[],"kinds":[]"#, 2), (#""keys":["a/*"]"#, nil)] {
-                let answer = try await http.request(
-                    "POST", "/access", #"{"may":"call",\#(lists)}"#,
-                    headers: [Self.bearer(Self.operatorToken)])
-                #expect(answer.status == 200 && Payload(answer.body)["warnings"]?.strings?.count == count)
-            }
+            let headers = [Self.bearer(Self.operatorToken)]
+            let body = #"{"name":"unassigned","may":"call","\#(member)":\#(list)}"#
+            let answer = try await http.request("POST", "/access", body, headers: headers)
+            #expect(answer.status == 400 && answer.body.contains("omit the member to allow all \(member)"))
+            #expect(try await !http.request("GET", "/access", headers: headers).body.contains("unassigned"))
         }
     }
 
