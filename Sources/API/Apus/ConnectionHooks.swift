@@ -75,7 +75,7 @@ extension TypedInstance: ConnectionHooks {
 
     func connectionDraft(for caller: RequestContext?) -> ConnectionDraft {
         ConnectionDraft(
-            connections?.table ?? ConnectionTable(), session: caller?.connection, subject: caller?.subject)
+            connections?.table ?? ConnectionTable(), session: caller?.connection, claims: caller?.claims)
     }
 }
 

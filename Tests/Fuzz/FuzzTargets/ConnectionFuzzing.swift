@@ -47,6 +47,7 @@ extension FuzzTarget {
         full.state = Array("{}".utf8)
         full.presence = Array("[1]".utf8)
         var ended = full
+        ended.claimsDigest = Array(repeating: 7, count: 32)
         ended.disconnectReason = .closedByActor("banned")
         return [sampleConnection, full, ended].map { $0.encoded() }
     }()

@@ -30,6 +30,9 @@ package struct ConnectionRecord: Hashable, Sendable {
     package var ordinal: UInt64 = 0
     /// The number of the last event before the connection was accepted.
     package var startEventNumber: UInt64 = 0
+    /// The `Claims.digest` that `onConnect` received, or nil if the caller had no JWT or the format version
+    /// was older than `connectionClaims`.
+    package var claimsDigest: [UInt8]?
     package var connectedAt: Timestamp
     package var user: String
     package var tags: Set<String> = []
@@ -52,6 +55,12 @@ package struct ConnectionRecord: Hashable, Sendable {
 
     package var id: ConnectionID { key.id }
 
+    /// Whether a request of the connection's session may act as this connection. An open connection without
+    /// a digest stays usable until its client must resume it.
+    package func isUsable(with claims: Claims?) -> Bool {
+        claimsDigest == nil || claimsDigest == claims?.digest
+    }
+
     /// Throws if the state, presence, user or tags exceed `ConnectionLimits`.
     func checkLimits() throws(ActorError) {
         func check(_ count: Int, _ limit: Int, _ what: String) throws(ActorError) {
@@ -70,9 +79,11 @@ package struct ConnectionRecord: Hashable, Sendable {
     // MARK: Coding
 
     /// Encodes the record as `1 | id u64 | number | subject? | ordinal | start event | connection time | user
-    /// | tags | state | presence? | presence revision | disconnect reason?`.
+    /// | tags | state | presence? | presence revision | disconnect reason?`. Version 2 appends the digest of
+    /// the claims.
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(version: 1, capacity: 64 + state.count + (presence?.count ?? 0))
+        let version: UInt8 = claimsDigest == nil ? 1 : 2
+        var writer = ByteWriter(version: version, capacity: 64 + state.count + (presence?.count ?? 0))
         writer.fixed(id.rawValue)
         writer.varint(key.number)
         writer.optional(key.subject) { $0.string($1) }
@@ -86,13 +97,14 @@ package struct ConnectionRecord: Hashable, Sendable {
         writer.optional(presence) { $0.blob($1) }
         writer.varint(presenceRevision)
         writer.optional(disconnectReason) { $1.encode(into: &$0) }
+        if let claimsDigest { writer.blob(claimsDigest) }
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ConnectionRecord {
         var reader = ByteReader(bytes)
         let version = try reader.byte()
-        guard version == 1 else { throw .unknown(what: "connection version", value: UInt64(version)) }
+        guard 1...2 ~= version else { throw .unknown(what: "connection version", value: UInt64(version)) }
         let key = ConnectionKey(
             id: ConnectionID(rawValue: try reader.fixed()), number: try reader.varint(),
             subject: try reader.optional { reader throws(WireError) in try reader.string() })
@@ -111,6 +123,7 @@ package struct ConnectionRecord: Hashable, Sendable {
         record.disconnectReason = try reader.optional { reader throws(WireError) in
             try DisconnectReason(from: &reader)
         }
+        if version == 2 { record.claimsDigest = try reader.blob() }
         try reader.finish()
         return record
     }

@@ -80,13 +80,15 @@ package struct ConnectionTable: Sendable {
         openRecords[key.id].flatMap { $0.key == key ? $0 : nil }
     }
 
-    /// Returns why the connection is no longer open. If the replay log has no `closed` entry for it, returns
-    /// `replaced` if its session has another connection, and `timedOut` otherwise.
+    /// Returns why a client cannot use the connection. If the replay log has no `closed` entry for it,
+    /// returns `replaced` if its session has another connection, and `timedOut` otherwise. That includes an
+    /// open connection with other claims, because released clients connect again only after `timedOut`.
     package func closureReason(for key: ConnectionKey) -> DisconnectReason {
         for event in events.reversed() {
             if case .closed(key.id, key.number, _, let reason) = event.content { return reason }
         }
-        return openRecords[key.id] == nil ? .timedOut : .replaced
+        guard let current = openRecords[key.id] else { return .timedOut }
+        return current.key == key ? .timedOut : .replaced
     }
 
     /// The user's presence: the value that one of the user's connections has set most recently.

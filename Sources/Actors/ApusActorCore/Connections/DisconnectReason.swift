@@ -30,7 +30,8 @@ public enum DisconnectReason: Hashable, Sendable {
         let message =
             switch self {
             case .left: "the client closed the connection"
-            case .timedOut: "the connection is not open; its grace period may have ended"
+            case .timedOut:
+                "the connection is not open; its grace period has ended, or the claims have changed"
             case .replaced: "the client opened another connection to this actor, or signed in as another user"
             case .closedByActor(let message): message
             case .actorDestroyed: "the connection was closed because the actor was destroyed"

@@ -1,4 +1,5 @@
 import ApusActorCore
+import ApusBase
 import ApusProtocol
 
 /// A client's request about its own connection.
@@ -8,8 +9,12 @@ struct ConnectionCall {
     let key: ConnectionKey
     /// The position after which a `connect` resumes; nil if the client has received no value yet.
     let position: String?
+    /// The digest that a connection of this caller stores.
+    let claimsDigest: [UInt8]?
 
-    init(_ use: ConnectionRequest, _ request: ShardRequest) throws(ActorError) {
+    var claims: Claims? { request.request.context?.claims }
+
+    init(_ use: ConnectionRequest, _ request: ShardRequest, version: FormatVersion) throws(ActorError) {
         let context = request.request.context
         let stream = request.request.stream
         guard let session = context?.connection else { throw .connectionNeedsSession }
@@ -17,8 +22,14 @@ struct ConnectionCall {
         self.request = request
         input = try ConnectionInput(use.document)
         key = ConnectionKey(id: session, number: input.number, subject: context?.subject)
+        claimsDigest = version.supports(.connectionClaims) ? context?.claims?.digest : nil
         // Attach an empty handler to obtain the stream's resume position. `ConnectionGroup` installs the real
         // handler later.
         position = stream?.attach { _ in }.position
+    }
+
+    /// Returns the open connection if the caller has the claims that its `onConnect` received (A235).
+    func resumableRecord(in table: ConnectionTable) -> ConnectionRecord? {
+        table[key].flatMap { $0.claimsDigest == claimsDigest ? $0 : nil }
     }
 }

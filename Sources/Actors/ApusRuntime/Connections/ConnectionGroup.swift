@@ -97,7 +97,8 @@ final class ConnectionGroup: @unchecked Sendable {
 
     func attach(_ call: ConnectionCall) {
         let request = call.request
-        guard let record = table[call.key], let output = request.request.stream, let partition else {
+        guard let record = call.resumableRecord(in: table), let output = request.request.stream, let partition
+        else {
             return request.reply(.failure(table.closureReason(for: call.key).error))
         }
         detach(record.ordinal)?.request.reply(.failure(.connectionResumedElsewhere))
@@ -245,7 +246,9 @@ final class ConnectionGroup: @unchecked Sendable {
         guard rules.signals.contains(name) else {
             throw .signalUnknown(name, kind: address.kind.name, known: rules.signals)
         }
-        guard let sender = table[call.key] else { throw table.closureReason(for: call.key).error }
+        guard let sender = table[call.key], sender.isUsable(with: call.claims) else {
+            throw table.closureReason(for: call.key).error
+        }
         let value = try ConnectionValue.signal(name, call.input.payload.bytes, from: sender)
         let nanoseconds = (partition?.shard.reading.monotonic ?? 0) &* 1_000
         guard rate > 0, signalRates.tryAcquire(sender.ordinal, rate: rate, now: nanoseconds) else {

@@ -54,14 +54,15 @@ final class ConnectionHub {
         guard shard.store.formatVersion.supports(.connections) else {
             throw ActorError.upgradePending("connecting to an actor", needs: .connections)
         }
-        let call = try ConnectionCall(use, request)
+        let call = try ConnectionCall(use, request, version: shard.store.formatVersion)
         let group = try group(at: address)
         let isOpen = group?.table[call.key] != nil
+        let isResumable: Bool = group.flatMap { call.resumableRecord(in: $0.table) } != nil
         switch use.command {
         case .signal:
             guard let group else { throw DisconnectReason.timedOut.error }
             try group.relay(call)
-        case .connect where isOpen:
+        case .connect where isResumable:
             resume(call)
             return true
         case .connect where call.position == nil: return false

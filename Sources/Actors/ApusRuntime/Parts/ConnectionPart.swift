@@ -84,7 +84,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
             if use.command == .expire {
                 end(host.connectionHub.expiredIDs(at: host.address), .timedOut, host)
             } else {
-                let call = try ConnectionCall(use, request)
+                let call = try ConnectionCall(use, request, version: host.admission.version)
                 if use.command == .connect { return try connect(call, host) }
                 if table[call.key] != nil { end([call.key.id], .left, host) }
             }
@@ -94,8 +94,8 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
 
     private func connect(_ call: ConnectionCall, _ host: any ConnectionHost) throws {
         let attach = { host.connectionHub.attach(call) }
-        if let earlier = table.openRecords[call.key.id] {
-            if earlier.key == call.key { return host.whenCommitted(attach) }
+        if call.resumableRecord(in: table) != nil { return host.whenCommitted(attach) }
+        if let earlier = table.openRecords[call.key.id], earlier.key != call.key {
             guard earlier.key.number < call.key.number else { throw DisconnectReason.replaced.error }
         }
         guard call.position == nil else { throw table.closureReason(for: call.key).error }
@@ -108,7 +108,8 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
         let caller = call.request.request.context
         let user = caller?.subject ?? caller?.name ?? call.key.id.description
         let now = host.now
-        let record = ConnectionRecord(call.key, user: user, since: now)
+        var record = ConnectionRecord(call.key, user: user, since: now)
+        record.claimsDigest = call.claimsDigest
         let (_, turn) = try host.turns.perform(.hook("onConnect")) {
             (
                 (),

@@ -30,23 +30,13 @@ extension AccessGate {
 }
 
 extension Caller {
-    /// The claims that differ in every issued token, and are ignored when tokens are compared. Clerk issues
-    /// `fva`, and Microsoft Entra issues `aio`, `rh` and `uti`.
-    private static let changingClaims: Set = [
-        "exp", "iat", "nbf", "jti", "nonce", "at_hash", "c_hash", "auth_time", "fva", "aio", "rh", "uti",
-    ]
-
     /// The fields that determine the token's permissions, or `nil` for the operator token.
     fileprivate var permissions: [[ExactString]]? {
         guard let grant else { return nil }
-        let json = claims?.json ?? []
-        let lasting = ((try? JSONSlice.members(of: json.span)) ?? [:]).filter {
-            !Self.changingClaims.contains($0.key)
-        }
         let fields: [[String]] = [
-            [grant.name, String(grant.scopes.rawValue), "\(claims != nil)"], grant.kinds.sorted(),
+            [grant.name, String(grant.scopes.rawValue)], grant.kinds.sorted(),
             grant.keys.map(\.description).sorted(), grant.tasks.sorted(),
-            lasting.map { "\($0.key)\0" + $0.value.payload(in: json.span).text }.sorted(),
+            [claims?.digest.hex ?? ""],
         ]
         return fields.map { $0.map(\.exact) }
     }

@@ -1,4 +1,5 @@
 import ApusBase
+import Synchronization
 
 /// The claims of the JSON Web Token with which a caller authenticated.
 ///
@@ -10,6 +11,8 @@ public struct Claims: Hashable, Sendable {
     private final class Storage: Sendable {
         let subject: String
         let json: [UInt8]
+        /// Caches `Claims.digest`, which every signal and most turns of a connection need.
+        let digest: Mutex<[UInt8]?> = Mutex(nil)
 
         init(subject: String, json: [UInt8]) {
             self.subject = subject
@@ -20,6 +23,12 @@ public struct Claims: Hashable, Sendable {
     /// The prefix of a JWT caller's name, which distinguishes it from the names of stored tokens.
     package static let namePrefix = "jwt:"
 
+    /// The claims that differ in every issued token. Clerk issues `fva`, and Microsoft Entra issues `aio`,
+    /// `rh` and `uti`.
+    private static let changingNames: Set<String> = [
+        "exp", "iat", "nbf", "jti", "nonce", "at_hash", "c_hash", "auth_time", "fva", "aio", "rh", "uti",
+    ]
+
     private let storage: Storage
 
     /// The `sub` claim, which identifies the user.
@@ -28,6 +37,23 @@ public struct Claims: Hashable, Sendable {
     public var json: [UInt8] { storage.json }
     /// The caller's name: `jwt:` followed by the subject.
     package var callerName: String { Self.namePrefix + subject }
+
+    /// The SHA-256 hash of the claims that a renewed token keeps, regardless of their order.
+    ///
+    /// Connections store it, so a change to its input makes every connection run `onConnect` again.
+    package var digest: [UInt8] {
+        if let known = storage.digest.withLock({ $0 }) { return known }
+        let members: [String: Payload] = (try? Payload(json).allMembers()) ?? [:]
+        let lasting = members.filter { !Self.changingNames.contains($0.key) }
+        var writer = ByteWriter(capacity: json.count)
+        for (name, value) in lasting.sorted(by: { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }) {
+            writer.string(name)
+            writer.blob(value.bytes)
+        }
+        let digest: [UInt8] = PortableSHA256.hash(writer.bytes)
+        storage.digest.withLock { $0 = digest }
+        return digest
+    }
 
     /// Creates claims, for example to test an `authorize` function.
     ///

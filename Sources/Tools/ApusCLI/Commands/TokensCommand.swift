@@ -111,19 +111,7 @@ struct TokensCommand: AsyncParsableCommand {
 
         func run(on node: NodeConnection) async throws {
             try await common.send(AccessAPI.revoke.request(with: ["name": token]), to: node)
-            for note in Self.notes(afterRevoking: token) { Console.printError(note) }
-        }
-
-        /// Returns the limits of a revocation, which the operator may have to act on.
-        static func notes(afterRevoking token: String) -> [String] {
-            let delay: String = "note: open sockets and streams can receive data for about another second"
-            guard token.utf8.starts(with: Claims.namePrefix.utf8) else { return [delay] }
-            let resumption: String = """
-                warning: with a new token, the user can resume a connection to an actor, which keeps the \
-                tags and state from its onConnect. If they depend on a claim that has changed, wait two \
-                seconds, and then call turn.disconnect(.user(...)) in each such actor within a minute.
-                """
-            return [delay, resumption]
+            Console.printError("note: open sockets and streams can receive data for about another second")
         }
     }
 }

@@ -26,8 +26,12 @@ struct ConnectionFormatTests {
         #expect(
             ConnectionChange.put(record).operation
                 == .put(.connection, id: [0, 0, 0, 0, 0, 0, 0, 0, 4], golden))
-        #expect(throws: WireError.unknown(what: "connection version", value: 2)) {
-            try ConnectionRecord.decode([2] + golden.dropFirst())
+        record.claimsDigest = [8, 9]
+        let withDigest: [UInt8] = [2] + golden.dropFirst() + [2, 8, 9]
+        #expect(record.encoded() == withDigest)
+        #expect(try ConnectionRecord.decode(withDigest) == record)
+        #expect(throws: WireError.unknown(what: "connection version", value: 3)) {
+            try ConnectionRecord.decode([3] + golden.dropFirst())
         }
     }
 

@@ -1,0 +1,71 @@
+/// SHA-256 (FIPS 180-4) for the modules that clients import, which do not link OpenSSL. Other modules use
+/// `HashFunction.sha256`, which is faster.
+package enum PortableSHA256 {
+    private static let blockBytes: Int = 64
+    private static let initialState: [UInt32] = [
+        0x6A09_E667, 0xBB67_AE85, 0x3C6E_F372, 0xA54F_F53A, 0x510E_527F, 0x9B05_688C, 0x1F83_D9AB,
+        0x5BE0_CD19,
+    ]
+    private static let roundConstants: [UInt32] = [
+        0x428A_2F98, 0x7137_4491, 0xB5C0_FBCF, 0xE9B5_DBA5, 0x3956_C25B, 0x59F1_11F1, 0x923F_82A4,
+        0xAB1C_5ED5, 0xD807_AA98, 0x1283_5B01, 0x2431_85BE, 0x550C_7DC3, 0x72BE_5D74, 0x80DE_B1FE,
+        0x9BDC_06A7, 0xC19B_F174, 0xE49B_69C1, 0xEFBE_4786, 0x0FC1_9DC6, 0x240C_A1CC, 0x2DE9_2C6F,
+        0x4A74_84AA, 0x5CB0_A9DC, 0x76F9_88DA, 0x983E_5152, 0xA831_C66D, 0xB003_27C8, 0xBF59_7FC7,
+        0xC6E0_0BF3, 0xD5A7_9147, 0x06CA_6351, 0x1429_2967, 0x27B7_0A85, 0x2E1B_2138, 0x4D2C_6DFC,
+        0x5338_0D13, 0x650A_7354, 0x766A_0ABB, 0x81C2_C92E, 0x9272_2C85, 0xA2BF_E8A1, 0xA81A_664B,
+        0xC24B_8B70, 0xC76C_51A3, 0xD192_E819, 0xD699_0624, 0xF40E_3585, 0x106A_A070, 0x19A4_C116,
+        0x1E37_6C08, 0x2748_774C, 0x34B0_BCB5, 0x391C_0CB3, 0x4ED8_AA4A, 0x5B9C_CA4F, 0x682E_6FF3,
+        0x748F_82EE, 0x78A5_636F, 0x84C8_7814, 0x8CC7_0208, 0x90BE_FFFA, 0xA450_6CEB, 0xBEF9_A3F7,
+        0xC671_78F2,
+    ]
+
+    package static func hash(_ bytes: [UInt8]) -> [UInt8] {
+        var message: [UInt8] = bytes + [0x80]
+        while (message.count + 8) % blockBytes != 0 { message.append(0) }
+        message += bigEndianBytes(of: UInt64(bytes.count) * 8)
+        var state: [UInt32] = initialState
+        for start in stride(from: 0, to: message.count, by: blockBytes) {
+            compress(schedule(of: message[start..<start + blockBytes]), into: &state)
+        }
+        return state.flatMap(bigEndianBytes)
+    }
+
+    private static func schedule(of block: ArraySlice<UInt8>) -> [UInt32] {
+        var words: [UInt32] = stride(from: block.startIndex, to: block.endIndex, by: 4).map { start in
+            block[start..<start + 4].reduce(0) { $0 << 8 | UInt32($1) }
+        }
+        for index in 16..<roundConstants.count {
+            let early: UInt32 = words[index - 15]
+            let late: UInt32 = words[index - 2]
+            let sigma0: UInt32 = rotate(early, 7) ^ rotate(early, 18) ^ (early >> 3)
+            let sigma1: UInt32 = rotate(late, 17) ^ rotate(late, 19) ^ (late >> 10)
+            words.append(words[index - 16] &+ sigma0 &+ words[index - 7] &+ sigma1)
+        }
+        return words
+    }
+
+    private static func compress(_ words: [UInt32], into state: inout [UInt32]) {
+        // The elements are the standard's working variables a to h.
+        var working: [UInt32] = state
+        for (word, constant) in zip(words, roundConstants) {
+            let a: UInt32 = working[0]
+            let e: UInt32 = working[4]
+            let sum0: UInt32 = rotate(a, 2) ^ rotate(a, 13) ^ rotate(a, 22)
+            let sum1: UInt32 = rotate(e, 6) ^ rotate(e, 11) ^ rotate(e, 25)
+            let choice: UInt32 = (e & working[5]) ^ (~e & working[6])
+            let majority: UInt32 = (a & working[1]) ^ (a & working[2]) ^ (working[1] & working[2])
+            let mixed: UInt32 = working.removeLast() &+ sum1 &+ choice &+ constant &+ word
+            working[3] &+= mixed
+            working.insert(mixed &+ sum0 &+ majority, at: 0)
+        }
+        for index in state.indices { state[index] &+= working[index] }
+    }
+
+    private static func rotate(_ word: UInt32, _ bits: UInt32) -> UInt32 {
+        word >> bits | word << (32 - bits)
+    }
+
+    private static func bigEndianBytes(of number: some FixedWidthInteger) -> [UInt8] {
+        stride(from: number.bitWidth - 8, through: 0, by: -8).map { UInt8(truncatingIfNeeded: number >> $0) }
+    }
+}
