@@ -43,7 +43,7 @@ class ContainerTests(Sandbox):
     @unittest.skipIf(PROGRAMS, "only a release build has the real size and debug information")
     def test_image_is_small_and_locates_traps(self) -> None:
         self.assert_is_small("apus:local")
-        container = self.shell("docker run -d -p 127.0.0.1::7420 apus:local").strip()
+        container = self.shell("docker run -d -e APUS_ANONYMOUS=1 -p 127.0.0.1::7420 apus:local").strip()
         self.addCleanup(self.attempt, f"docker rm -fv {container}")
         self.await_node(container)
         self.assert_locates_traps(container, self.shell(f"docker port {container} 7420").strip())

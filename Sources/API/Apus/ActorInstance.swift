@@ -62,6 +62,9 @@ package protocol ActorKindDefinition: Sendable {
     var shortestRetention: Duration? { get }
     var actions: [String] { get }
     var asyncActions: Set<String> { get }
+    /// The current and former names of the actions that cannot return data after a wait: those that are
+    /// synchronous or have no output.
+    var actionsWithoutLateOutput: Set<String> { get }
     /// The actions that clients cannot call.
     var internalActions: Set<String> { get }
     /// The queues to which clients cannot send. Only a sub-agent has one, and clients cannot create it.

@@ -52,6 +52,18 @@ extension KindDefinition {
         return (member?.declared as? any TypedDeclaration).map { input(of: $0) }
     }
 
+    var actionsWithoutLateOutput: Set<String> {
+        func hasOutput<Declaration: TypedDeclaration>(_: Declaration) -> Bool {
+            Declaration.Output.self != NoOutput.self
+        }
+        var names: Set<String> = Set(performers.keys)
+        for member in DeclarationTable<Definition.Actions>.shared.members {
+            guard let action = member.declared as? any TypedDeclaration, !hasOutput(action) else { continue }
+            names.insert(member.name)
+        }
+        return names.union(names.map(storedNames.actions.currentName))
+    }
+
     func payloadType(of event: String) -> (any Codable.Type)? {
         func output<Declaration: TypedDeclaration>(of _: Declaration) -> any Codable.Type {
             Declaration.Output.self

@@ -59,9 +59,10 @@ extension Turn {
 
     /// Closes connections when the turn commits. `onDisconnect` runs for each of them in a later turn.
     ///
-    /// The kind's `authorize` also decides again on the subscriptions and streams that these users have open
-    /// on the actor, even if they have no connection. To remove a member, pass the subject to `.user`:
-    /// `authorize` then also decides again on that subject's connections that have another `user`.
+    /// The kind's `authorize` also decides again on the subscriptions, streams and waiting requests that
+    /// these users have open on the actor, even if they have no connection. To remove a member, pass the
+    /// subject to `.user`: `authorize` then also decides again on that subject's connections that have
+    /// another `user`.
     /// - Parameters:
     ///   - audience: The connections.
     ///   - reason: The message of the error `connection.closed` that the clients receive, up to 1 KiB.

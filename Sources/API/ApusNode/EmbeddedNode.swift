@@ -13,7 +13,7 @@ extension ApusNode {
     public struct Configuration: Sendable {
         /// The data directory, which is created if necessary.
         public var data: String
-        /// The address to listen on.
+        /// The address to listen on. Beyond loopback, also set `operatorToken`, `isAnonymous` or `isOpen`.
         public var host: String
         /// The port to listen on, or 0 for any free port.
         public var port: Int
@@ -32,7 +32,10 @@ extension ApusNode {
         public var jwtIssuers: [JWTIssuer] = []
         /// Additional domain names to accept in the `Host` header when authentication is disabled.
         public var allowedHosts: [String] = []
-        /// Whether to accept operator requests from other machines when authentication is disabled.
+        /// Whether other machines may call and read all actors when authentication is disabled.
+        public var isAnonymous: Bool = false
+        /// Whether to accept all requests from other machines, including operator requests, when
+        /// authentication is disabled.
         public var isOpen = false
         /// Whether the node serves the inspector at `/`.
         public var servesInspector = true
@@ -109,6 +112,7 @@ extension ApusNode {
         node.settings.tunesAllocator = false
         if let bytes = configuration.memoryBytesMax { node.settings.fit(memoryBytes: bytes) }
         if let count = configuration.runningStepsMax { node.settings.runningStepsMax = count }
+        node.gateway.access.acceptsAnonymousClients = configuration.isAnonymous
         node.gateway.access.trustsRemoteClients = configuration.isOpen
         for token in [configuration.operatorToken].compactMap({ $0 }) + configuration.additionalOperatorTokens
         {

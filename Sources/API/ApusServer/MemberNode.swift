@@ -88,6 +88,7 @@ package final class MemberNode: Sendable {
         logger: Logger, announce: @escaping @Sendable (String) -> Void,
         onFailure: @escaping @Sendable (NodeFailure) -> Void
     ) async throws -> MemberNode {
+        try configuration.gateway.checkListeners(host: configuration.host, port: configuration.port)
         let kinds = try RegistryReader.kinds(of: registry)
         await ProgramWarnings.log(for: registry, kinds: kinds, settings: configuration.settings, to: logger)
         let configuration = try await configuration.withAuditLog(logger).withMCPTools(of: kinds, in: registry)

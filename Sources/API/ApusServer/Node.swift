@@ -142,6 +142,7 @@ extension NodeConfiguration {
             guard let authorizer = Authorizer(kind, logger: logger) else { continue }
             logger.info("kind \(kind.name) uses a custom `authorize` method")
             gateway.access.authorizers[kind.name] = { authorizer.authorize($0, $1, $2) }
+            gateway.access.actionsWithoutLateOutput[kind.name] = kind.actionsWithoutLateOutput
         }
         if !gateway.access.authorizers.isEmpty || !gateway.access.searchAuthorizers.isEmpty {
             // A holder may keep the messages of a kind that restricts its readers.
@@ -196,6 +197,7 @@ package final class Node: Sendable {
         _ registry: some Registry, configuration: NodeConfiguration, logger: Logger,
         onFailure: @escaping @Sendable (StoreError) -> Void
     ) async throws -> Node {
+        try configuration.gateway.checkListeners(host: configuration.host, port: configuration.port)
         let kinds = try RegistryReader.kinds(of: registry)
         await ProgramWarnings.log(for: registry, kinds: kinds, settings: configuration.settings, to: logger)
         let configuration = try await configuration.withAuditLog(logger).withMCPTools(of: kinds, in: registry)

@@ -49,9 +49,11 @@ struct ActorCall {
             exchange.channel = port.replyChannel(id: number, StreamStart(position: exchange.streamPosition))
             request.stream = exchange.channel
         }
-        exchange.permit = IssuedPermit(request, verdict)
-        if let issued = exchange.permit, issued.permit.operation == .awaitRun {
-            connection.add(.request(number), with: issued)
+        let permit: IssuedPermit? = IssuedPermit(request, verdict)
+        if let permit, gateway.access.mayReturnLateOutput(request) {
+            connection.add(.request(number), with: permit)
+        } else {
+            exchange.permit = permit
         }
         do throws(ActorError) {
             exchange.token = try gateway.submit(

@@ -94,12 +94,13 @@ package final class ClientGateway: Sendable {
         var place = (host: host, port: port)
         do {
             if configuration.tlsListener?.isOnlyPort != true {
-                servers.append(try await bootstrap(nil).bind(host: host, port: port).get())
+                let address = try configuration.access.listenerAddress(host: host, port: port)
+                servers.append(try await bootstrap(nil).bind(to: address).get())
             }
             if let secure = configuration.tlsListener {
                 place = (secure.host, secure.port)
-                servers.append(
-                    try await bootstrap(secure.certificate).bind(host: secure.host, port: secure.port).get())
+                let address = try configuration.access.listenerAddress(host: secure.host, port: secure.port)
+                servers.append(try await bootstrap(secure.certificate).bind(to: address).get())
                 group.next().scheduleRepeatedTask(initialDelay: .seconds(5), delay: .seconds(5)) { _ in
                     secure.certificate.renew(logger)
                 }
@@ -153,6 +154,7 @@ package final class ClientGateway: Sendable {
     }
 
     private static func cannotListen(on address: String, _ error: any Error) -> SetupError {
+        if let error = error as? SetupError { return error }
         let reason: String = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
         return SetupError("cannot listen on \(address): \(reason); free the address or choose another one")
     }

@@ -32,7 +32,7 @@ final class HTTPExchange {
     /// The client's credentials. The token comes from the `Authorization` header or, for clients such as
     /// `EventSource` that cannot set headers, from the `access_token` query parameter.
     private(set) var credentials: ClientAuth
-    /// The decision of `authorize` on the submitted request.
+    /// The decision of `authorize` on a request that needs it again only if the reply is a stream.
     var permit: IssuedPermit?
     /// The `Origin` header, or `nil` if the header is missing or the origin is not allowed.
     let origin: String?

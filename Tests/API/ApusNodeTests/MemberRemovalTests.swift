@@ -33,7 +33,10 @@ private let memberships = Mutex<[String: Membership]>([:])
 private struct Board: DurableActor {
     static let record = DurableStream<String>("record")
     struct State: DurableState { var last = "" }
-    struct Queues: Declarations { let close = Queue<String>() }
+    struct Queues: Declarations {
+        let close = Queue<String>()
+        let question = QueueOf<String, String>()
+    }
     struct Events: Declarations {
         let note = Event<String>()
         let announcement = Event<String>(retained: 1)
@@ -47,11 +50,22 @@ private struct Board: DurableActor {
         }
         let remove = Action<String, NoOutput> { turn, user in turn.disconnect(.user(user)) }
         let delete = Action<NoInput, NoOutput> { turn, _ in turn.destroy() }
+        let poll = AsyncAction<NoInput, String> { context, _ in try await awaitSecret(context) }
+        let leave = AsyncAction<NoInput, NoOutput> { context, _ in
+            memberships.withLock { $0[context.key.parts[0]] = nil }
+            try await context.turn { $0.disconnect(.sender) }
+            return NoOutput()
+        }
         let tail = StreamAction<NoInput, String> { context, stream in
             for try await event in context.events(of: record) {
                 if case .value(let text, _) = event.kind { try await stream.yield(text) }
             }
         }
+    }
+
+    static func awaitSecret(_ context: ActionContext<Self>) async throws -> String {
+        _ = try await context.wait(within: .seconds(50)) { $0.last == "secret" }
+        return try await context.state.last
     }
 
     func onConnect(_ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: NoInput) {
@@ -61,7 +75,8 @@ private struct Board: DurableActor {
     func onRequest(
         _ context: ActionContext<Self>, _ request: ActorHTTPRequest
     ) async throws -> ActorHTTPResponse {
-        .eventStream { writer in
+        if context.key.parts[0].hasPrefix("polling") { return .text(try await Self.awaitSecret(context)) }
+        return .eventStream { writer in
             for try await event in context.events(of: Self.record) {
                 if case .value(let text, _) = event.kind { try await writer.event(text) }
             }
@@ -69,7 +84,11 @@ private struct Board: DurableActor {
     }
 
     func run(_ workflow: inout Workflow<Self>) async throws -> String {
-        try await workflow.next("close", from: \.close).body
+        let text = try await workflow.next("close", from: \.close).body
+        if workflow.key.parts[0].hasPrefix("asking") {
+            try await workflow.next("question", from: \.question).complete(text)
+        }
+        return text
     }
 
     func authorize(_ caller: Caller, _ request: AccessRequest) async throws -> Bool {
@@ -86,11 +105,25 @@ private enum View: CaseIterable {
     case httpEvents, httpChanges, httpStream, httpStreamingAction, httpRun, onRequest
     /// A connection whose `user` is not the name of the caller.
     case renamedConnection
+    case waitingAction, queueRequest, httpWaitingAction, httpQueueRequest, waitingOnRequest
 
     /// The views that stay open when the actor is destroyed.
     static let subscriptions: [View] = [.subscription, .changes, .httpEvents, .httpChanges]
 
-    var awaitsRun: Bool { self == .run || self == .httpRun }
+    var awaitsRun: Bool { [.run, .httpRun, .queueRequest, .httpQueueRequest].contains(self) }
+    var hasOneResult: Bool {
+        awaitsRun || [.waitingAction, .httpWaitingAction, .waitingOnRequest].contains(self)
+    }
+
+    /// Selects the board's behavior.
+    var keyPrefix: String {
+        switch self {
+        case .renamedConnection: "renamed"
+        case .queueRequest, .httpQueueRequest: "asking"
+        case .waitingOnRequest: "polling"
+        default: ""
+        }
+    }
 }
 
 /// The time at which the actor disconnects the user.
@@ -111,7 +144,7 @@ private final class Viewer: Sendable {
     private let hasEnded = Atomic(false)
 
     init(_ view: View, on node: BoardNode) {
-        key = (view == .renamedConnection ? "renamed" : "") + UUID().uuidString
+        key = view.keyPrefix + UUID().uuidString
         self.view = view
         self.node = node
         var configuration = ClientConfiguration()
@@ -153,6 +186,8 @@ private final class Viewer: Sendable {
         return isReceived
     }
 
+    func call(_ action: String) async throws -> Payload { try await socket.call(try address, action) }
+
     func close() async { await socket.close() }
 
     private func read() async throws {
@@ -168,7 +203,12 @@ private final class Viewer: Sendable {
         case .httpStream: try await readHTTP("GET", "streams/record")
         case .httpStreamingAction: try await readHTTP("POST", "actions/tail")
         case .httpRun: try await readHTTP("POST", "await")
-        case .onRequest: try await readHTTP("GET", "request/feed")
+        case .onRequest, .waitingOnRequest: try await readHTTP("GET", "request/feed")
+        case .waitingAction: append(try await call("poll").text)
+        case .queueRequest:
+            append(try await socket.request(try address, "question", Payload(#""?""#))?.text ?? "")
+        case .httpWaitingAction: try await readHTTP("POST", "actions/poll")
+        case .httpQueueRequest: try await readHTTP("POST", "queues/question", #"{"body":"?","wait":true}"#)
         }
     }
 
@@ -182,7 +222,7 @@ private final class Viewer: Sendable {
         for try await value in socket.stream(try address, action, input) { append(value.payload.text) }
     }
 
-    private func readHTTP(_ method: String, _ path: String) async throws {
+    private func readHTTP(_ method: String, _ path: String, _ body: String = "") async throws {
         let channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .connect(host: "127.0.0.1", port: node.port) { channel in
                 channel.eventLoop.makeCompletedFuture {
@@ -191,7 +231,7 @@ private final class Viewer: Sendable {
             }
         let head = [
             "\(method) /v2/actors/board/\(key)/\(path) HTTP/1.1", "host: localhost", "connection: close",
-            "authorization: Bearer \(node.userToken)", "content-length: 0", "", "",
+            "authorization: Bearer \(node.userToken)", "content-length: \(body.utf8.count)", "", body,
         ]
         try await channel.executeThenClose { inbound, outbound in
             try await outbound.write(ByteBuffer(string: head.joined(separator: "\r\n")))
@@ -242,7 +282,7 @@ private struct BoardNode {
         let reading = try await viewer.open()
         if moment == .afterOpening {
             viewer.membership.mayRespond.fulfil(())
-            if !view.awaitsRun { #expect(try await viewer.receives("welcome"), "\(view)") }
+            if !view.hasOneResult { #expect(try await viewer.receives("welcome"), "\(view)") }
             #expect(viewer.lookupCount == 1, "\(view) is authorized once without a disconnection")
         }
         if moment != .beforeAuthorize { try await disconnect() }
@@ -281,6 +321,18 @@ struct MemberRemovalTests {
                     try await node.check(view, disconnecting: moment, staysMember: staysMember)
                 }
             }
+        }
+    }
+
+    @Test("An action without output confirms that its own caller has left")
+    func memberCanLeave() async throws {
+        try await BoardNode.with { node in
+            let viewer = Viewer(.waitingAction, on: node)
+            viewer.membership.mayRespond.fulfil(())
+            let output = try await viewer.call("leave")
+            #expect(output == .null)
+            await #expect(throws: ClientError.self) { try await viewer.call("poll") }
+            await viewer.close()
         }
     }
 

@@ -45,6 +45,7 @@ extension NodeOptions {
         "--client-threads": "9", "--no-polling": "ON", "--max-running-steps": "9000",
         "--max-waiting-steps": "11", "--max-memory": "64M", "--job-lease-seconds": "12",
         "--max-queue-size": "2G", "--backup-predecessor": "c.1", "--partitions": "64",
+        "--anonymous": "1",
     ]
 
     private let emptyCommand: ServeCommand
@@ -117,7 +118,7 @@ extension NodeOptions {
     @Test("Any mix of flags and variables gives the same configuration", arguments: 0..<4)
     func sourcesAreEquivalent(seed: Int) throws {
         var random = SplitMix64(seed: UInt64(seed))
-        let all = settings.filter { !["--dev", "--open"].contains($0.flag) }
+        let all = settings.filter { !["--dev", "--open", "--anonymous"].contains($0.flag) }
         let overridden = all.filter { _ in Bool.random(using: &random) }
         let variables = environment(for: all).merging(environment(for: overridden)) { _, _ in "wrong" }
         let options = try NodeOptions.parse(flags(for: overridden), variables)
@@ -145,6 +146,12 @@ extension NodeOptions {
             (["--dev"], ["APUS_MESH": "127.0.0.1:1"], "--dev cannot be combined with APUS_MESH"),
             (["--open"], ["APUS_OPERATOR_TOKEN": "t"], "--open cannot be combined with APUS_OPERATOR_TOKEN;"),
             ([], ["APUS_OPERATOR_TOKEN": ""], "APUS_OPERATOR_TOKEN is set but empty"),
+            (["--operator-token-file=t"], ["APUS_ANONYMOUS": "1"], "APUS_ANONYMOUS cannot be combined with"),
+            ([], ["APUS_JWT_KEY": ""], "APUS_JWT_KEY is set but empty"),
+            ([], ["APUS_JWT_KEY": " "], "APUS_JWT_KEY is set but empty"),
+            ([], ["APUS_JWT_KIND": ""], "APUS_JWT_KIND is set but empty"),
+            (["--jwt-kind", ""], [:], #"--jwt-kind is ""; expected at least one kind"#),
+            (["--jwt-kind=,"], [:], #"--jwt-kind is ","; expected at least one kind"#),
             ([], ["APUS_TLS_KEY": "k"], "APUS_TLS_KEY requires --listen-tls"),
             ([], ["APUS_JWT_MAY": "call"], "APUS_JWT_MAY requires --oidc-issuer"),
             ([], ["APUS_SHARDS": "257"], #"APUS_SHARDS is "257"; expected a whole number from 1 to 256"#),

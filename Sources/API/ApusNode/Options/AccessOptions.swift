@@ -20,10 +20,19 @@ struct AccessOptions: SettingGroup {
                 """
         ) { $0.access.operatorTokens.append($1) },
         Setting(
+            "--anonymous", .toggle, variables: [.value("APUS_ANONYMOUS")],
+            rules: [.excludes("--operator-token-file", advice: "remove one of them")],
+            help: """
+                Let other machines call and read all actors without a token. Operator commands are accepted \
+                only from this machine.
+                """
+        ) { options, _ in options.node.gateway.access.acceptsAnonymousClients = true },
+        Setting(
             "--open", .toggle, variables: [.value("APUS_OPEN")],
             rules: [.excludes("--operator-token-file", advice: "remove one of them")],
             help: """
-                Accept operator commands from other machines without a token. Use only on a private network.
+                Accept all requests from other machines without a token, including operator commands. Use \
+                only on a private network.
                 """
         ) { options, _ in options.node.gateway.access.trustsRemoteClients = true },
         Setting(
@@ -61,17 +70,5 @@ struct AccessOptions: SettingGroup {
                 throw ValidationError("\(source.location): \(error)")
             }
         }
-    }
-
-    /// Returns a startup warning if other machines can reach the node without authentication.
-    func warning(listeningOn host: String, with policy: AccessPolicy) -> String? {
-        let isLocal = host == "localhost" || host == "::1" || host.hasPrefix("127.")
-        guard !isLocal, !policy.trustsRemoteClients, operatorTokens.isEmpty else { return nil }
-        return """
-            authentication is disabled: anyone who can reach \(host) can call this node's actors. \
-            Operator commands (/cluster, `apus runs cancel` and others) are accepted only from this \
-            machine. Require tokens with --operator-token-file FILE, or pass --open on a private \
-            network
-            """
     }
 }

@@ -40,9 +40,6 @@ struct NodeOptions {
         node.gateway.tlsListener = try tls.listener(isOnlyPort: general.listener.address == nil)
         try access.apply(to: &node.gateway.access)
         try await node.gateway.access.accept(try jwt.issuers(), logger: logger)
-        let hosts = [node.host, tls.address?.host].compactMap { $0 }
-        let accessWarnings = hosts.compactMap { access.warning(listeningOn: $0, with: node.gateway.access) }
-        if let warning = accessWarnings.first { logger.warning("\(warning)") }
         return node
     }
 }

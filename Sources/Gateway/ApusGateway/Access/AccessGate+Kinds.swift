@@ -40,6 +40,16 @@ extension AccessGate {
         return true
     }
 
+    /// Whether the request can wait and then return data, so that it must keep its permit (A232).
+    func mayReturnLateOutput(_ request: ActorRequest) -> Bool {
+        switch request.operation {
+        case .awaitRun, .request, .http: true
+        case .action(let name, _):
+            policy.actionsWithoutLateOutput[request.target.kind.name]?.contains(name) == false
+        default: false
+        }
+    }
+
     /// Whether the caller may read everything about an actor, without a decision of `authorize`.
     func mayRead(_ actor: ActorAddress, _ caller: Caller) -> Bool {
         caller.may(.read, at: actor) && !needsKindAuthorization(of: caller, for: .read, at: actor)

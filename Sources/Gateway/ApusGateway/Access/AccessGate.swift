@@ -165,7 +165,7 @@ struct ClientAuth: Sendable {
     /// Creates credentials from the client's address and the token in its request. A malformed token is
     /// treated as an unknown token.
     init(from address: SocketAddress?, token: String?) {
-        isLocal = address.map(Self.isLocal) ?? false
+        isLocal = address?.isLocal ?? false
         self.address = Self.addressBytes(address)
         setToken(token)
     }
@@ -205,14 +205,5 @@ struct ClientAuth: Sendable {
             let isMapped = place.count == 8 && bytes[8..<18].allSatisfy { $0 == 0 } && bytes[18] == 0xFF
             return Array(bytes[isMapped ? 20..<24 : place])
         } ?? []
-    }
-
-    private static func isLocal(_ address: SocketAddress) -> Bool {
-        switch address {
-        case .unixDomainSocket: return true
-        case .v4, .v6:
-            guard let text = address.ipAddress?.lowercased() else { return false }
-            return text == "::1" || text.hasPrefix("127.") || text.hasPrefix("::ffff:127.")
-        }
     }
 }

@@ -8,6 +8,8 @@ package struct AccessPolicy: Sendable {
     /// Whether remote clients have all scopes when authentication is disabled. If `false`, operator commands
     /// are accepted only from the node's own machine.
     package var trustsRemoteClients = false
+    /// Whether the gateway may listen beyond loopback when authentication is disabled.
+    package var acceptsAnonymousClients: Bool = false
 
     /// The limit in requests per second for each token or client address, or `nil` for no limit.
     /// Authenticated operators are exempt.
@@ -18,6 +20,9 @@ package struct AccessPolicy: Sendable {
     /// The `authorize` functions by kind name. Each calls its completion once, with an error or `nil`.
     package var authorizers:
         [String: @Sendable (Caller, AccessRequest, @escaping @Sendable (ActorError?) -> Void) -> Void] = [:]
+    /// The actions that `authorize` checks only once, by kind name. The exceptions are listed, so that an
+    /// action that only the owner's newer program declares is checked again.
+    package var actionsWithoutLateOutput: [String: Set<String>] = [:]
     /// The `authorizeSearch` functions by kind name.
     package var searchAuthorizers:
         [String: @Sendable (Caller) async -> Result<SearchPermission, ActorError>] = [:]

@@ -37,10 +37,6 @@ final class AccessReview {
         case retrying(Scheduled<Void>)
     }
 
-    /// Every released client repeats a request after this error, and that request is authorized as usual.
-    private static let undecided: ActorError = ActorError(
-        .nodeUnavailable, "the node could not confirm the caller's access; try again")
-
     private static let quietMicrosMax: UInt64 = 3_600_000_000
 
     private unowned let connection: any ReviewedConnection
@@ -96,7 +92,7 @@ final class AccessReview {
     ) -> Bool {
         guard let permit = table.blockedPermit(of: holder, isFailure: isFailure) else { return false }
         let isKept = table.withhold(delivery, bytes: bytes, of: permit)
-        if !isKept { end(table.holders(of: permit), with: Self.undecided) }
+        if !isKept { end(table.holders(of: permit), with: permit.undecidedError) }
         return true
     }
 
@@ -113,9 +109,8 @@ final class AccessReview {
             }
         case .decision(let check, nil): deliver(table.allow(check))
         case .decision(let check, let refusal?):
-            end(
-                table.refuse(check),
-                with: refusal.isUndecided || refusal.isTransient ? Self.undecided : refusal)
+            let isUndecided: Bool = refusal.isUndecided || refusal.isTransient
+            end(table.refuse(check), with: isUndecided ? check.permit.undecidedError : refusal)
         }
         startChecks()
     }
@@ -144,7 +139,7 @@ final class AccessReview {
             }
             let permit = check.permit
             guard let caller, let authorize = gateway.access.policy.authorizers[permit.actor.kind.name] else {
-                reply(Self.undecided)
+                reply(permit.undecidedError)
                 continue
             }
             var request = AccessRequest(key: permit.actor.key, operation: permit.operation)

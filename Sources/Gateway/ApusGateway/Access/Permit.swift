@@ -7,6 +7,18 @@ struct Permit: Hashable, Sendable {
     let actor: ActorAddress
     let operation: AccessRequest.Operation
     var http: AccessRequest.HTTP?
+
+    /// The error for a request whose access cannot be confirmed. Every released client repeats the request
+    /// after it, and that request is authorized as usual.
+    var undecidedError: ActorError {
+        let problem: String = "the node could not confirm the caller's access"
+        switch operation {
+        case .connect, .create, .subscribe, .awaitRun, .read:
+            return ActorError(.nodeUnavailable, "\(problem); try again")
+        case .action, .send:
+            return ActorError(.actorMoved, "\(problem); the request may have been executed")
+        }
+    }
 }
 
 /// A permit from one call of `authorize`, which may be unaware of any change after `askedAt`.

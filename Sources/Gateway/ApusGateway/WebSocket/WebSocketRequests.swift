@@ -49,7 +49,7 @@ struct WebSocketRequests {
     private func submit(_ request: ActorRequest, id: UInt64, _ verdict: KindDecision) {
         let logResult = gateway.requestLog?.begin(request)
         if let issued = IssuedPermit(request, verdict),
-            request.stream != nil || issued.permit.operation == .awaitRun
+            request.stream != nil || gateway.access.mayReturnLateOutput(request)
         {
             connection.add(.request(id), with: issued)
         }
