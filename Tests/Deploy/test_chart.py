@@ -22,6 +22,18 @@ class ChartTests(Sandbox):
         manifest = (DEPLOY / "kubernetes/apus.yaml").read_text()
         self.assertEqual(self.shell(f"'{DEPLOY}/kubernetes/generate'"), manifest)
 
+    def test_job_deletes_itself_only_without_helm(self) -> None:
+        def job(manifest: str) -> Any:
+            [found] = [document for document in yaml.safe_load_all(manifest) if document["kind"] == "Job"]
+            return found
+
+        installed = job(self.shell(TEMPLATE, "{}"))
+        upgraded = job(self.shell(f"{TEMPLATE} --is-upgrade", "{}"))
+        self.assertNotIn("ttlSecondsAfterFinished", installed["spec"])
+        self.assertNotIn("ttlSecondsAfterFinished", upgraded["spec"])
+        self.assertNotEqual(installed["metadata"]["name"], upgraded["metadata"]["name"])
+        self.assertIn("ttlSecondsAfterFinished", job((DEPLOY / "kubernetes/apus.yaml").read_text())["spec"])
+
     def test_mistyped_values_are_rejected_by_name(self) -> None:
         for values, name in {
             "backups: {to: s3://b/p}": "backups",

@@ -1,4 +1,5 @@
 {{- $app := .Release.Name -}}
+{{- /* Helm 4 would wait in vain for a job that deletes itself. The next revision deletes this one. */ -}}
 # Bootstraps the cluster unless a node is already a member, and joins every node whose volume is empty.
 apiVersion: batch/v1
 kind: Job
@@ -7,8 +8,6 @@ metadata:
   labels: {app: {{ $app }}-init}
 spec:
   backoffLimit: 10
-  # A job is immutable, so it must be gone before the manifest is applied with another image.
-  ttlSecondsAfterFinished: 30
   template:
     metadata:
       labels: {app: {{ $app }}-init, apus.client: "true"}
