@@ -345,7 +345,8 @@ def await_replication(nodes: list[Node]) -> None:
 
 def form_cluster(nodes: list[Node], programs: Path, partitions: int = PARTITIONS) -> None:
     first = nodes[0]
-    first.apus(programs, "cluster", "init", "--partitions", partitions)
+    # Old releases have no --nodes, and began with two replicas.
+    first.apus(programs, "cluster", "init", "--partitions", partitions, "--replication-factor", 2)
     for node in nodes[1:]:
         token = node.directory.with_suffix(".token")
         first.apus(programs, "cluster", "token", "--file", token)

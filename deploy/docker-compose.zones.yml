@@ -1,7 +1,7 @@
 # The cluster of docker-compose.yml with five nodes in three zones. Use `make cluster-up LAYOUT=zones`.
 #
-# The two replicas of a partition are in different zones, and so are the three voters, so the cluster survives
-# the loss of a zone.
+# The three replicas of a partition are in different zones, and so are the three voters, so the cluster
+# survives the loss of a zone.
 
 x-node: &node
   image: ${APUS_IMAGE:-apus:local}

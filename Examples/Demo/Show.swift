@@ -66,7 +66,7 @@ struct Show {
 
     private mutating func runWithFailover() async throws -> Bool {
         try await deployment.formCluster()
-        screen.printLine("formed a cluster with \(Deployment.partitionCount) partitions, each on two nodes")
+        screen.printLine("formed a cluster with \(Deployment.partitionCount) partitions, each on three nodes")
         let firstMap = try await observer.partitionMap()
         let victim = try await startLoad()
         let recorded = try await readRecordedSteps()

@@ -69,7 +69,7 @@ def read_set_aside_copy(drill: Drill, node: Node) -> dict[str, int]:
     drill.follow("Salvage a single node", OLD=str(folder), DATA=str(separate.directory))
     separate.start()
     try:
-        drill.shell("deploy/cluster-init $NODES", NODES=separate.url)
+        drill.shell("deploy/cluster-init --replication-factor 1 $NODES", NODES=separate.url)
         return {key: read_count(separate, key) for key in [*KEYS, MARKER_KEY]}
     finally:
         separate.kill()

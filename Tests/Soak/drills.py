@@ -84,7 +84,7 @@ def lose_node(drill: Drill, index: int) -> None:
 
 
 def lose_majority(drill: Drill, replicas: int) -> None:
-    drill.begin(f"--replication-factor {replicas} --in-sync-min {replicas - 1}")
+    drill.begin(f"--replication-factor {replicas}")
     first, survivor, third = drill.nodes
     old_directory, lost_at = third.directory, time.time()
     first.kill()
@@ -111,7 +111,7 @@ def lose_majority(drill: Drill, replicas: int) -> None:
 
 
 def lose_everything(drill: Drill) -> None:
-    drill.begin("--replication-factor 3")
+    drill.begin()
     lost_at = time.time()
     drill.kill_all()
     drill.expect_alerts("ApusNodeAway")

@@ -109,6 +109,7 @@ class LifeCycle:
         self.drill.nodes[0].stop()
         self.start_members(self.drill.nodes)
         self.drill.follow("Grow to three nodes")
+        self.drill.shell("apus cluster show | grep '3 per partition'")
         self.await_replicas()
 
     def replace_founder(self) -> None:

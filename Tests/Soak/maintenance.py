@@ -184,7 +184,7 @@ class Maintenance:
     def run(self) -> None:
         recorder = threading.Thread(target=self.record_metrics, daemon=True)
         recorder.start()
-        self.drill.begin("--replication-factor 3")
+        self.drill.begin()
         self.drill.begin_recovery()
         for operation in (self.rolling_restart, self.full_shutdown, self.power_cut, self.add_and_remove_node):
             print(operation.__name__.replace("_", " "), flush=True)

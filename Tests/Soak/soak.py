@@ -165,7 +165,7 @@ class Soak:
         for node in self.nodes:
             node.start()
         wait_for("the nodes to listen", lambda: all(n.request("GET", "/cluster")[0] for n in self.nodes))
-        first.apus("cluster", "init", "--partitions", "16")
+        first.apus("cluster", "init", "--partitions", "16", "--nodes", "3")
         for node in self.nodes[1:]:
             token = str(node.directory.with_suffix(".token"))
             first.apus("cluster", "token", "--file", token)

@@ -143,12 +143,13 @@ class PartitionMap:
             return f"the nodes {self.up} are up"
         if "slowNodes" in self.summary:
             return f"the nodes {self.summary['slowNodes']} are slow; the machine may be overloaded"
+        zone_count = len({ZONES[node] for node in nodes})
         for partition in self.partitions:
             targets = partition["targets"]
             is_moving = partition["learners"] or sorted(targets) != sorted(partition["inSync"])
             if is_moving or partition["state"] != "ok" or partition.get("owner") != targets[0]:
                 return f"a partition is moving: {partition}"
-            if len({ZONES[node] for node in targets}) < len(targets):
+            if len({ZONES[node] for node in targets}) < min(len(targets), zone_count):
                 return f"two replicas share a zone: {partition}"
         for name, counts in [("replicas", self.replica_counts()), ("owners", self.owner_counts())]:
             share = counts.total() / len(nodes)
@@ -157,7 +158,7 @@ class PartitionMap:
                 return f"the {name} are uneven: {sorted(counts.items())}"
         voters = self.summary["voters"]
         largest_zone = max(Counter(ZONES[voter] for voter in voters).values())
-        is_spread = largest_zone <= ceil(len(voters) / len({ZONES[node] for node in nodes}))
+        is_spread = largest_zone <= ceil(len(voters) / zone_count)
         if len(voters) != (5 if self.summary["nodes"] >= 10 else 3) or not is_spread or {*voters} - {*nodes}:
             return f"the voters are {voters}"
         return None
@@ -335,7 +336,7 @@ class Scenario:
         rebuild = wait_for("new replicas", lambda: self.watcher.map.risk()) - start
         self.notes.append(
             f"After the loss of the leader's zone, every partition had failed over in {failover:.1f} s, "
-            f"and had two replicas again in {rebuild:.0f} s."
+            f"and had all its replicas again in {rebuild:.0f} s."
         )
         say(self.notes[-1])
 

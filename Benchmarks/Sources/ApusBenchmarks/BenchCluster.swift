@@ -95,8 +95,8 @@ final class BenchCluster {
     private let token: String
 
     /// Bootstraps a cluster and waits until it is fully replicated. `settings` is the body of `POST
-    /// /cluster/init`.
-    init(size: Int, journalBytesMax: Int? = nil, settings: String = "{}") throws {
+    /// /cluster/init`. The published results are for two replicas.
+    init(size: Int, journalBytesMax: Int? = nil, settings: String = #"{"replicationFactor":2}"#) throws {
         let first = try Self.member(in: directory, 0)
         try first.start(journalBytesMax: journalBytesMax)
         _ = try first.administer("init", settings)

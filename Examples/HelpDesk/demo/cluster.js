@@ -41,7 +41,7 @@ export class Cluster {
 
     await this.#waitUntil(async () => (await this.#statuses()).every(Boolean))
     const [first, ...others] = this.nodes
-    await this.request("/cluster/init", { body: { partitions: 8, replicationFactor: 3 }, nodes: [first] })
+    await this.request("/cluster/init", { body: { partitions: 8, nodes: 3 }, nodes: [first] })
     const { token } = await this.request("/cluster/tokens", { body: { uses: 2 }, nodes: [first] })
     for (const node of others) {
       await this.request("/cluster/join", { body: { seed: addresses[0], token }, nodes: [node] })

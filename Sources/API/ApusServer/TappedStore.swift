@@ -34,6 +34,7 @@ final class TappedStore: StoreOnDisk {
     var lostPartitions: [PartitionID] { store.lostPartitions }
     var startsEmptyLogs: Bool { store.startsEmptyLogs }
     var formatVersion: FormatVersion { store.formatVersion }
+    var firstEra: MessageEra { store.firstEra }
     func isLowOnDisk(_ partition: PartitionID) -> Bool { store.isLowOnDisk(partition) }
 
     func finishBackup() { backup.finish(within: flushTimeout) }

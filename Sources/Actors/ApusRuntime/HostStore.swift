@@ -17,6 +17,8 @@ package protocol HostStore: AnyObject, Sendable {
     var startsEmptyLogs: Bool { get }
     /// The newest format version that all nodes can read. It never decreases.
     var formatVersion: FormatVersion { get }
+    /// The lowest first message era of any partition, even one that has lost its data. It never decreases.
+    var firstEra: MessageEra { get }
     /// Starts accepting records.
     /// - Parameters:
     ///   - onEvents: called on any thread, in order for each partition. It must not block.
@@ -127,6 +129,7 @@ extension HostStore {
     }
 
     package var formatVersion: FormatVersion { .current }
+    package var firstEra: MessageEra { .zero }
     package var lostPartitions: [PartitionID] { [] }
     package func isLowOnDisk(_ partition: PartitionID) -> Bool { false }
 

@@ -30,6 +30,8 @@ package actor FormatDriver {
     private var report: NodeReport = NodeReport()
     /// Nil while a measurement is in progress.
     private var ticksUntilMeasurement: Int? = 1
+    private var eraSurvey: FirstEraSurvey = FirstEraSurvey()
+    private var isReadingEras: Bool = false
 
     /// Creates a driver. `automatic` is the newest format version that the cluster may reach without an
     /// operator's command.
@@ -95,6 +97,7 @@ package actor FormatDriver {
         if map.formatVersion.supports(.extendedNodeReports) {
             upgrade.setSQLiteVersion(Connection.libraryVersion)
         }
+        if upgrade.needsFirstEra(in: map) { updateFirstEra(map) }
         let isLeader = control.assumeIsolated { $0.isLeader }
         let effects = upgrade.tick(map, isLeader: isLeader) { [transport] node in
             transport.assumeIsolated { $0.peer(node, on: .control) }.map { Self.link($0) }
@@ -119,6 +122,28 @@ package actor FormatDriver {
         upgrade.setReport(report)
         let space = upgrade.spaceLimits(in: map)
         control.maps.space.withLock { $0 = space }
+    }
+
+    /// Reports the first era once this node has read all its replicas, including any that arrive later.
+    private func updateFirstEra(_ map: ClusterMap) {
+        let partitions: [PartitionID] = map.partitions.indices
+            .filter { map.partitions[$0].inSync.includes(store.identity.node) }
+            .map { PartitionID($0) }
+        let era: MessageEra? = eraSurvey.result(for: partitions)
+        upgrade.setFirstEra(era)
+        guard era == nil, !isReadingEras else { return }
+        isReadingEras = true
+        Self.measurementQueue.async { [weak self, store, loop, eraSurvey] in
+            var survey: FirstEraSurvey = eraSurvey
+            survey.read(partitions, from: store)
+            guard let self else { return }
+            loop.post { [survey] in
+                self.assumeIsolated { driver in
+                    driver.eraSurvey = survey
+                    driver.isReadingEras = false
+                }
+            }
+        }
     }
 
     private func measure(_ map: ClusterMap) {
@@ -155,7 +180,7 @@ package actor FormatDriver {
                 let failure = MemberFailure.store(error)
                 control.assumeIsolated { $0.fail(failure) }
             }
-        case .propose(let command): control.assumeIsolated { $0.propose([command]) { _ in } }
+        case .propose(let commands): control.assumeIsolated { $0.propose(commands) { _ in } }
         }
     }
 }

@@ -46,6 +46,11 @@ package final class MapCache: Sendable {
     /// partition map.
     package var formatVersion: FormatVersion { FormatVersion(rawValue: format.load(ordering: .relaxed)) }
 
+    private let era: Mutex<MessageEra> = Mutex(.zero)
+
+    /// The map's `firstEra`. Every message reads it, so it does not share the lock of the map.
+    var firstEra: MessageEra { era.withLock { $0 } }
+
     package var map: ClusterMap? { state.withLock { $0.map } }
 
     /// Returns the partition's owner according to this node's map, or nil if it has none.
@@ -67,6 +72,7 @@ package final class MapCache: Sendable {
 
     func publish(_ map: ClusterMap) {
         format.store(map.constants.formats.version.rawValue, ordering: .relaxed)
+        era.withLock { $0 = map.firstEra }
         let ready = state.withLock { state in
             state.map = map
             state.owners = map.partitions.map { $0.owner?.node }

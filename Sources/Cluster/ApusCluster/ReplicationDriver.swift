@@ -18,6 +18,7 @@ package final class ReplicationDriver: StoreOnDisk {
     private let versionInUse: FormatVersion
 
     package var formatVersion: FormatVersion { max(maps.formatVersion, versionInUse) }
+    package var firstEra: MessageEra { maps.firstEra }
 
     /// Creates a driver. `formats` contains the cluster's format versions from the time when this node became
     /// a member.

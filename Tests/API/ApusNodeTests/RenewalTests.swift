@@ -34,7 +34,8 @@ struct RenewalTests {
         defer { try? FileManager.default.removeItem(atPath: place) }
         let first = try await start(place + "/1")
         let second = try await start(place + "/2")
-        _ = try await first.administrator.perform(.initialize, Payload(#"{"partitions":4}"#))
+        _ = try await first.administrator.perform(
+            .initialize, Payload(#"{"partitions":4,"replicationFactor":2}"#))
         let made = try await first.administrator.perform(.createToken, Payload("{}"))
         let token = try JoinToken(text: JSONDecoder().decode(Made.self, from: Data(made.bytes)).token)
         let cluster = try await second.administrator.join("127.0.0.1:\(first.port)", with: token).cluster

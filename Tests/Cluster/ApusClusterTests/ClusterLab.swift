@@ -35,7 +35,8 @@ final class ClusterLab: Sendable {
     /// Creates the data directories. Node 1 bootstraps the cluster as its only voter, and the other nodes are
     /// preregistered.
     init(
-        members: Int = 3, partitions: Int = 4, settings: ClusterSettings = ClusterSettings(),
+        members: Int = 3, partitions: Int = 4,
+        settings: ClusterSettings = ClusterSettings(replicationFactor: 2),
         formatVersion: FormatVersion = .current
     ) throws {
         formats = FormatVersions(formatVersion)

@@ -16,7 +16,9 @@ struct MapHistory {
     /// Creates a cluster with only node 1, which owns no partitions yet.
     init(partitions: HashRing = ring) throws {
         let constants = ClusterConstants(cluster: Self.cluster, ring: partitions, formats: .newestSupported)
-        try run(.initialize(constants, ClusterSettings(), store: Self.store(1), Self.profile(1)))
+        try run(
+            .initialize(
+                constants, ClusterSettings(replicationFactor: 2), store: Self.store(1), Self.profile(1)))
         try run(.confirm(try instance(1)))
     }
 

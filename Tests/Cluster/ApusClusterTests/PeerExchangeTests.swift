@@ -181,7 +181,8 @@ struct PeerExchangeTests {
         let instance = NodeIncarnation(
             node: NodeID(rawValue: 2), incarnation: Incarnation(rawValue: 1), store: registration.store)
         var commands: [Command] = [
-            .initialize(constants, ClusterSettings(), store: StoreID(high: 1, low: 1), profile),
+            .initialize(
+                constants, ClusterSettings(replicationFactor: 2), store: StoreID(high: 1, low: 1), profile),
             .register(registration), .confirm(instance),
         ]
         if !isUp { commands.append(.nodeDown(instance.node, instance.incarnation, .operator)) }

@@ -81,7 +81,8 @@ struct RoutingTests {
             node: Self.localNode, incarnation: Incarnation(rawValue: 1), store: StoreID(high: 1, low: 1))
         var state = ClusterState()
         var commands: [Command] = [
-            .initialize(constants, ClusterSettings(), store: instance.store, profile), .confirm(instance),
+            .initialize(constants, ClusterSettings(replicationFactor: 2), store: instance.store, profile),
+            .confirm(instance),
         ]
         if isOwned { commands.append(.promote(PartitionID(0), Revision(rawValue: 0), to: instance)) }
         _ = state.apply(ClusterEntry(time: Timestamp(rawValue: 1), commands: commands + further), at: 1)

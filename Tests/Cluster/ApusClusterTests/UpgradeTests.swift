@@ -79,6 +79,26 @@ struct UpgradeTests {
         await cluster.stop()
     }
 
+    @Test("W250: the upgrade to version 11 adds the first era of the members' data to the map")
+    func upgradeStoresFirstEra() async throws {
+        let cluster = RunningCluster(try ClusterLab(formatVersion: .v10))
+        let era = MessageEra(of: Epoch(rawValue: 13), first: .zero)
+        let folder: String = cluster.lab.path(1) + "/parts/0002"
+        try StoreFile.createDirectory(folder)
+        try StoreFile.replace(
+            folder + "/state.db", with: StagedBackup.emptyStateStore(scratchDirectory: folder))
+        do {
+            let connection = try Connection(verifying: folder + "/state.db")
+            try connection.execute("INSERT INTO item VALUES(0, \(ItemSpace.outbox.rawValue), x'00', x'010C')")
+            try connection.checkpoint(emptying: true)
+        }
+        for number in 1...3 { try await cluster.start(number) }
+        let map = try await cluster.waitForMap("version 11") { $0.formatVersion >= .v11 }
+        #expect(map.firstEra == era)
+        #expect(cluster.hosts.values.allSatisfy { $0.store.firstEra == era })
+        await cluster.stop()
+    }
+
     @Test("An error with too many metadata entries is truncated instead of rejected")
     func errorWithMoreMetadataThanPeerDecodesStillArrives() throws {
         let metadata = Dictionary(uniqueKeysWithValues: (0..<300).map { ("field-\($0)", "invalid") })

@@ -111,7 +111,8 @@ extension FuzzTarget {
             JoinDetails(
                 store: StoreID(high: 1, low: 2),
                 profile: NodeProfile(meshAddress: "a:1", clientAddress: "b:2"),
-                formats: FormatVersions(.v10), share: RestoreShare(plan: 7, number: 2, count: 3)
+                formats: FormatVersions(.v10), share: RestoreShare(plan: 7, number: 2, count: 3),
+                firstEra: MessageEra(ofNumber: 1 << 50)
             ).encoded(),
         ] + [1, 256].compactMap { constants($0)?.encodedAdmission }
 }

@@ -97,7 +97,8 @@ extension FuzzTarget {
                 cluster: cluster, ring: HashRing(partitionCount: 2, seed: (1, 2))!, formats: formats)
             let commands: [[Command]] = [
                 [
-                    .initialize(constants, ClusterSettings(), store: firstInstance.store, profile),
+                    .initialize(
+                        constants, ClusterSettings(replicationFactor: 2), store: firstInstance.store, profile),
                     .confirm(firstInstance),
                 ],
                 [
@@ -115,7 +116,7 @@ extension FuzzTarget {
                 [.setTargets([.init(partition: partition, nodes: [instance.node])], MapVersion(rawValue: 3))],
                 [
                     .changeVoters(.addLearner(instance.replica), revision(0)),
-                    .changeSettings(ClusterSettings(replicationFactor: 3), revision(0)),
+                    .changeSettings(ClusterSettings(replicationFactor: 3, inSyncMin: 1), revision(0)),
                     .drain(firstInstance.node, firstInstance.incarnation, true),
                 ],
                 [.changeInSync(partition, Epoch(rawValue: 1), revision(4), .drop(instance.replica))],
@@ -137,7 +138,8 @@ extension FuzzTarget {
                 cluster: cluster, ring: HashRing(partitionCount: 2, seed: (1, 2))!,
                 formats: FormatVersions(.v5))
             let commands: [Command] = [
-                .initialize(constants, ClusterSettings(), store: firstInstance.store, profile),
+                .initialize(
+                    constants, ClusterSettings(replicationFactor: 2), store: firstInstance.store, profile),
                 .awaitNodes(count: 3, hasData: false),
             ]
             return commands.map { ClusterEntry(time: Timestamp(rawValue: 0), commands: [$0]) }
@@ -152,7 +154,8 @@ extension FuzzTarget {
                 cluster: cluster, node: nil, store: StoreID(high: 9, low: 9),
                 lastIncarnation: Incarnation(rawValue: 0), profile: profile, formats: constants.formats)
             let commands: [Command] = [
-                .initialize(constants, ClusterSettings(), store: firstInstance.store, profile),
+                .initialize(
+                    constants, ClusterSettings(replicationFactor: 2), store: firstInstance.store, profile),
                 .awaitShares(RestoreShare(plan: 7, number: 1, count: 2)!, nodeCount: 2), .register(joining),
                 .holdShare(RestoreShare(plan: 7, number: 2, count: 2), joining.store),
             ]

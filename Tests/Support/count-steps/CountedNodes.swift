@@ -71,7 +71,7 @@ struct CountedNodes {
     /// owner's node ID.
     private static func formCluster(_ first: MemberNode, _ second: MemberNode) async throws -> UInt64 {
         let administrator = first.administrator
-        _ = try await administrator.perform(.initialize, Payload(#"{"partitions":1}"#))
+        _ = try await administrator.perform(.initialize, Payload(#"{"partitions":1,"replicationFactor":2}"#))
         let token = try await poll("a join token") { () -> String? in
             let created: TokensDocument.Token = try decode(
                 await administrator.perform(.createToken, Payload("{}")))

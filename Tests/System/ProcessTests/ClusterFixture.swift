@@ -26,7 +26,7 @@ final class ClusterFixture: LoadTarget {
         /// Whether the cluster is bootstrapped and joined before the test body runs.
         var isBootstrapped = true
         /// The body of `/cluster/init`.
-        var bootstrapBody = "{}"
+        var bootstrapBody = #"{"nodes": 3}"#
         /// Additional arguments for each node.
         var arguments: [String] = []
         var logLevel = "notice"

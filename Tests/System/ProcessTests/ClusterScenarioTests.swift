@@ -17,7 +17,7 @@ extension ProcessTests {
         func concurrentBootstrapsNeverMerge() async throws {
             var setup = ClusterFixture.Setup()
             setup.isBootstrapped = false
-            setup.bootstrapBody = #"{"partitions": 16}"#
+            setup.bootstrapBody = #"{"partitions": 16, "replicationFactor": 2}"#
             try await ClusterFixture.with(setup) { fixture in
                 // No node bootstraps a cluster automatically.
                 for member in fixture.allMembers {
@@ -58,7 +58,7 @@ extension ProcessTests {
         @Test("A new cluster reports its leader and logs no connection warnings")
         func newClusterReportsLeader() async throws {
             var setup = ClusterFixture.Setup()
-            setup.bootstrapBody = #"{"partitions": 16}"#
+            setup.bootstrapBody = #"{"partitions": 16, "nodes": 3}"#
             try await ClusterFixture.with(setup) { fixture in
                 for member in fixture.allMembers {
                     var leader: Int?
@@ -117,14 +117,14 @@ extension ProcessTests {
         func survivesPartitionsAndPowerLoss() async throws {
             var setup = ClusterFixture.Setup()
             setup.usesFaultProxy = true
-            setup.bootstrapBody = #"{"partitions": 16}"#
+            setup.bootstrapBody = #"{"partitions": 16, "nodes": 3}"#
             setup.arguments = ["--journal-mib", "1"]
             setup.logLevel = "info"
             try await ClusterFixture.with(setup) { fixture in
                 let counting = CounterWorkload(fixture)
                 let attempted = CounterWorkload(fixture, "attempted")
                 try await counting.incrementEachCounter(at: [0, 1, 2])
-                // Isolate the first node, which is the leader and owns most partitions. It must stop serving
+                // Isolate the first node, which is the leader and owns partitions. It must stop serving
                 // while the other two continue.
                 try await cut(fixture, counting, attempted, "cut n0 *", isolatedNodes: [0], isLong: true)
                 // The journals have been trimmed, so the node catches up from snapshots.

@@ -82,7 +82,7 @@ extension ProcessTests {
         func exitsAddUpAcrossNodes() async throws {
             var setup = ClusterFixture.Setup()
             setup.program = "RogueNode"
-            setup.bootstrapBody = #"{"partitions": 8}"#
+            setup.bootstrapBody = #"{"partitions": 8, "nodes": 3}"#
             try await ClusterFixture.with(setup) { fixture in
                 try await fixture.waitUntilBalanced(HTTPClient())
                 let port = fixture.allMembers[0].port

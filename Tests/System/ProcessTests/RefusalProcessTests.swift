@@ -17,7 +17,9 @@ extension ProcessTests {
 
         @Test("D29 D30 R15 R20: a wrong certificate, cluster, version or data directory is rejected")
         func foreignNodesAreRejected() async throws {
-            try await ClusterFixture.with { fixture in
+            // With two replicas, the rolled-back node shares some partitions with only one peer.
+            let setup = ClusterFixture.Setup(bootstrapBody: #"{"replicationFactor": 2}"#)
+            try await ClusterFixture.with(setup) { fixture in
                 try await Self.checkWrongCertificate(fixture)
                 try await Self.checkWrongCluster(fixture)
                 try await Self.checkOtherVersion(fixture)
@@ -60,7 +62,8 @@ extension ProcessTests {
         private static func checkWrongCluster(_ fixture: ClusterFixture) async throws {
             let foreignNode = try fixture.spawn(lastIndex, data: fixture.directory + "/stranger")
             _ = try await foreignNode.line(containing: "listening on ", within: .seconds(60))
-            try await fixture.postCommand(HTTPClient(), fixture.allMembers[lastIndex], "/cluster/init", "{}")
+            try await fixture.postCommand(
+                HTTPClient(), fixture.allMembers[lastIndex], "/cluster/init", fixture.setup.bootstrapBody)
             print(
                 try await foreignNode.line(
                     containing: "the nodes belong to different clusters, or the authority was replaced; join",

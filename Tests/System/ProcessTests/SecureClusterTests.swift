@@ -71,7 +71,7 @@ extension ProcessTests {
             let third = try await member(["--join", first, "--token-file", tokenFile])
             let trust = ["--ca-file", identity.file, "--node"]
             try await runCommand(
-                ["cluster", "init", "--partitions", "4", "--seed", second] + trust + [first])
+                ["cluster", "init", "--partitions", "4", "--seed", second, "--seed", third] + trust + [first])
             try await runCommand(["cluster", "token", "--uses", "2", "--file", tokenFile] + trust + [first])
             try await runCommand(["cluster", "join", first, "--token-file", tokenFile] + trust + [second])
             let isWhole = try await eventually {

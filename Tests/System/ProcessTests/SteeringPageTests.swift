@@ -60,7 +60,9 @@ struct SteeringPageTests {
             "APUS_NO_INSPECTOR=true APUS_NO_POLLING=false APUS_IDLE_SECONDS=5 "
                 + "shop-node --mesh 127.0.0.1:7500 &"
         )
-        _ = try await terminal.execute("apus cluster init --wait 60 --partitions 4 --seed localhost:7420")
+        let initialize: String = "apus cluster init --wait 60 --partitions 4 --seed localhost:7420"
+        #expect(try await terminal.execute(initialize).contains("--replication-factor 1"))
+        _ = try await terminal.execute("\(initialize) --replication-factor 1")
         let status: String = "curl -s -o /dev/null -w '%{http_code}\\n' localhost:7420"
         #expect(try await eventually { try await terminal.execute("\(status)/actors") == "200" })
         #expect(try await terminal.execute(status) == "404")

@@ -133,10 +133,13 @@ struct RecoveryTests {
             }
             try await deployment.start(deployment.nodes)
             try await deployment.settle()
-            let blocking = #"{"replicationFactor":3,"inSyncMin":2}"#
+            let blocking = #"{"replicationFactor":3}"#
             #expect(try await send(.POST, "/cluster/settings", blocking).status == 409)
-            try await wait("the factor is raised") {
-                try await send(.POST, "/cluster/settings", #"{"replicationFactor":3}"#).status == 200
+            for factor in 2...3 {
+                try await wait("the factor is raised to \(factor)") {
+                    try await send(.POST, "/cluster/settings", #"{"replicationFactor":\#(factor)}"#).status
+                        == 200
+                }
             }
             try await deployment.awaitReplicas()
             try await deployment.replace(0)

@@ -71,7 +71,7 @@ def cluster(folder, services):
         nodes = [first, second, third]
         for node in nodes:
             node.wait_until_listening()
-        first.post("/cluster/init", {"partitions": 4, "replicationFactor": 3})
+        first.post("/cluster/init", {"partitions": 4, "nodes": 3})
         token = first.post("/cluster/tokens", {"uses": 2})["token"]
         for node in nodes[1:]:
             node.post("/cluster/join", {"seed": first.address, "token": token})

@@ -23,7 +23,8 @@ oneMachine: false
 zones: false
 # Listens on IPv6 as well as IPv4. Set it if IPv6 is the cluster's only or primary address family.
 ipv6: false
-# Options of `cluster-init`, such as [--replication-factor, 3]. They apply only to a new cluster.
+# Options of `cluster-init`, such as [--partitions, 1024]. They apply only to a new cluster, which keeps
+# three replicas of each partition by default.
 initOptions: []
 
 # How long a terminating node keeps running while the cluster would be unavailable without it.

@@ -98,7 +98,7 @@ final class Outbox {
     /// The era of the messages that this epoch posts.
     private var era: MessageEra {
         guard shard.store.formatVersion.supports(.messageEras) else { return .zero }
-        return MessageEra(of: partition.epoch, first: core.firstEra)
+        return MessageEra(of: partition.epoch, first: max(core.firstEra, shard.store.firstEra))
     }
 
     /// Adds a message to the outbox.
@@ -256,7 +256,6 @@ final class Outbox {
     private func handleResult(_ result: BatchResult, of stream: OutboxCore.Stream, _ attempt: UInt64) {
         guard !shard.isStopping, partition.isServing else { return }
         let now = shard.reading.monotonic
-        let pendingCount: Int = core.count(in: stream)
         let lost = core.handleResult(result, of: stream, attempt: attempt, now: now)
         if shard.courier.budget.isScarce { core.evictIfFailing(stream) }
         let destination = stream.destination
@@ -267,9 +266,6 @@ final class Outbox {
                 partition \(destination.rawValue) received \(lost) messages from partition \
                 \(partition.id.rawValue) that are missing from this log; the log has lost records
                 """)
-            if case .received(let number, _) = result, MessageEra(ofNumber: number) >= era {
-                logReusedNumbers(count: pendingCount, to: destination)
-            }
             // Store the skipped numbers before any later message, whose record may have no room for them.
             partition.record([])
         }
@@ -281,18 +277,6 @@ final class Outbox {
             trimAt = now + Self.trimMicros
         }
         shard.courier.duePartitions.insert(partition.id)
-    }
-
-    /// Reports that lost records had used this era or a later one, which W250 cannot prevent if the first era
-    /// was lost with them. `count` can include messages that were delivered before the loss.
-    private func logReusedNumbers(count: Int, to destination: PartitionID) {
-        shard.logger.error(
-            """
-            partition \(destination.rawValue) discarded up to \(count) new messages from partition \
-            \(partition.id.rawValue) as duplicates, because lost records had used their numbers; other \
-            partitions can do the same until you stop all nodes and rebuild the cluster with \
-            `apus cluster recover`
-            """)
     }
 
     /// Calls `then` when each destination has acknowledged the message with its number. It is not called if

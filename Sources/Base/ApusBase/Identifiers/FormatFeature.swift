@@ -239,6 +239,8 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case emittedBlobs
     /// A connection stores the digest of its claims.
     case connectionClaims
+    /// The partition map stores the first message era.
+    case mappedFirstEra
 
     /// The oldest format version that supports the feature. It never changes after a release.
     package var firstVersion: FormatVersion {
@@ -275,7 +277,7 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
         case .runEditions, .compensatedChildren, .closedProblems, .prunedRollbacks, .generatedValueCounts,
             .recordedActionWaits, .slowReplicasLeave, .restoreShares:
             .v10
-        case .emittedBlobs, .connectionClaims:
+        case .emittedBlobs, .connectionClaims, .mappedFirstEra:
             .v11
         }
     }

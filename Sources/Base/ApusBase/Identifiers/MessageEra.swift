@@ -6,7 +6,7 @@ package struct MessageEra: Hashable, Comparable, Sendable {
     /// The era of a new partition, and of all messages before format version 7.
     package static let zero: MessageEra = MessageEra(clamping: 0)
     /// The ID of the outbox item that stores the era of epoch 1. A restore writes it, because epochs then
-    /// start again.
+    /// start again. The partition map stores the highest such era, for a partition that loses all its data.
     package static let itemID: [UInt8] = [0]
 
     private static let version: UInt8 = 1
@@ -50,15 +50,19 @@ package struct MessageEra: Hashable, Comparable, Sendable {
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(version: Self.version, capacity: 8)
-        writer.varint(value)
+        encode(into: &writer)
         return writer.bytes
     }
 
+    package func encode(into writer: inout ByteWriter) { writer.varint(value) }
+
+    package init(from reader: inout ByteReader) throws(WireError) { self.init(clamping: try reader.varint()) }
+
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> MessageEra {
         var reader = try ByteReader(versioned: bytes, "first era of an outbox", newest: version)
-        let value = try reader.varint()
+        let era = try MessageEra(from: &reader)
         try reader.finish()
-        return MessageEra(clamping: value)
+        return era
     }
 
     /// Returns the era of any item that `OutboxCore` stores.

@@ -43,6 +43,8 @@ package struct FormatVersions: Hashable, Sendable {
 /// The cluster settings that can change at run time.
 package struct ClusterSettings: Hashable, Sendable {
     package static let replicationFactorMax = 5
+    /// The fewest replicas with which one node can stop while every write still reaches two disks.
+    package static let defaultReplicationFactor: Int = 3
 
     /// The desired number of replicas of each partition.
     package var replicationFactor: Int
@@ -51,9 +53,12 @@ package struct ClusterSettings: Hashable, Sendable {
     /// How many voters the control plane should have: an odd number up to `VoterList.votersMax`.
     package var voterTarget: Int
 
-    package init(replicationFactor: Int = 2, inSyncMin: Int = 1, voterTarget: Int = 3) {
+    /// Creates settings. By default, `inSyncMin` is 2 if that leaves a spare replica, and otherwise 1.
+    package init(
+        replicationFactor: Int = defaultReplicationFactor, inSyncMin: Int? = nil, voterTarget: Int = 3
+    ) {
         self.replicationFactor = replicationFactor
-        self.inSyncMin = inSyncMin
+        self.inSyncMin = inSyncMin ?? (replicationFactor > 2 ? 2 : 1)
         self.voterTarget = voterTarget
     }
 

@@ -16,6 +16,7 @@ extension ClusterMap: WireValue {
             bootstrap = try reader.optionalValue()
             slowNodes = try reader.values("slow nodes", limit: Self.nodesMax)
         }
+        if formatVersion.supports(.mappedFirstEra) { firstEra = try MessageEra(from: &reader) }
         if let breach = firstViolation() { throw .invalid(breach) }
     }
 
@@ -29,5 +30,6 @@ extension ClusterMap: WireValue {
             writer.optionalValue(bootstrap)
             writer.values(slowNodes)
         }
+        if formatVersion.supports(.mappedFirstEra) { firstEra.encode(into: &writer) }
     }
 }

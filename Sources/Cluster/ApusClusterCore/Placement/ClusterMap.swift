@@ -51,6 +51,9 @@ package struct ClusterMap: Hashable, Sendable {
     /// The nodes that are much slower than their peers, sorted by ID. The planner moves work away from them.
     /// A mark survives restarts, as a slow disk does. Requires format version 5.
     package internal(set) var slowNodes: [NodeID] = []
+    /// The highest first era in the data with which the cluster began. A partition that a forced promotion
+    /// has emptied numbers its messages from it (W250). Requires format version 11.
+    package internal(set) var firstEra: MessageEra = .zero
 
     /// The newest format version that members may use on disk and on the wire. It never decreases.
     package var formatVersion: FormatVersion { constants.formats.version }

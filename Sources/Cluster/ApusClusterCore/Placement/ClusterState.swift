@@ -129,6 +129,7 @@ package struct ClusterState: Hashable, Sendable {
         case .markSlow(let node, let isSlow): try transition.markSlow(node, isSlow)
         case .awaitShares(let share, let count): try transition.awaitShares(with: share, nodeCount: count)
         case .holdShare(let share, let store): try transition.holdShare(share, on: store)
+        case .raiseFirstEra(let era): try transition.raiseFirstEra(to: era)
         }
         return .accepted
     }

@@ -28,6 +28,7 @@ extension Command: WireValue {
         case register, confirm, nodeDown, drain, leave, changeInSync, promote, forcePromote, addLearner
         case removeReplica, setTargets, changeVoters, changeSettings, grantAccess, revokeAccess
         case raiseFormatVersion, awaitNodes, placePartitions, markSlow, awaitShares, holdShare
+        case raiseFirstEra
     }
 
     package init(from reader: inout ByteReader) throws(WireError) {
@@ -86,6 +87,7 @@ extension Command: WireValue {
             self = .awaitShares(
                 try RestoreShare(from: &reader), nodeCount: Int(clamping: try reader.varint()))
         case .holdShare: self = .holdShare(try reader.optionalValue(), try StoreID(from: &reader))
+        case .raiseFirstEra: self = .raiseFirstEra(try MessageEra(from: &reader))
         }
     }
 
@@ -141,6 +143,7 @@ extension Command: WireValue {
             write(.holdShare)
             writer.optionalValue(share)
             store.encode(into: &writer)
+        case .raiseFirstEra(let era): write(.raiseFirstEra, era)
         }
     }
 }

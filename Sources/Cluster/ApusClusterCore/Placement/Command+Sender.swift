@@ -26,7 +26,7 @@ extension Command {
             .awaitShares:
             return false
         case .initialize, .drain, .leave, .promote, .forcePromote, .setTargets, .changeSettings, .grantAccess,
-            .revokeAccess, .raiseFormatVersion, .holdShare:
+            .revokeAccess, .raiseFormatVersion, .holdShare, .raiseFirstEra:
             return true
         }
     }

@@ -67,6 +67,8 @@ package enum Command: Hashable, Sendable {
     case awaitShares(RestoreShare, nodeCount: Int)
     /// States which share of the restore a joining node's disk holds, if any.
     case holdShare(RestoreShare?, StoreID)
+    /// Raises `ClusterMap.firstEra`. A lower era changes nothing.
+    case raiseFirstEra(MessageEra)
 }
 
 /// A starting process's request for an incarnation.

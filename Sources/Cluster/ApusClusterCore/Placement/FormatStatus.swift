@@ -3,7 +3,7 @@ import ApusBase
 /// A node's release and format versions, as it reports them to every other member.
 ///
 ///     version u8 | release string | supported u8 | automatic u8 | marked u8 | requested u8 | [low disk u8]
-///     | [report] | [SQLite version string | set-aside count varint] | [differing partitions]
+///     | [report] | [SQLite version string | set-aside count varint] | [differing partitions] | [first era]
 ///
 /// A later release may append fields, which this decoder skips.
 package struct FormatStatus: Hashable, Sendable {
@@ -27,6 +27,9 @@ package struct FormatStatus: Hashable, Sendable {
     package var report: NodeReport?
     /// The version of the node's SQLite library. It is encoded only after a report, from format version 7.
     package var sqliteVersion: String?
+    /// The highest first era in the node's replicas, or nil until the node has read them for the upgrade to
+    /// format version 11. It is encoded only after the SQLite version.
+    package var firstEra: MessageEra?
 
     package init(
         release: String, supported: FormatVersion, automatic: FormatVersion, marked: FormatVersion = .v1,
@@ -51,7 +54,10 @@ package struct FormatStatus: Hashable, Sendable {
         if let report, let sqliteVersion {
             writer.string(sqliteVersion)
             writer.varint(report.setAsideCount)
-            if !report.differingPartitions.isEmpty { writer.values(report.differingPartitions) }
+            if !report.differingPartitions.isEmpty || firstEra != nil {
+                writer.values(report.differingPartitions)
+            }
+            firstEra?.encode(into: &writer)
         }
         return writer.bytes
     }
@@ -74,6 +80,9 @@ package struct FormatStatus: Hashable, Sendable {
         if status.supportedVersion.supports(.replicaComparison), reader.peek() != nil {
             status.report?.differingPartitions = try reader.values(
                 "differing partitions", limit: NodeReport.listedPartitionsMax)
+        }
+        if status.supportedVersion.supports(.mappedFirstEra), reader.peek() != nil {
+            status.firstEra = try MessageEra(from: &reader)
         }
         return status
     }

@@ -9,7 +9,8 @@ import ApusBase
 ///
 /// 1. It asks every member to mark its data directory with the new version. Older releases cannot open a
 ///    marked directory.
-/// 2. When all members report the mark, it proposes `Command.raiseFormatVersion`.
+/// 2. When all members report the mark, it proposes `Command.raiseFormatVersion`. For version 11, they
+///    must also report their first message era, which the same log entry adds to the map.
 ///
 /// Data in the new format is therefore never written to a directory that an older release can open.
 package struct FormatUpgrade: Sendable {
@@ -32,7 +33,7 @@ package struct FormatUpgrade: Sendable {
         case send(FormatStatus, to: NodeID)
         /// Durably record this format version in the data directory, then call `recordMarkedVersion`.
         case mark(FormatVersion)
-        case propose(Command)
+        case propose([Command])
     }
 
     /// The release that a member runs, as far as this node knows.
@@ -86,6 +87,13 @@ package struct FormatUpgrade: Sendable {
     }
 
     package mutating func setSQLiteVersion(_ version: String) { localStatus.sqliteVersion = version }
+
+    /// Whether an upgrade has begun for which this node must report its first era.
+    package func needsFirstEra(in map: ClusterMap) -> Bool {
+        Self.needsFirstEras(from: map.formatVersion, to: localStatus.markedVersion)
+    }
+
+    package mutating func setFirstEra(_ era: MessageEra?) { localStatus.firstEra = era }
 
     package mutating func setLowOnDisk(_ isLow: Bool) { localStatus.isLowOnDisk = isLow }
 
@@ -152,11 +160,9 @@ package struct FormatUpgrade: Sendable {
         if requested > localStatus.markedVersion, requested <= localStatus.supportedVersion {
             effects.append(.mark(requested))
         }
-        if let target, now >= nextProposal,
-            statuses(in: map)?.allSatisfy({ $0.markedVersion >= target }) == true
-        {
+        if let target, now >= nextProposal, let commands = commands(raising: map, to: target) {
             nextProposal = now + Self.repeatTicks
-            effects.append(.propose(.raiseFormatVersion(target, members: map.nodes.map(\.replica))))
+            effects.append(.propose(commands))
         }
         for node in map.nodes {
             guard let peer = peers[node.id], peer.link.reportsStatus,
@@ -186,6 +192,23 @@ package struct FormatUpgrade: Sendable {
         guard let target = limits.min(), target.supports(.markedDirectories), target > map.formatVersion
         else { return nil }
         return target
+    }
+
+    /// Returns the commands that raise the version, or nil until every member is prepared.
+    private func commands(raising map: ClusterMap, to target: FormatVersion) -> [Command]? {
+        guard let statuses = statuses(in: map), statuses.allSatisfy({ $0.markedVersion >= target }) else {
+            return nil
+        }
+        let raise: Command = .raiseFormatVersion(target, members: map.nodes.map(\.replica))
+        guard Self.needsFirstEras(from: map.formatVersion, to: target) else { return [raise] }
+        let eras: [MessageEra] = statuses.compactMap(\.firstEra)
+        guard eras.count == statuses.count, let highest = eras.max() else { return nil }
+        return [raise, .raiseFirstEra(highest)]
+    }
+
+    /// A cluster that has no eras yet began with data that had none either.
+    private static func needsFirstEras(from old: FormatVersion, to new: FormatVersion) -> Bool {
+        old.supports(.messageEras) && !old.supports(.mappedFirstEra) && new.supports(.mappedFirstEra)
     }
 
     private func statuses(in map: ClusterMap) -> [FormatStatus]? {

@@ -13,6 +13,7 @@ package enum MapChange: Hashable, Sendable {
     case formatVersion(FormatVersion)
     case bootstrap(Bootstrap?)
     case slowNodes([NodeID])
+    case firstEra(MessageEra)
 }
 
 /// The map changes that one log entry caused.
@@ -82,6 +83,7 @@ extension MapChange: WireValue {
         case 8: self = .formatVersion(try FormatVersion(from: &reader))
         case 9: self = .bootstrap(try reader.optionalValue())
         case 10: self = .slowNodes(try reader.values("slow nodes", limit: ClusterMap.nodesMax))
+        case 11: self = .firstEra(try MessageEra(from: &reader))
         case let tag: throw .unknown(what: "map change", value: UInt64(tag))
         }
     }
@@ -104,6 +106,7 @@ extension MapChange: WireValue {
         case .slowNodes(let nodes):
             writer.byte(10)
             writer.values(nodes)
+        case .firstEra(let era): writer.tagged(11, era)
         }
     }
 }

@@ -58,7 +58,7 @@ extension ClusterMap {
     /// Returns the reason why `change` is inconsistent with this map, or nil if it can be applied.
     fileprivate func violation(of change: MapChange) -> String? {
         switch change {
-        case .settings, .voters, .access, .accessRevoked, .bootstrap, .slowNodes: return nil
+        case .settings, .voters, .access, .accessRevoked, .bootstrap, .slowNodes, .firstEra: return nil
         case .formatVersion(let version):
             return version > formatVersion ? nil : "the format version did not increase"
         case .node(let node):
@@ -92,6 +92,7 @@ extension ClusterMap {
         case .formatVersion(let version): constants.formats = FormatVersions(version)
         case .bootstrap(let stage): bootstrap = stage
         case .slowNodes(let slow): slowNodes = slow.filter { index(of: $0) != nil }
+        case .firstEra(let era): firstEra = era
         }
     }
 }

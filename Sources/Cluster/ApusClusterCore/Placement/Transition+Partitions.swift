@@ -78,8 +78,11 @@ extension Transition {
         let rejoining = map.partitions[number].inSync.filter {
             $0.node != instance.node && map[$0.node]?.store == $0.store
         }
+        // Epoch 1 shares its message era with the restored data, so it must not begin without them (W250).
+        let skipsFirstEpoch: Bool =
+            map.partitions[number].epoch.rawValue == 0 && map.formatVersion.supports(.mappedFirstEra)
         changePartition(number) {
-            $0.epoch.rawValue += 1
+            $0.epoch.rawValue += skipsFirstEpoch ? 2 : 1
             $0.owner = instance
             $0.inSync = [instance.replica]
             $0.learners.removeAll { $0.node == instance.node }

@@ -15,7 +15,7 @@ struct Transition {
     private var haveSettingsChanged = false
     private var haveVotersChanged = false
     private var haveFormatsChanged = false
-    /// The changes of access tokens, slow nodes and the bootstrap stage, in order.
+    /// The changes of access tokens, slow nodes, the first era and the bootstrap stage, in order.
     private var otherChanges: [MapChange] = []
 
     init(_ map: ClusterMap, disabled: DisabledRules, time: Timestamp) {
@@ -103,6 +103,13 @@ struct Transition {
         guard map.slowNodes.contains(node) != isSlow else { return }
         map.slowNodes = isSlow ? (map.slowNodes + [node]).sorted() : map.slowNodes.filter { $0 != node }
         otherChanges.append(.slowNodes(map.slowNodes))
+    }
+
+    mutating func raiseFirstEra(to era: MessageEra) throws(CommandRejection) {
+        guard map.formatVersion.supports(.mappedFirstEra) else { throw .invalid }
+        guard era > map.firstEra else { return }
+        map.firstEra = era
+        otherChanges.append(.firstEra(era))
     }
 
     /// Sets the map's new version and returns the delta. Returns nil if nothing has changed.

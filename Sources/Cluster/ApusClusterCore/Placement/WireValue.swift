@@ -55,6 +55,7 @@ extension NodeID: WireValue {}
 extension Incarnation: WireValue {}
 extension PartitionID: WireValue {}
 extension Epoch: WireValue {}
+extension MessageEra: WireValue {}
 extension Timestamp: WireValue {}
 extension ClusterID: WireValue {}
 extension StoreID: WireValue {}

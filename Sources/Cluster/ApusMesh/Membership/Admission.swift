@@ -98,10 +98,14 @@ struct Admission: Sendable {
         let registration = Registration(
             cluster: map.constants.cluster, node: nil, store: details.store,
             lastIncarnation: Incarnation(rawValue: 0), profile: details.profile, formats: details.formats)
-        // An earlier attempt of a node without a share may have had one.
-        let isRestoring: Bool = map.shareHolders != nil
-        let commands: [Command] =
-            [.register(registration)] + (isRestoring ? [.holdShare(details.share, details.store)] : [])
+        var commands: [Command] = [.register(registration)]
+        if map.shareHolders != nil {
+            if map.formatVersion.supports(.mappedFirstEra), details.firstEra > map.firstEra {
+                commands.append(.raiseFirstEra(details.firstEra))
+            }
+            // An earlier attempt of a node without a share may have had one.
+            commands.append(.holdShare(details.share, details.store))
+        }
         let outcomes: [Outcome] = try await control.proposeWithRetries(commands)
         switch outcomes.first {
         case .registered(let instance):

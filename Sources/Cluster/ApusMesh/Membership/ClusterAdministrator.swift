@@ -218,7 +218,9 @@ package final class ClusterAdministrator: ClusterAdministration {
         if await control.isBootstrapping() {
             (document.bootstrapping, document.survivesNodeLoss) = (true, false)
         }
-        document.message = map.bootstrapAdvice ?? map.onlyVoterWarning(at: now) ?? map.singleReplicaWarning
+        document.message =
+            map.bootstrapAdvice ?? map.missingNodesAdvice ?? map.onlyVoterWarning(at: now)
+            ?? map.singleReplicaWarning
         var scores: [NodeID: UInt8] = await control.views().mapValues(\.meta.health)
         scores[membership.record.node] = await control.health()
         document.reportSlowMajority(map, scores: scores)
@@ -253,16 +255,7 @@ package final class ClusterAdministrator: ClusterAdministration {
         var founding = BootstrapOptions()
         founding.partitionCount = request.partitions ?? founding.partitionCount
         founding.nodeCount = request.nodes ?? founding.nodeCount
-        // Start from the settings of a staged backup, if there is one. Read errors are ignored here, because
-        // the bootstrap below reports them.
-        if let restored = try? StagedBackup(directory: directory.path).origin()?.settings {
-            founding.settings = founding.settings.applying(try Self.decode(Payload(restored)))
-            founding.settings.inSyncMin = min(founding.settings.inSyncMin, request.replicationFactor ?? .max)
-        }
-        founding.settings = founding.settings.applying(
-            .init(
-                replicationFactor: request.replicationFactor, inSyncMin: request.inSyncMin,
-                voters: request.voters))
+        founding.settings = try initialSettings(for: request)
         // An adoption copies all data, so it must not occupy a thread of the cooperative pool.
         let failure: MembershipError? = await withCheckedContinuation { [founding] continuation in
             DispatchQueue(label: "apus.bootstrap").async {
@@ -275,6 +268,36 @@ package final class ClusterAdministrator: ClusterAdministration {
             }
         }
         if let failure { throw ActorError(failure) }
+    }
+
+    /// Completes the requested settings with those of a staged backup, or else with the defaults.
+    private func initialSettings(for request: ClusterRequest.Initialize) throws(ActorError) -> ClusterSettings
+    {
+        var settings = ClusterSettings()
+        // The bootstrap reports an existing membership and an unreadable backup.
+        guard directory.membership == nil else { return settings }
+        let restored: StagedBackup.Origin?
+        do { restored = try directory.restoredOrigin() } catch { return settings }
+
+        if let original = restored?.settings {
+            settings = settings.applying(try Self.decode(Payload(original)))
+        }
+        // A restored cluster keeps its settings, provided that its nodes can commit writes with them.
+        let neededCount: Int =
+            restored?.settings == nil ? settings.replicationFactor : request.inSyncMin ?? settings.inSyncMin
+        let nodeCount: Int = max(request.nodes ?? 1, restored?.share?.count ?? 1)
+        if let factor = request.replicationFactor {
+            settings = ClusterSettings(replicationFactor: factor, voterTarget: settings.voterTarget)
+        } else if nodeCount < neededCount {
+            throw .invalidCommand(
+                """
+                this cluster would keep \(settings.replicationFactor) replicas of each partition, but expects \
+                only \(nodeCount) \(nodeCount == 1 ? "node" : "nodes"); name the other nodes with --seed or count \
+                them with --nodes, or keep fewer replicas with --replication-factor \(nodeCount)
+                """)
+        }
+        return settings.applying(
+            .init(replicationFactor: nil, inSyncMin: request.inSyncMin, voters: request.voters))
     }
 
     private func join(_ request: ClusterRequest.Join) async throws(ActorError) {

@@ -193,6 +193,16 @@ extension ClusterMap {
         two copies of all data (see "Lose a disk during a restore" in the recovery runbook)
         """
 
+    /// Explains why a cluster with fewer nodes than its in-sync minimum is unavailable.
+    var missingNodesAdvice: String? {
+        guard nodes.count < settings.inSyncMin else { return nil }
+        return """
+            the cluster serves no requests until it has \(settings.inSyncMin) nodes; add nodes with `apus \
+            cluster join`, or keep fewer replicas with `apus cluster configure --replication-factor \
+            \(nodes.count)`
+            """
+    }
+
     /// A warning if the cluster has several nodes, but keeps only one replica of each partition.
     var singleReplicaWarning: String? {
         let usableCount: Int = nodes.count { $0.isUp && !$0.isDraining && $0.profile.weight > 0 }
@@ -272,10 +282,13 @@ extension PartitionsDocument {
 
 extension ClusterSettings {
     /// Returns a copy of these settings in which each non-nil field of `request` replaces the current value.
+    /// If only the replication factor changes, the in-sync minimum becomes that factor's default.
     func applying(_ request: ClusterRequest.Settings) -> ClusterSettings {
-        ClusterSettings(
-            replicationFactor: request.replicationFactor ?? replicationFactor,
-            inSyncMin: request.inSyncMin ?? inSyncMin, voterTarget: request.voters ?? voterTarget)
+        let factor: Int = request.replicationFactor ?? replicationFactor
+        let keptMinimum: Int? = factor == replicationFactor ? inSyncMin : nil
+        return ClusterSettings(
+            replicationFactor: factor,
+            inSyncMin: request.inSyncMin ?? keptMinimum, voterTarget: request.voters ?? voterTarget)
     }
 
     /// The settings as the JSON document that is stored in backups.

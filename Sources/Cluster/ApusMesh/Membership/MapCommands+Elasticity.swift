@@ -28,7 +28,7 @@ extension MapCommands {
                     """
                     draining node \(id.rawValue) would leave \(others) nodes for \
                     \(map.settings.replicationFactor) replicas of each partition; \
-                    \(Self.drainAdvice(remaining: others, map.settings))
+                    \(Self.drainAdvice(remaining: others))
                     """)
             }
             return .propose(
@@ -37,12 +37,11 @@ extension MapCommands {
         }
     }
 
-    private static func drainAdvice(remaining: Int, _ settings: ClusterSettings) -> String {
+    private static func drainAdvice(remaining: Int) -> String {
         guard remaining > 0 else { return "add a node first" }
-        let minimum: String = settings.inSyncMin > remaining ? " --in-sync-min \(remaining)" : ""
         return """
             add a node first, or keep fewer replicas with `apus cluster configure --replication-factor \
-            \(remaining)\(minimum)`
+            \(remaining)`
             """
     }
 
@@ -62,7 +61,7 @@ extension MapCommands {
                 throw .commandRejected(
                     """
                     \(blocked) partitions have fewer than \(new.inSyncMin) in-sync replicas and would stop \
-                    accepting writes; raise the replication factor first, and wait for the new replicas
+                    accepting writes; \(Self.minimumAdvice(from: old, to: new))
                     """)
             }
             return .propose(
@@ -73,6 +72,16 @@ extension MapCommands {
                 the number of voters to \(new.voterTarget); check progress with `apus cluster show`
                 """)
         }
+    }
+
+    private static func minimumAdvice(from old: ClusterSettings, to new: ClusterSettings) -> String {
+        guard old.replicationFactor < new.inSyncMin else {
+            return "start the nodes that are down, and wait until their replicas are in sync"
+        }
+        return """
+            first run `apus cluster configure --replication-factor \(new.inSyncMin)`, wait for the new \
+            replicas, and then repeat this command
+            """
     }
 
     /// Removes a drained node from the cluster.

@@ -102,33 +102,21 @@ struct MapCommands: Sendable {
             {
                 return .propose(command, sentence)
             }
-            let warning: String = Self.reusedNumbersWarning(promoting: target, for: id)
             guard request.acceptDataLoss == true else {
                 let members = partition.inSync.map { "\($0.node.rawValue)" }.joined(separator: ", ")
                 throw .commandRejected(
                     """
                     node \(target.rawValue) has no in-sync replica of partition \(id.rawValue) and may be \
                     missing acknowledged records; choose one of \(members), or, if none of them will ever \
-                    return, repeat the command with --accept-data-loss; \(warning)
+                    return, repeat the command with --accept-data-loss
                     """)
             }
             return .propose(
                 .forcePromote(id, partition.revision, to: node.instance, acceptsDataLoss: true),
                 "\(sentence); any acknowledged records that it was missing are lost, including deletions"
                     + (partition.includes(target)
-                        ? "" : "; it was not a replica, so the partition may now be empty")
-                    + "; \(warning)")
+                        ? "" : "; it was not a replica, so the partition may now be empty"))
         }
-    }
-
-    /// Warns that an emptied partition loses its first `MessageEra`. The operator must check both conditions,
-    /// because the map records neither the origin of the data nor whether a node has received a copy.
-    private static func reusedNumbersWarning(promoting node: NodeID, for partition: PartitionID) -> String {
-        """
-        if the cluster began with restored, recovered or single-node data and node \(node.rawValue) has no \
-        copy of partition \(partition.rawValue), other partitions can discard some of its future messages \
-        as duplicates; to prevent that, stop all nodes and rebuild the cluster with `apus cluster recover`
-        """
     }
 
     /// Sets the target nodes of a partition. The controller then moves its replicas.

@@ -54,6 +54,7 @@ extension MemberDirectory {
                 cluster: restored?.cluster ?? .random(using: &generator), ring: ring,
                 formats: .newestSupported)
             var commands: [Command] = try restoredGrants().map { .grantAccess($0) }
+            commands.append(.raiseFirstEra(try restoredFirstEra()))
             if let share = restored?.share {
                 commands.append(.awaitShares(share, nodeCount: founding.nodeCount))
             } else if founding.nodeCount > 1 {
@@ -142,6 +143,10 @@ extension MemberDirectory {
     }
 
     // MARK: Shared by bootstrap and join
+
+    func restoredFirstEra() throws(MembershipError) -> MessageEra {
+        try mappingStoreError(StagedBackup(directory: path).firstEra())
+    }
 
     /// Runs a bootstrap or join attempt. Throws if another attempt is running or the node is already a
     /// member.

@@ -52,7 +52,8 @@ extension MemberDirectory {
         defer { endAttempt() }
         let store = try MemberFiles(path).beginDraft()
         let details = JoinDetails(
-            store: store, profile: profile, formats: .newestSupported, share: restored?.share)
+            store: store, profile: profile, formats: .newestSupported, share: restored?.share,
+            firstEra: try restoredFirstEra())
         let key = try mappingCertificateError(PrivateKey())
         let request = try mappingCertificateError(
             JoinRequest(with: token, key: key, details: details.encoded()))

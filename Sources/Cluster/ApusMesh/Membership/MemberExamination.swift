@@ -47,6 +47,30 @@ package enum MemberExamination: Equatable, Sendable {
         }
     }
 
+    /// Returns the change with which a stopped member's cluster would put every write on two disks. Returns
+    /// nil if the cluster already does, or if the directory has no readable partition map.
+    package static func replicationAdvice(for directory: String) -> String? {
+        let files = MemberFiles(directory)
+        guard let replica = try? files.membership()?.replica else { return nil }
+        let saved: ClusterMap? = try? files.savedMap()?.map
+        let logged: ClusterMap? = try? files.controlLog(of: replica).latestMap()
+        let maps: [ClusterMap] = [saved, logged].compactMap { $0 }
+        guard let map = maps.max(by: { $0.version < $1.version }), map.settings.inSyncMin < 2 else {
+            return nil
+        }
+        let factor: Int = max(map.settings.replicationFactor, ClusterSettings.defaultReplicationFactor)
+        var steps: [String] = []
+        if map.nodes.count < factor { steps.append("add nodes until there are \(factor)") }
+        if map.settings.replicationFactor == 1 {
+            steps.append("run `apus cluster configure --replication-factor 2`, wait for the new replicas")
+        }
+        steps.append("run `apus cluster configure --replication-factor \(factor) --in-sync-min 2`")
+        return """
+            This cluster can acknowledge a write that only one disk has. To prevent that, \
+            \(steps.joined(separator: ", then ")).
+            """
+    }
+
     private static func examineControlLog(
         _ files: MemberFiles, of replica: ReplicaID
     ) throws(ConsensusStoreError) -> MemberExamination {

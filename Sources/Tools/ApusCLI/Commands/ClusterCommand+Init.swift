@@ -44,10 +44,14 @@ extension ClusterCommand {
         @Option(help: "The number of partitions, a power of two (default: 256).")
         var partitions: Int?
 
-        @Option(help: "The number of replicas of each partition (default: 2).")
+        @Option(
+            help: "The number of replicas of each partition (default: 3). Required for fewer than 3 nodes.")
         var replicationFactor: Int?
 
-        @Option(help: "The minimum number of in-sync replicas required to accept writes (default: 1).")
+        @Option(
+            help:
+                "The in-sync replicas required to accept writes (default: 2 with 3 or more replicas, else 1)."
+        )
         var inSyncMin: Int?
 
         @Option(help: "The number of voters in the control plane: 1, 3 or 5 (default: 3).")

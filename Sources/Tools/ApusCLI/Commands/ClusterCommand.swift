@@ -6,8 +6,8 @@ struct ClusterCommand: AsyncParsableCommand {
         commandName: "cluster", abstract: "Create and manage a cluster.",
         discussion: """
             Start each node with --mesh. Bootstrap the cluster on one node:
-              apus cluster init --node http://a:7420 --seed http://b:7420
-            Then join the other nodes:
+              apus cluster init --node http://a:7420 --seed http://b:7420 --seed http://c:7420
+            Then join each of the other nodes:
               apus cluster token --node http://a:7420 --file join.token
               apus cluster join http://a:7420 --node http://b:7420 --token-file join.token
 
@@ -139,7 +139,11 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Configure: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Change the replication settings of a running cluster.")
+            abstract: "Change the replication settings of a running cluster.",
+            discussion: """
+                If you change the replication factor without --in-sync-min, the minimum becomes 2 with 3 \
+                or more replicas, and otherwise 1.
+                """)
 
         @OptionGroup var common: CommonOptions
 

@@ -24,6 +24,7 @@ struct DirectoryDiagnosis {
     private let member: MemberExamination
     /// The reason why the node will not start, apart from the faults of its store.
     private var startBlocker: String?
+    private var replicationAdvice: String?
 
     init(of directory: String) throws {
         self.directory = directory
@@ -32,7 +33,8 @@ struct DirectoryDiagnosis {
         switch member {
         case .cannotStart(let reason): startBlocker = reason
         case .notMember: startBlocker = Self.tokenFault(in: directory)
-        case .intact, .needsRebuild: break
+        case .intact: replicationAdvice = MemberExamination.replicationAdvice(for: directory)
+        case .needsRebuild: break
         }
     }
 
@@ -136,7 +138,9 @@ struct DirectoryDiagnosis {
 
     private var advice: [String] {
         if isKeptCopy { return [Self.keptCopyAdvice] }
-        if faults.isEmpty { return ["No problems found. You can start the node."] }
+        if faults.isEmpty {
+            return ["No problems found. You can start the node.", replicationAdvice].compactMap { $0 }
+        }
         if store.hasUnfinishedRestore { return [Self.unfinishedRestoreAdvice] }
         if startBlocker != nil { return ["The node will not start until you have corrected this error."] }
         let isMember: Bool = member != .notMember

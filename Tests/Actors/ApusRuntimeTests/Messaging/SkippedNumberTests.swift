@@ -4,8 +4,6 @@ import ApusBase
 import ApusProtocol
 import ApusStorage
 import ApusTesting
-import Logging
-import Synchronization
 import Testing
 
 @testable import ApusRuntime
@@ -65,12 +63,11 @@ struct SkippedNumberTests {
 
     /// The sender has no stored first era, like a restored partition that a forced promotion has emptied.
     @Test(
-        "W250: a new message is delivered, or the log reports that its number was in use",
-        arguments: [(2, 1, true), (2, 2, false), (2, 9, false), (3, 2, true)] as [(UInt64, UInt64, Bool)])
-    func reusedNumbersAreLogged(senderEpoch: UInt64, lostEpoch: UInt64, isDelivered: Bool) throws {
-        let lines = DroppedDataLogTests.Lines()
-        let logger = Logger(label: "test") { _ in DroppedDataLogTests.Handler(lines: lines) }
-        let node = try ShakyNode(Beacons(), settings: HostSettings(shards: 1), seed: 1, logger: logger)
+        "W250: an emptied partition numbers its messages from the cluster's first era",
+        arguments: [(2, 1), (3, 1), (3, 2)] as [(UInt64, UInt64)], [0, 8] as [UInt64])
+    func emptiedPartitionUsesFirstEra(epochs: (sender: UInt64, lost: UInt64), earlierEras: UInt64) throws {
+        let node = try ShakyNode(Beacons(), settings: HostSettings(shards: 1), seed: 1)
+        node.store.firstEra = MessageEra(of: Epoch(rawValue: earlierEras + 1), first: .zero)
         let ring = node.store.identity.ring
         let sender = try #require(ActorAddress(path: "beacon/sender"))
         let source = ring.partition(of: sender)
@@ -79,12 +76,12 @@ struct SkippedNumberTests {
         let message = ActorMessage(
             sender: sender, target: target, actorID: ActorID(rawValue: 1),
             content: .send(queue: "signals", body: Array("1".utf8), MessageDelivery()))
-        let lostEra = MessageEra(of: Epoch(rawValue: lostEpoch), first: .zero)
+        let lostEra = MessageEra(of: Epoch(rawValue: epochs.lost), first: node.store.firstEra)
         let batch = MessageBatch(
             source: source, destination: ring.partition(of: target), flow: .request, acknowledged: 0,
             first: lostEra.number(after: 0), messages: [message, message, message])
         node.host.deliver(batch) { _ in }
-        for _ in 1..<senderEpoch {
+        for _ in 1..<epochs.sender {
             node.unavailablePartitions = [source]
             node.unavailablePartitions = []
             node.settle()
@@ -95,9 +92,6 @@ struct SkippedNumberTests {
         _ = try node.perform(signal, on: "beacon/sender")
         _ = try node.perform(signal, on: "beacon/sender")
 
-        #expect(node.host.shards[0].counters.messagesReceived == (isDelivered ? 5 : 4))
-        let log: String = lines.text.withLock { $0 }
-        #expect(log.contains("discarded up to 1 new messages") == !isDelivered)
-        #expect(log.contains("apus cluster recover") == !isDelivered)
+        #expect(node.host.shards[0].counters.messagesReceived == 5)
     }
 }

@@ -27,6 +27,7 @@ final class MovingStore: HostStore {
         var holdsApplying = false
         var holdsServing = false
         var isReadable = true
+        var firstEra: MessageEra = .zero
         var prefetcher: (any Prefetcher)?
         var onActorRead: (@Sendable (ActorAddress) -> Void)?
         var confirmation = Confirmation.yes
@@ -176,6 +177,10 @@ final class MovingStore: HostStore {
     // MARK: HostStore
 
     var identity: StoreIdentity { base.identity }
+    var firstEra: MessageEra {
+        get { lockedState.withLock { $0.firstEra } }
+        set { lockedState.withLock { $0.firstEra = newValue } }
+    }
     var formatVersion: FormatVersion {
         get { base.formatVersion }
         set { base.formatVersion = newValue }

@@ -19,7 +19,7 @@ import Testing
         let one = registration(store: 1)
         let two = registration(store: 2)
         let constants = ClusterConstants(cluster: one.cluster, ring: ring, formats: one.formats)
-        run(.initialize(constants, ClusterSettings(), store: one.store, one.profile))
+        run(.initialize(constants, ClusterSettings(replicationFactor: 2), store: one.store, one.profile))
         run(.confirm(try instance(firstNode)))
         run(.register(two))
         run(.confirm(try instance(secondNode)))

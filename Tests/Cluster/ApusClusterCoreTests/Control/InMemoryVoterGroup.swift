@@ -32,7 +32,7 @@ struct InMemoryVoterGroup {
         let constants = ClusterConstants(cluster: Self.cluster, ring: ring, formats: Self.formats)
         let profile = NodeProfile(meshAddress: "m", clientAddress: "c")
         let commands: [Command] =
-            [.initialize(constants, ClusterSettings(), store: Self.store(1), profile)]
+            [.initialize(constants, ClusterSettings(replicationFactor: 2), store: Self.store(1), profile)]
             + [2, 3].map { .register(Self.registration(node: nil, store: $0)) }
         _ = state.apply(ClusterEntry(time: Self.time, commands: commands), at: 1)
         let ids = (0..<3).map { ReplicaID(node: Self.node($0), store: Self.store($0 + 1)) }

@@ -14,7 +14,9 @@ struct ControlPlane {
 
     /// Creates a cluster of `nodes` running nodes, with node and store IDs starting at 1. Node 1 has an
     /// in-sync replica of every partition.
-    init(nodes: Int = 0, partitions: Int = 4, settings: ClusterSettings = ClusterSettings()) {
+    init(
+        nodes: Int = 0, partitions: Int = 4, settings: ClusterSettings = ClusterSettings(replicationFactor: 2)
+    ) {
         guard nodes > 0 else { return }
         let instance = instance(of: run(Self.initialization(partitions: partitions, settings: settings)))
         run(.confirm(instance))
@@ -30,7 +32,8 @@ struct ControlPlane {
     }
 
     static func initialization(
-        partitions: Int = 4, settings: ClusterSettings = ClusterSettings(), zone: String = ""
+        partitions: Int = 4, settings: ClusterSettings = ClusterSettings(replicationFactor: 2),
+        zone: String = ""
     ) -> Command {
         .initialize(
             ClusterConstants(

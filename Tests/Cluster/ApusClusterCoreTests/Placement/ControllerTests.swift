@@ -17,7 +17,9 @@ struct ControllerTests {
         var requestedHandovers: [Handover] = []
         var delayingOwners: Set<NodeID> = []
 
-        init(nodes: Int, partitions: Int = 4, settings: ClusterSettings = ClusterSettings()) {
+        init(
+            nodes: Int, partitions: Int = 4, settings: ClusterSettings = ClusterSettings(replicationFactor: 2)
+        ) {
             plane = ControlPlane(nodes: nodes, partitions: partitions, settings: settings)
             var times = Controller.Settings()
             (times.retryTicks, times.planTicks, times.downGraceTicks, times.stableTicks) = (5, 2, 20, 10)
@@ -97,7 +99,7 @@ struct ControllerTests {
 
     @Test("A failed node's partitions are distributed among in-sync replicas in one entry")
     func failoverUsesOneEntry() {
-        var cluster = Cluster(nodes: 3, settings: ClusterSettings(replicationFactor: 3))
+        var cluster = Cluster(nodes: 3, settings: ClusterSettings(replicationFactor: 3, inSyncMin: 1))
         cluster.tick(100)
         #expect(cluster.plane.map.partitions.allSatisfy { $0.inSync.count == 3 && $0.owner != nil })
         cluster.plane.declareDown(1)
@@ -337,10 +339,11 @@ struct ControllerTests {
 
     @Test("Lowering the voter target removes voters")
     func lowerVoterTargetRemovesVoters() {
-        var cluster = Cluster(nodes: 5, settings: ClusterSettings(voterTarget: 5))
+        var cluster = Cluster(nodes: 5, settings: ClusterSettings(replicationFactor: 2, voterTarget: 5))
         cluster.tick(60)
         #expect(cluster.group.voters.count == 5)
-        cluster.plane.run(.changeSettings(ClusterSettings(voterTarget: 3), Revision(rawValue: 0)))
+        cluster.plane.run(
+            .changeSettings(ClusterSettings(replicationFactor: 2, voterTarget: 3), Revision(rawValue: 0)))
         cluster.tick(60)
         #expect(cluster.group.voters.count == 3 && cluster.mapMatchesGroup)
     }

@@ -26,7 +26,7 @@ struct Fleet {
         random = SplitMix64(seed: seed)
         planner.limits.promotionsMax = 16
         planner.limits.transfersPerNodeMax = 4
-        let settings = ClusterSettings(replicationFactor: replicationFactor)
+        let settings = ClusterSettings(replicationFactor: replicationFactor, inSyncMin: 1)
         run([ControlPlane.initialization(partitions: partitions, settings: settings, zone: nodes[0].zone)])
         run([.confirm(map.nodes[0].instance)])
         for node in nodes.dropFirst() { join(zone: node.zone, weight: node.weight) }

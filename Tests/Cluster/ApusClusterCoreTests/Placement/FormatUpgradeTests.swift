@@ -44,9 +44,9 @@ struct FormatUpgradeTests {
                 guard !slowDisks.contains(node) else { return }
                 markedNodes.insert(node)
                 nodes[node]?.recordMarkedVersion(version)
-            case .propose(let command):
+            case .propose(let commands):
                 #expect(markedNodes == [1, 2, 3], "every directory is marked before the log has the command")
-                plane.run(command)
+                plane.run(commands)
             }
         }
     }
@@ -97,6 +97,37 @@ struct FormatUpgradeTests {
         cluster.nodes[2]?.request()
         cluster.run()
         #expect(cluster.plane.map.formatVersion == .v3)
+    }
+
+    @Test("W250: version 11 waits for the first era of every node, and stores the highest")
+    func upgradeStoresFirstEra() {
+        var cluster = Cluster(plane: ControlPlane(zones: ["", "", ""], version: .v10))
+        for node: UInt64 in 1...3 {
+            let status = FormatStatus(release: "new", supported: .v11, automatic: .v11)
+            cluster.nodes[node] = FormatUpgrade(me: NodeID(rawValue: node), status: status)
+        }
+        let highest = MessageEra(of: Epoch(rawValue: 13), first: .zero)
+        cluster.nodes[1]?.setFirstEra(.zero)
+        cluster.nodes[3]?.setFirstEra(MessageEra(of: Epoch(rawValue: 4), first: .zero))
+        cluster.run()
+        #expect(cluster.nodes[2]?.needsFirstEra(in: cluster.plane.map) == true)
+        #expect(cluster.plane.map.formatVersion == .v10)
+
+        cluster.nodes[2]?.setFirstEra(highest)
+        cluster.run()
+        #expect(cluster.plane.map.formatVersion == .v11)
+        #expect(cluster.plane.map.firstEra == highest)
+    }
+
+    @Test("A cluster without message eras reaches version 11 without reporting any")
+    func upgradeWithoutErasNeedsNoReports() {
+        var cluster = Cluster()
+        for node: UInt64 in 1...3 {
+            let status = FormatStatus(release: "new", supported: .v11, automatic: .v11)
+            cluster.nodes[node] = FormatUpgrade(me: NodeID(rawValue: node), status: status)
+        }
+        cluster.run()
+        #expect(cluster.plane.map.formatVersion == .v11)
     }
 
     @Test("An upgrade is rejected if the members changed; once applied, it excludes older programs")

@@ -63,7 +63,7 @@ struct MapCodingTests {
         (.changeVoters(.promote(instance.replica), Revision(rawValue: 4)), [13, 2, 5] + store + [4]),
         (.changeVoters(.remove(instance.replica), Revision(rawValue: 4)), [13, 3, 5] + store + [4]),
         (
-            .changeSettings(ClusterSettings(), Revision(rawValue: 4)), [14, 2, 1, 3, 4]
+            .changeSettings(ClusterSettings(replicationFactor: 2), Revision(rawValue: 4)), [14, 2, 1, 3, 4]
         ),
     ]
 
@@ -149,7 +149,7 @@ struct MapCodingTests {
                 .dataLossAccepted(PartitionID(1), Self.instance, generation: 2),
                 [7, 1] + Self.instanceBytes + [2]
             ),
-            (.settings(ClusterSettings()), [8, 2, 1, 3]),
+            (.settings(ClusterSettings(replicationFactor: 2)), [8, 2, 1, 3]),
             (.voters(.remove(Self.instance.replica)), [9, 3, 5] + Self.store),
         ]
         for (event, bytes) in events {

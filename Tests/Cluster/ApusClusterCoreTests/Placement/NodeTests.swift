@@ -166,8 +166,10 @@ struct NodeTests {
         let first = Revision(rawValue: 0)
         for settings in [
             ClusterSettings(replicationFactor: 0), ClusterSettings(replicationFactor: 6),
-            ClusterSettings(inSyncMin: 0), ClusterSettings(inSyncMin: 3), ClusterSettings(voterTarget: 2),
-            ClusterSettings(voterTarget: 7),
+            ClusterSettings(replicationFactor: 2, inSyncMin: 0),
+            ClusterSettings(replicationFactor: 2, inSyncMin: 3),
+            ClusterSettings(replicationFactor: 2, voterTarget: 2),
+            ClusterSettings(replicationFactor: 2, voterTarget: 7),
         ] {
             #expect(plane.run(.changeSettings(settings, first)) == .refused(.invalid))
         }
@@ -175,7 +177,7 @@ struct NodeTests {
         #expect(plane.run(.changeSettings(three, first)) == .accepted)
         #expect(plane.map.settings == three)
         #expect(
-            plane.run(.changeSettings(ClusterSettings(), first))
+            plane.run(.changeSettings(ClusterSettings(replicationFactor: 2), first))
                 == .refused(.staleRevision(Revision(rawValue: 1))))
     }
 

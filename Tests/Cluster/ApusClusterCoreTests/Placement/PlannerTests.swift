@@ -217,7 +217,7 @@ struct PlannerTests {
     func replicasFollowReplicationFactor() {
         var fleet = Fleet(nodes: 5, partitions: 32, replicationFactor: 3)
         func change(to factor: Int) {
-            let settings = ClusterSettings(replicationFactor: factor)
+            let settings = ClusterSettings(replicationFactor: factor, inSyncMin: 1)
             fleet.run([.changeSettings(settings, fleet.map.settingsRevision)])
         }
         change(to: 2)

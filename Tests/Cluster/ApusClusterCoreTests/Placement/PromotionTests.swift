@@ -7,7 +7,7 @@ struct PromotionTests {
     /// Returns a control plane in which partition 0 is in sync on nodes 1 to 3 and owned by node 1. Node 4 is
     /// a learner, and node 5 has no replica.
     private func planeWithThreeReplicas() -> ControlPlane {
-        var plane = ControlPlane(nodes: 5, settings: ClusterSettings(replicationFactor: 3))
+        var plane = ControlPlane(nodes: 5, settings: ClusterSettings(replicationFactor: 3, inSyncMin: 1))
         plane.promote(0, to: 1)
         plane.replicate(0, to: 2)
         plane.replicate(0, to: 3)

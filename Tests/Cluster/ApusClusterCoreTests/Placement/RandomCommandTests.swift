@@ -27,7 +27,7 @@ struct RandomCommandTests {
             guard let map = state.map else {
                 return [
                     ControlPlane.initialization(
-                        settings: ClusterSettings(replicationFactor: randomInt(1..<4)))
+                        settings: ClusterSettings(replicationFactor: randomInt(1..<4), inSyncMin: 1))
                 ]
             }
             return (0..<(randomBool(5) ? randomInt(2..<5) : 1)).map { _ in command(map) }
@@ -159,6 +159,7 @@ struct RandomCommandTests {
         case .markSlow: 20
         case .awaitShares: 21
         case .holdShare: 22
+        case .raiseFirstEra: 23
         }
     }
 }

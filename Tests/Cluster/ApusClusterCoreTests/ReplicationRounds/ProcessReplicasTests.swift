@@ -15,8 +15,7 @@ struct SingleNodeProcess {
     /// Creates one partition with an empty log for each element of `times`. The element is the partition's
     /// latest record timestamp.
     init(times: [UInt64]) throws {
-        var settings = ClusterSettings()
-        settings.replicationFactor = 1
+        let settings = ClusterSettings(replicationFactor: 1)
         let formats = FormatVersions(journal: 1, map: 1)
         let ring = try #require(HashRing(partitionCount: times.count, seed: (1, 2)))
         let constants = ClusterConstants(cluster: ClusterID(high: 1, low: 2), ring: ring, formats: formats)

@@ -92,7 +92,11 @@ import Testing
         ) { Sample.now }
         let before: ClusterDocument = try ClusterAdministrator.decode(await node.perform(.describe, .null))
         #expect(before.awaitsAdoption == true && before.hasData == true)
-        let request = try ClusterAdministrator.json(ClusterRequest.Initialize { $0.partitions = requested })
+        let request = try ClusterAdministrator.json(
+            ClusterRequest.Initialize {
+                $0.partitions = requested
+                $0.replicationFactor = 1
+            })
         let after: ClusterDocument = try ClusterAdministrator.decode(await node.perform(.initialize, request))
         #expect(after.partitions == 4 && after.awaitsAdoption == nil)
         #expect(after.message?.contains("was ignored, because the existing data has 4") == (requested == 32))

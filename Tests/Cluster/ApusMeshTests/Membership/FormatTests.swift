@@ -77,6 +77,13 @@ import Testing
             bytes == [1, 5, 0, 0, 0, 0, 0, 0, 0, 6, 0, 0, 0, 0, 0, 0, 0] + [3] + Array("a:1".utf8) + [3]
                 + Array("b:2".utf8) + [1] + Array("z".utf8) + [0xAC, 0x02, 1, 2])
         #expect(try JoinDetails.decode(bytes) == details)
+        var holder: JoinDetails = details
+        holder.share = RestoreShare(plan: 7, number: 2, count: 3)
+        let shareBytes: [UInt8] = holder.encoded()
+        #expect(shareBytes.first == 2)
+        holder.firstEra = MessageEra(of: Epoch(rawValue: 13), first: .zero)
+        #expect(holder.encoded() == [3] + Array(shareBytes.dropFirst()) + [12])
+        #expect(try JoinDetails.decode(holder.encoded()) == holder)
         let admission = AdmissionDetails(
             constants: Self.constants,
             peers: [Peer(node: NodeID(rawValue: 1), address: MeshAddress(host: "a", port: 1))])
@@ -91,8 +98,8 @@ import Testing
         for index in answer.indices {
             #expect(throws: WireError.self) { try AdmissionDetails.decode(Array(answer[..<index])) }
         }
-        #expect(throws: WireError.version(what: "the details of a join request", found: 3, newest: 2)) {
-            try JoinDetails.decode([3])
+        #expect(throws: WireError.version(what: "the details of a join request", found: 4, newest: 3)) {
+            try JoinDetails.decode([4])
         }
         var withShare = details
         withShare.share = RestoreShare(plan: 7, number: 2, count: 3)

@@ -12,7 +12,7 @@ import Testing
         let scratch = TempDirectory()
         let path = scratch.subpath("n1")
         var founding = BootstrapOptions(partitionCount: 8)
-        founding.settings.replicationFactor = 3
+        founding.settings.replicationFactor = 4
         let made: Membership
         do {
             let directory = try MemberDirectory.open(path)
@@ -183,7 +183,7 @@ import Testing
         let scratch = TempDirectory()
         let directory = try MemberDirectory.open(scratch.subpath("n1"))
         var options = BootstrapOptions(partitionCount: 2)
-        options.settings.replicationFactor = 1
+        options.settings = ClusterSettings(replicationFactor: 1)
         let old: Membership = try directory.bootstrap(options, profile: Sample.profile, at: Sample.now)
         let log = try ConsensusStore.open(directory: directory.consensusDirectory, replica: old.replica).state
         var state = try ClusterState.decode(log.snapshot.state)

@@ -274,7 +274,7 @@ import Testing
             formats: FormatVersions(journal: 0, map: 1))
         await expectError("this program is too old") { try await ask(old.encoded()) }
         await expectError("newer release than this member") { try await ask(old.encoded(), version: 2) }
-        await expectError("newer release than this member") { try await ask([3] + old.encoded().dropFirst()) }
+        await expectError("newer release than this member") { try await ask([4] + old.encoded().dropFirst()) }
         #expect(testCluster.control.proposals.isEmpty)
     }
 

@@ -61,6 +61,40 @@ import Testing
         }
     }
 
+    @Test("A changed replication factor brings its default in-sync minimum, unless one is given")
+    func configureAppliesDefaultMinimum() async throws {
+        let testCluster = try await testCluster()
+        let steps: [(body: String, factor: Int, minimum: Int)] = [
+            (#"{"replicationFactor":3}"#, 3, 2), (#"{"inSyncMin":1}"#, 3, 1), (#"{"voters":5}"#, 3, 1),
+            (#"{"replicationFactor":3}"#, 3, 1), (#"{"replicationFactor":2,"inSyncMin":2}"#, 2, 2),
+            (#"{"replicationFactor":1}"#, 1, 1), (#"{"replicationFactor":3,"inSyncMin":1}"#, 3, 1),
+        ]
+        for step in steps {
+            _ = try await testCluster.firstMember.perform(.settings, Payload(step.body))
+            let settings: ClusterSettings = try #require(testCluster.control.map?.settings)
+            #expect(settings.replicationFactor == step.factor, "\(step.body)")
+            #expect(settings.inSyncMin == step.minimum, "\(step.body)")
+        }
+    }
+
+    @Test("A default minimum that would block writes is rejected with the next step")
+    func blockingDefaultMinimumIsRejected() async throws {
+        let testCluster = try await testCluster()
+        let member: ClusterAdministrator = testCluster.firstMember
+        _ = try await member.perform(.settings, Payload(#"{"replicationFactor":1}"#))
+        for number in 0..<4 {
+            let partition: PartitionState = try #require(testCluster.control.map?.partitions[number])
+            let drop: InSyncChange = .drop(partition.inSync[1])
+            testCluster.control.apply([
+                .changeInSync(PartitionID(number), partition.epoch, partition.revision, drop)
+            ])
+        }
+        await expectError("first run `apus cluster configure --replication-factor 2`") {
+            _ = try await member.perform(.settings, Payload(#"{"replicationFactor":3}"#))
+        }
+        #expect(testCluster.control.map?.settings == ClusterSettings(replicationFactor: 1))
+    }
+
     @Test("A partition is offline if all its in-sync replicas are damaged")
     func partitionWithoutIntactReplicaIsOffline() async throws {
         let map = try #require(await testCluster().control.map)
@@ -184,16 +218,11 @@ import Testing
             _ = try await run(testCluster, .down, ClusterRequest.Down(node: node, onlyVoter: true))
         }
         await expectError("the node is not up") { _ = try await promote(2) }
-        let warning: String = """
-            if the cluster began with restored, recovered or single-node data and node 3 has no copy of \
-            partition 3, other partitions can discard some of its future messages as duplicates; to prevent \
-            that, stop all nodes and rebuild the cluster with `apus cluster recover`
-            """
-        await expectError("with --accept-data-loss; \(warning)") { _ = try await promote(3) }
+        await expectError("with --accept-data-loss") { _ = try await promote(3) }
         #expect(
             try await promote(3, true).hasSuffix(
                 "acknowledged records that it was missing are lost, including deletions; "
-                    + "it was not a replica, so the partition may now be empty; \(warning)"))
+                    + "it was not a replica, so the partition may now be empty"))
         #expect(testCluster.control.map?[PartitionID(3)]?.dataLossGeneration == 1)
     }
 
@@ -272,10 +301,10 @@ import Testing
             _ = try await joiningNode.perform(.initialize, Payload("{\"partitions\":\"many\"}"))
         }
         await expectError("power of two") {
-            _ = try await joiningNode.perform(.initialize, Payload("{\"partitions\":5}"))
+            _ = try await joiningNode.perform(.initialize, Payload(#"{"partitions":5,"nodes":3}"#))
         }
         #expect(joiningNode.directory.membership == nil)
-        _ = try await joiningNode.perform(.initialize, Payload("{\"partitions\":8,\"voters\":1}"))
+        _ = try await joiningNode.perform(.initialize, Payload(#"{"partitions":8,"nodes":3,"voters":1}"#))
         #expect(joiningNode.directory.membership?.constants.ring.partitionCount == 8)
         await expectError("already") { _ = try await joiningNode.perform(.initialize, .null) }
     }
@@ -304,7 +333,7 @@ import Testing
     func initReturnsWhenClusterIsReady() async throws {
         let testCluster = try BootstrappedCluster()
         let joiningNode = try testCluster.joiningNode(2, mapTimeout: .seconds(60))
-        async let answer = joiningNode.perform(.initialize, Payload("{\"partitions\":4}"))
+        async let answer = joiningNode.perform(.initialize, Payload(#"{"partitions":4,"nodes":3}"#))
         _ = await joiningNode.membership()
         joiningNode.attach(testCluster.control)
         let document: ClusterDocument = try ClusterAdministrator.decode(try await answer)

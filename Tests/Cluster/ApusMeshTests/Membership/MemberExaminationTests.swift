@@ -28,6 +28,18 @@ import Testing
         }
     }
 
+    @Test("The advice names the steps that put every write on two disks", arguments: 1...3, 1...2)
+    func adviceNamesReplicationChange(factor: Int, minimum: Int) throws {
+        let path: String = scratch.subpath("member")
+        let settings = ClusterSettings(replicationFactor: factor, inSyncMin: min(factor, minimum))
+        _ = try MemberDirectory.open(path).bootstrap(
+            BootstrapOptions(partitionCount: 4, settings: settings), profile: Sample.profile, at: Sample.now)
+        let advice: String = MemberExamination.replicationAdvice(for: path) ?? ""
+        #expect(advice.isEmpty == (settings.inSyncMin == 2))
+        #expect(advice.contains("configure --replication-factor 3 --in-sync-min 2") == !advice.isEmpty)
+        #expect(advice.contains("configure --replication-factor 2`") == (factor == 1))
+    }
+
     private func start(_ path: String) -> Start {
         do {
             let directory = try MemberDirectory.open(path)

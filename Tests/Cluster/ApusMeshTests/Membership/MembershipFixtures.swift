@@ -144,7 +144,10 @@ struct BootstrappedCluster {
     let firstMember: ClusterAdministrator
     let clock = MembershipTestClock()
 
-    init(_ founding: BootstrapOptions = BootstrapOptions(partitionCount: 4), isRunning: Bool = true) throws {
+    init(
+        _ founding: BootstrapOptions = BootstrapOptions(
+            partitionCount: 4, settings: ClusterSettings(replicationFactor: 2)), isRunning: Bool = true
+    ) throws {
         scratch = TempDirectory()
         let directory = try MemberDirectory.open(scratch.subpath("n1"))
         firstMember = ClusterAdministrator(

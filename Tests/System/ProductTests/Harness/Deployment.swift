@@ -148,8 +148,7 @@ final class Deployment {
         guard case .member(let founder) = slots[0].running?.process else { return }
         // Pass the options only to a new cluster. A restored cluster keeps the settings of its backup.
         let isNew: Bool = restored.isEmpty || founder.administrator.directory.awaitsAdoption
-        let options =
-            isNew ? #""partitions":\#(Self.clusterPartitions),"replicationFactor":3,"# : ""
+        let options: String = isNew ? #""partitions":\#(Self.clusterPartitions),"# : ""
         _ = try await founder.administrator.perform(
             .initialize, Payload(#"{\#(options)"nodes":\#(slots.count)}"#))
         for node in nodes.dropFirst() { try await join(node, through: 0) }

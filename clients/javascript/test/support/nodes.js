@@ -104,7 +104,7 @@ export class Nodes {
   }
 
   async #found() {
-    const size = this.count === 1 ? { nodes: 1, replicationFactor: 1, voters: 1 } : {}
+    const size = this.count === 1 ? { nodes: 1, replicationFactor: 1, voters: 1 } : { nodes: this.count }
     await ask(`${this.urls[0]}/cluster/init`, "POST", { partitions: 16, ...size }, this.token)
     const { token } = await ask(`${this.urls[0]}/cluster/tokens`, "POST", { uses: this.count }, this.token)
     for (const url of this.urls.slice(1)) {

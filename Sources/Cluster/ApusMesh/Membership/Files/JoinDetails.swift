@@ -6,26 +6,37 @@ package struct JoinDetails: Hashable, Sendable {
     static let version: UInt8 = 1
     /// The version that adds `share`. Only a node with a share writes it.
     static let shareVersion: UInt8 = 2
+    /// The version that adds `firstEra`. Only a node whose share has a later era writes it.
+    static let eraVersion: UInt8 = 3
 
     package var store: StoreID
     package var profile: NodeProfile
     package var formats: FormatVersions
     /// The share of a restore that the node has staged, if any.
     package var share: RestoreShare?
+    /// The highest first message era in the share.
+    package var firstEra: MessageEra = .zero
+
+    private var version: UInt8 {
+        guard share != nil else { return Self.version }
+        return firstEra > .zero ? Self.eraVersion : Self.shareVersion
+    }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(version: share == nil ? Self.version : Self.shareVersion)
+        var writer = ByteWriter(version: version)
         writer.fields(store, profile, formats)
         share?.encode(into: &writer)
+        if version == Self.eraVersion { firstEra.encode(into: &writer) }
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> JoinDetails {
-        var reader = try ByteReader(versioned: bytes, "the details of a join request", newest: shareVersion)
+        var reader = try ByteReader(versioned: bytes, "the details of a join request", newest: eraVersion)
         var details = JoinDetails(
             store: try StoreID(from: &reader), profile: try NodeProfile(from: &reader),
             formats: try FormatVersions(from: &reader))
-        if bytes.first == shareVersion { details.share = try RestoreShare(from: &reader) }
+        if bytes.first != version { details.share = try RestoreShare(from: &reader) }
+        if bytes.first == eraVersion { details.firstEra = try MessageEra(from: &reader) }
         try reader.finish()
         return details
     }
