@@ -10,7 +10,9 @@ extension AccessPolicy {
     func listenerAddress(host: String, port: Int) throws(SetupError) -> SocketAddress {
         let address: SocketAddress
         do {
-            address = try SocketAddress.makeAddressResolvingHost(host, port: port)
+            // The resolver rejects a numeric IPv6 address on a machine whose network has only IPv4.
+            let numeric: SocketAddress? = try? SocketAddress(ipAddress: host, port: port)
+            address = try numeric ?? SocketAddress.makeAddressResolvingHost(host, port: port)
         } catch {
             throw SetupError("cannot listen on \(host):\(port): the host is unknown; choose another address")
         }
