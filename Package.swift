@@ -88,8 +88,7 @@ struct Release: Decodable {
     let isPortable: Bool?
 }
 
-/// The programs that were written for the releases. They see only the public API, and keep using deprecated
-/// names because they cannot be edited.
+/// The programs that were written for the releases. They see only the public API.
 func releasedPrograms() throws -> [Target] {
     let folder = URL(fileURLWithPath: Context.packageDirectory + "/Tests/Released")
     let table = try Data(contentsOf: folder.appendingPathComponent("releases.json"))
@@ -162,10 +161,7 @@ let package = Package(
         // The libraries that users import, and ApusServer, which assembles a node
         module(
             "Apus", in: "API",
-            [
-                "ApusActorCore", "ApusBase", "ApusIdentifiers", "ApusProtocol", "ApusWorkflowCore",
-                "ClientProtocol", "ScheduleCore", httpTypes, logging,
-            ]),
+            ["ApusActorCore", "ApusBase", "ApusProtocol", "ApusWorkflowCore", httpTypes, logging]),
         module(
             "ApusAgents", in: "API",
             [

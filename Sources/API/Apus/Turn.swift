@@ -114,18 +114,6 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
             MessageOptions(priority: priority, deduplicationKey: deduplicationKey))
     }
 
-    /// Sends a message to another actor. Deprecated: pass the key without the `key:` label.
-    @available(*, deprecated, renamed: "send(_:to:of:_:delay:priority:deduplicationKey:)")
-    @_disfavoredOverload
-    public mutating func send<R: Registry, Other: DurableActor, Body, Reply>(
-        _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>, of kind: KeyPath<R, Other>,
-        key: String..., delay: Duration = .zero, priority: UInt8 = 0, deduplicationKey: String? = nil
-    ) {
-        send(
-            body, queue, kind, key, delay,
-            MessageOptions(priority: priority, deduplicationKey: deduplicationKey))
-    }
-
     private mutating func send<R: Registry, Other: DurableActor, Body, Reply>(
         _ body: Body, _ queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>, _ kind: KeyPath<R, Other>,
         _ key: [any ActorKeyConvertible], _ delay: Duration, _ options: MessageOptions

@@ -25,7 +25,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     let blobs: any BlobSource
     let queues: any QueueSource
     let connections: (any ConnectionSource)?
-    /// The mutable state. It needs a lock because user code can read `workflow.state` on any thread.
+    /// The mutable state. It needs a lock because `Workflow.latestState` can read it on any thread.
     private let liveState: Mutex<LiveState>
 
     init(

@@ -11,7 +11,7 @@ extension LoopStep where Result == NoOutput {
 
 // A replay skips finished iterations, and so loses their changes to captured variables. `@Sendable` makes the
 // compiler report such a capture, and `@preconcurrency` makes the report a warning. A capture in a nested
-// closure remains an error, even if it only reads. That would break released programs, hence the trait.
+// closure remains an error, even if it only reads. That would reject valid programs, hence the trait.
 extension Workflow {
     #if CheckedLoops
     /// The body of a loop without state.

@@ -48,10 +48,10 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
         }
     }
 
-    /// The actor's latest state, which can differ in a replay. Deprecated: use ``read(_:_:)``.
+    /// Directs a workflow that reads the state to ``read(_:_:)``.
     @available(
-        *, deprecated,
-        message: "the value can change in a replay; use `try await workflow.read(\"name\") { $0.property }`"
+        *, unavailable,
+        message: "the state can change in a replay; read it with `workflow.read`, and change it in a turn"
     )
     public var state: Definition.State { latestState }
 

@@ -25,31 +25,17 @@ public struct ActorSchedule: Decodable, Hashable, Sendable {
     /// The name of the scheduled action.
     public var action: String
     /// A cron expression, `every …` or `once`.
-    public var expression: String {
-        get { storedExpression }
-        set { storedExpression = newValue }
-    }
+    public var expression: String
     /// The schedule's time zone, if it has one.
     public var timeZone: String?
     /// The time at which the schedule is next due.
     public var next: Timestamp
 
-    /// The former name of ``expression``.
-    @available(*, deprecated, renamed: "expression")
-    public var comes: String
-}
-
-/// Gives access to the deprecated stored property without a warning.
-private protocol ExpressionStorage { var comes: String { get set } }
-
-extension ExpressionStorage {
-    fileprivate var storedExpression: String {
-        get { comes }
-        set { comes = newValue }
+    private enum CodingKeys: String, CodingKey {
+        case name, action, timeZone, next
+        case expression = "comes"
     }
 }
-
-extension ActorSchedule: ExpressionStorage {}
 
 /// One firing of a schedule.
 public struct ActorFiring: Decodable, Hashable, Sendable {

@@ -127,18 +127,6 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         return try await requestReply(body, queue, options, timeout)
     }
 
-    /// The former spelling of `request(_:to:)`.
-    @available(*, deprecated, renamed: "request(_:to:)")
-    public func request<Body, Reply>(
-        _ body: Body, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>
-    ) async throws -> Reply { try await request(body, to: queue) }
-
-    /// The former spelling of `request(_:to:within:)`.
-    @available(*, deprecated, renamed: "request(_:to:within:)")
-    public func request<Body, Reply>(
-        _ body: Body, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, within timeout: Duration
-    ) async throws -> Reply? { try await request(body, to: queue, within: timeout) }
-
     private func requestReply<Body, Reply>(
         _ body: Body, _ queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, _ options: MessageOptions,
         _ timeout: Duration?

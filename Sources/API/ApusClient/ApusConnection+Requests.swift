@@ -49,16 +49,6 @@ extension ApusConnection {
         }
     }
 
-    /// The former spelling of `request(_:_:_:options:within:)`.
-    @available(*, deprecated, renamed: "request(_:_:_:options:within:)")
-    @_disfavoredOverload
-    public func request(
-        _ actor: ActorAddress, _ queue: String, _ body: Payload, options: MessageOptions = MessageOptions(),
-        timeout: Duration? = nil
-    ) async throws(ClientError) -> Payload? {
-        try await request(actor, queue, body, options: options, within: timeout)
-    }
-
     /// Creates the actor. Unless `ifAbsent` is set, an existing actor causes `actor.duplicate_key`.
     /// - Returns: Whether the actor was created, and its description as a JSON object.
     @discardableResult
@@ -147,8 +137,8 @@ extension ApusConnection {
     /// `reply` is called exactly once and must not block. It runs on the connection's event loop, or on the
     /// caller's thread if the request is rejected immediately. A `nil` timeout means no limit.
     /// - Returns: An identifier for `cancel`, or `nil` if the request was rejected immediately.
-    @discardableResult @_documentation(visibility: internal)
-    public func submit(
+    @discardableResult
+    package func submit(
         _ actor: ActorAddress, _ operation: RequestFrame.Operation, timeout: Duration? = nil,
         reply: @escaping @Sendable (Result<ActorReply, ClientError>) -> Void
     ) -> UInt64? {
@@ -186,7 +176,7 @@ extension ApusConnection {
 
     /// Cancels a request that `submit` started. Its `reply` closure receives `ClientError.cancelled`, unless
     /// the request has already completed.
-    public func cancel(_ id: UInt64) {
+    package func cancel(_ id: UInt64) {
         updateCore { core, now, effects in core.abandon(id, .cancelled, now: now, &effects) }
     }
 

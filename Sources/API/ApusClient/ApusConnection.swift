@@ -40,25 +40,22 @@ public final class ApusConnection: Sendable {
     let outages: OutageLog
 
     /// Creates a connection to one node and its cluster. The first request, or `connect()`, opens it.
-    ///
-    /// Pass `session` only to continue an earlier session.
     public convenience init(
-        host: String, port: Int, configuration: ClientConfiguration = .init(), session: SessionID? = nil,
+        host: String, port: Int, configuration: ClientConfiguration = .init(),
         group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton,
         logger: Logger = Logger(label: "apus.client")
     ) {
         self.init(
-            seeds: [NodeAddress(host: host, port: port)], configuration: configuration, session: session,
-            group: group, logger: logger)
+            seeds: [NodeAddress(host: host, port: port)], configuration: configuration, group: group,
+            logger: logger)
     }
 
     /// Creates a connection to a cluster. The first request, or `connect()`, opens it.
     ///
-    /// `nodes` contains URLs in the form `http://HOST:PORT` or `https://HOST:PORT`. Pass `session` only to
-    /// continue an earlier session.
+    /// `nodes` contains URLs in the form `http://HOST:PORT` or `https://HOST:PORT`.
     /// - Throws: ``ClientConfigurationError`` if the list is empty, or a URL or the TLS settings are invalid.
     public convenience init(
-        nodes: [String], configuration: ClientConfiguration = .init(), session: SessionID? = nil,
+        nodes: [String], configuration: ClientConfiguration = .init(),
         group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton,
         logger: Logger = Logger(label: "apus.client")
     ) throws(ClientConfigurationError) {
@@ -74,8 +71,7 @@ public final class ApusConnection: Sendable {
         guard !seeds.isEmpty else {
             throw ClientConfigurationError(description: "specify at least one node URL (http://HOST:PORT)")
         }
-        self.init(
-            seeds: seeds, configuration: configuration, session: session, group: group, logger: logger)
+        self.init(seeds: seeds, configuration: configuration, group: group, logger: logger)
         guard let secure = seeds.first(where: \.isSecure) else { return }
         do { try dialer.loadTLS() } catch {
             throw ClientConfigurationError(description: "\(secure): \(error)")
@@ -83,8 +79,7 @@ public final class ApusConnection: Sendable {
     }
 
     init(
-        seeds: [NodeAddress], configuration: ClientConfiguration, session: SessionID?,
-        group: any EventLoopGroup, logger: Logger
+        seeds: [NodeAddress], configuration: ClientConfiguration, group: any EventLoopGroup, logger: Logger
     ) {
         self.configuration = configuration
         self.logger = logger
@@ -93,13 +88,13 @@ public final class ApusConnection: Sendable {
         loop = group.next()
         var generator = SystemRandomNumberGenerator()
         let core = RoutingCore(
-            session: session ?? SessionID.random(using: &generator), seeds: seeds,
+            session: SessionID.random(using: &generator), seeds: seeds,
             settings: RoutingCore.Settings(configuration), seed: generator.next())
         state = Mutex(State(core: core))
     }
 
     /// The ID of the client's current session.
-    public var session: SessionID { state.withLock { $0.core.ledger.session } }
+    package var session: SessionID { state.withLock { $0.core.ledger.session } }
     /// The current connection status.
     public var status: ConnectionStatus { state.withLock { $0.core.status } }
 

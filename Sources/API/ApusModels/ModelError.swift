@@ -24,7 +24,7 @@ public struct ModelError: RetryAdvising, Hashable, Sendable, CustomStringConvert
     }
 
     /// The reason for a failure that a retry cannot fix. It refines `Code`, which cannot gain cases, because
-    /// released programs switch over it and older nodes decode it.
+    /// users' programs switch over it and older nodes decode it.
     package enum Cause: String, Sendable, Codable {
         /// A safety stop. The request is never repeated or sent to another model.
         case refusal

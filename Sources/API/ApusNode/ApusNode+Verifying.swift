@@ -12,16 +12,6 @@ public struct IncompatibleRun: Hashable, Sendable, CustomStringConvertible {
     public var description: String { "\(actor): \(reason)" }
 }
 
-/// A stored run that is incompatible with a program. Use ``IncompatibleRun`` instead.
-@available(*, deprecated, renamed: "IncompatibleRun")
-public struct RunMisfit: Hashable, Sendable, CustomStringConvertible {
-    /// The actor's address.
-    public var actor: String
-    public var reason: String
-
-    public var description: String { "\(actor): \(reason)" }
-}
-
 extension ApusNode {
     /// Replays saved runs without side effects, and returns the runs that would stall or fail.
     ///
@@ -36,14 +26,6 @@ extension ApusNode {
         of registry: some Registry, file: String
     ) async throws -> [IncompatibleRun] {
         try await checkSavedRuns(registry, file).incompatible
-    }
-
-    /// The former name of ``incompatibleRuns(of:file:)``.
-    @available(*, deprecated, renamed: "incompatibleRuns(of:file:)")
-    public static func misfits(of registry: some Registry, file: String) async throws -> [RunMisfit] {
-        try await checkSavedRuns(registry, file).incompatible.map {
-            RunMisfit(actor: $0.actor, reason: $0.reason)
-        }
     }
 
     private static func checkSavedRuns(

@@ -53,18 +53,6 @@ public final class TestCluster<R: Registry>: Sendable {
         monitor = BlockedCallMonitor(hosts: hosts, idleWaiter: idleWaiter, logger: logger).start()
     }
 
-    /// Starts a cluster. Deprecated: use `timeout:` instead of `patience:`.
-    @available(*, deprecated, renamed: "init(_:nodes:seed:startingAt:timeout:logger:)")
-    @_disfavoredOverload
-    public convenience init(
-        _ registry: R, nodes: Int = 3, seed: UInt64 = 0,
-        startingAt start: Date = Date(timeIntervalSince1970: 1_800_000_000),
-        patience: Duration = .seconds(10), logger: Logger? = nil
-    ) async throws {
-        try await self.init(
-            registry, nodes: nodes, seed: seed, startingAt: start, timeout: patience, logger: logger)
-    }
-
     deinit {
         monitor.cancel()
         Task { [client, gateway, hosts] in await Self.shutDown(client, gateway, hosts) }

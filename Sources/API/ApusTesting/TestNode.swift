@@ -74,16 +74,6 @@ public final class TestNode<R: Registry>: Sendable {
         }
     }
 
-    /// Starts a node. Deprecated: use `timeout:` instead of `patience:`.
-    @available(*, deprecated, renamed: "init(_:startingAt:timeout:logger:)")
-    @_disfavoredOverload
-    public convenience init(
-        _ registry: R, startingAt start: Date = Date(timeIntervalSince1970: 1_800_000_000),
-        patience: Duration = .seconds(10), logger: Logger? = nil
-    ) async throws {
-        try await self.init(registry, startingAt: start, timeout: patience, logger: logger)
-    }
-
     /// The node's base URL, for tests that send HTTP requests.
     public var url: String { "http://127.0.0.1:\(gateway.port)" }
 

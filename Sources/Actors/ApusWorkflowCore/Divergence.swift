@@ -50,8 +50,8 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
 
     /// The advice that error messages give for a nondeterministic workflow.
     package static let determinismAdvice: String = """
-        the workflow is not deterministic: read `Date()`, `UUID()`, random numbers and `workflow.state` in \
-        a step or a turn, and sort sets and dictionaries
+        the workflow is not deterministic: read `Date()`, `UUID()` and random numbers in a step or a turn, \
+        and sort sets and dictionaries
         """
 
     /// Describes the mismatch and its remedy.

@@ -112,7 +112,7 @@ package struct ActorRequest: Sendable {
 }
 
 /// The reply to an `ActorRequest`.
-public enum ActorReply: Hashable, Sendable {
+package enum ActorReply: Hashable, Sendable {
     /// The reply to `getOrCreate` and `create`: whether the actor is new, and its description.
     case created(Bool, Payload)
     /// A JSON object, such as the reply to `describe` or `history`.

@@ -44,10 +44,9 @@ package enum ClientFrame: Hashable, Sendable {
 }
 
 /// The contents of a request frame, without its ID.
-@_documentation(visibility: internal)
-public struct RequestFrame: Hashable, Sendable {
+package struct RequestFrame: Hashable, Sendable {
     /// An operation that a client can request from an actor.
-    public enum Operation: Hashable, Sendable {
+    package enum Operation: Hashable, Sendable {
         case call(action: String, input: Payload)
         case send(queue: String, body: Payload, options: MessageOptions = MessageOptions())
         /// Sends a message and waits for its reply. Without a timeout, it waits until the reply arrives or
@@ -62,28 +61,28 @@ public struct RequestFrame: Hashable, Sendable {
     }
 
     /// The actor that receives the request.
-    public var target: ActorAddress
+    package var target: ActorAddress
     /// The requested operation.
-    public var operation: Operation
+    package var operation: Operation
     /// The sequence number within the session, starting at 1, or `nil` to disable deduplication.
-    public var sequence: UInt64?
+    package var sequence: UInt64?
     /// The sequence number up to which the client has received all replies in its session.
-    public var acknowledged: UInt64
+    package var acknowledged: UInt64
     /// The client's remaining timeout when it sent the frame, if any.
-    public var timeLeftMillis: UInt64?
+    package var timeLeftMillis: UInt64?
     /// The partition's epoch in the client's routing map. If it is set, a node that does not own the
     /// partition can redirect the client. If it is `nil`, the node forwards the request to the owner.
-    public var epoch: Epoch?
+    package var epoch: Epoch?
     /// The initial number of stream values that the node may send, or `nil` if the client does not accept a
     /// streamed reply.
-    public var credit: UInt64?
+    package var credit: UInt64?
     /// The position after which a streamed reply resumes.
-    public var after: String?
+    package var after: String?
     /// The caller's trace context, if any.
-    public var trace: TraceContext?
+    package var trace: TraceContext?
 
     /// Creates a request. Each parameter sets the property of the same name.
-    public init(
+    package init(
         target: ActorAddress, operation: Operation, sequence: UInt64? = nil, acknowledged: UInt64 = 0,
         timeLeftMillis: UInt64? = nil, epoch: Epoch? = nil
     ) {

@@ -64,7 +64,7 @@ extension ServerFrame {
 
 extension ActorReply {
     /// The reply, or an error if its JSON is invalid or nested too deeply for clients to decode.
-    public var readable: Result<ActorReply, ActorError> {
+    package var readable: Result<ActorReply, ActorError> {
         let payload: Payload
         switch self {
         case .created(_, let document), .document(let document): payload = document

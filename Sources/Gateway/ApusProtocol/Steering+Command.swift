@@ -1,86 +1,93 @@
 import ApusBase
 
-/// The conversion between the public `Command` and `ActorCommand`.
-///
-/// Four released commands are values of `Command` without cases of their own. Their reserved queue names and
-/// message ID exist only in this file.
-extension Steering.Command {
-    /// No message and no rollback has this ID.
-    package static let reservedID: UInt64 = .max
-    private static let undeliveredQueue: String = "apus:undelivered"
-    private static let rollbackQueue: String = "apus:rollbacks"
+extension Steering {
+    /// A management command for an actor or its run, without options or an author.
+    public struct Command: Hashable, Sendable {
+        package let actorCommand: ActorCommand
 
-    /// Returns the command that deletes the oldest messages of a queue: up to 10,000, or about 16 MiB.
-    /// Repeat it until the outcome reports no change.
-    public static func purge(queue: String) -> Steering.Command { .cancelMessage(reservedID, queue: queue) }
-
-    /// Sends the actor's undelivered messages and calls again, in their order.
-    public static let resendUndelivered: Steering.Command = .redeliver(queue: undeliveredQueue)
-    /// Deletes the actor's undelivered messages and calls.
-    public static let discardUndelivered: Steering.Command = .purge(queue: undeliveredQueue)
-
-    /// Returns the command that records an owed rollback as done by hand. It requires a reason.
-    /// - Parameter id: The rollback's ID, or `nil` for all that are owed or being retried.
-    public static func resolveRollback(_ id: UInt64?) -> Steering.Command {
-        .cancelMessage(id ?? reservedID, queue: rollbackQueue)
-    }
-
-    var actorCommand: ActorCommand {
-        switch self {
-        case .resendUndelivered: .resendUndelivered
-        case .discardUndelivered: .discardUndelivered
-        case .cancelMessage(let id, Self.rollbackQueue): .resolveRollback(id == Self.reservedID ? nil : id)
-        case .cancelMessage(Self.reservedID, let queue): .purge(queue: queue)
-        case .cancelMessage(let id, let queue): .cancelMessage(id, queue: queue)
-        case .redeliver(let queue, let id, let to): .redeliver(queue: queue, message: id, to: to, body: nil)
-        case .recover: .recover
-        case .park(let reason): .park(reason: reason)
-        case .release: .release
-        case .pause(let reason): .pause(reason: reason)
-        case .resume: .resume
-        case .cancel(let rollback): .cancel(rollback: rollback)
-        case .rewind(let step, let isPreview): .rewind(step: step, isPreview: isPreview)
-        case .restart(let input): .restart(input: input)
-        case .unschedule(let name): .cancelSchedule(name)
-        case .keep: .keep
-        case .unkeep: .unkeep
-        case .retryNow: .retry
-        case .readImage(let piece): .readImage(piece: piece)
-        case .restore(let piece, let source): .restore(piece: piece, source: source)
-        }
-    }
-
-    /// Creates the public form of a command. A command without one yields the value that release 0.8 gave.
-    init(_ command: ActorCommand) {
-        self =
-            switch command {
-            case .pause(let reason): .pause(reason: reason)
-            case .resume: .resume
-            case .cancel(let rollback): .cancel(undoing: rollback)
-            case .recover: .recover
-            case .retry, .failStep, .completeStep, .skipMessage: .retryNow
-            case .rewind(let step, let isPreview): .rewind(step: step, isPreview: isPreview)
-            case .restart(let input): .restart(input: input)
-            case .resolveRollback(let id): .resolveRollback(id)
-            case .cancelMessage(let id, let queue): .cancelMessage(id, queue: queue)
-            case .purge(let queue): .purge(queue: queue)
-            case .redeliver(let queue, let id, let to, _): .redeliver(queue: queue, message: id, to: to)
-            case .resendUndelivered: .resendUndelivered
-            case .discardUndelivered: .discardUndelivered
-            case .cancelSchedule(let name), .pauseSchedule(let name), .resumeSchedule(let name),
-                .runSchedule(let name):
-                .unschedule(name: name)
-            case .park(let reason): .park(reason: reason)
-            case .release: .release
-            case .keep: .keep
-            case .unkeep: .unkeep
-            case .readImage(let piece): .readImage(piece: piece)
-            case .restore(let piece, let source): .restore(piece: piece, source: source)
-            }
+        package init(_ command: ActorCommand) { actorCommand = command }
     }
 }
 
-/// The commands that `Command` cannot express.
+extension Steering.Command {
+    /// Continues a run from its point of failure. Steps that have exhausted their retries get new attempts.
+    /// If the actor is quarantined, this also releases it and clears its recorded faults.
+    public static let recover: Self = Self(.recover)
+    /// Allows the code of a parked actor to run again.
+    public static let release: Self = Self(.release)
+    /// Resumes a paused run. Timers that expired during the pause fire immediately.
+    public static let resume: Self = Self(.resume)
+    /// Exempts the actor from its kind's retention policy.
+    public static let keep: Self = Self(.keep)
+    /// Reverts `keep`, so that the retention policy applies to the actor again.
+    public static let unkeep: Self = Self(.unkeep)
+    /// Immediately retries every step that is waiting for its next attempt.
+    public static let retryNow: Self = Self(.retry)
+    /// Sends the actor's undelivered messages and calls again, in their order.
+    public static let resendUndelivered: Self = Self(.resendUndelivered)
+    /// Deletes the actor's undelivered messages and calls.
+    public static let discardUndelivered: Self = Self(.discardUndelivered)
+
+    /// Stops running any of the actor's code until the actor is released.
+    public static func park(reason: String) -> Self { Self(.park(reason: reason)) }
+
+    /// Pauses the run. Running operations are interrupted, and none start until the run is resumed. The actor
+    /// still serves actions and accepts messages.
+    public static func pause(reason: String) -> Self { Self(.pause(reason: reason)) }
+
+    /// Cancels the run without deleting the actor. The run's code observes the cancellation.
+    /// - Parameter rollback: Whether to run the compensations of the run's steps first.
+    public static func cancel(rollback: Bool) -> Self { Self(.cancel(rollback: rollback)) }
+
+    /// Rewinds the run to an operation, and executes that operation and all later ones again.
+    /// - Parameters:
+    ///   - step: The operation's name, or its path in the history.
+    ///   - isPreview: If `true`, only reports which operations would be repeated.
+    public static func rewind(to step: String, isPreview: Bool = false) -> Self {
+        Self(.rewind(to: step, isPreview: isPreview))
+    }
+
+    /// Restarts the run from the beginning. The old history is kept as the previous run.
+    /// - Parameter input: The new input, or `nil` to reuse the current input.
+    public static func restart(input: Payload? = nil) -> Self { Self(.restart(input: input)) }
+
+    /// Records an owed rollback as done by hand. The command requires a reason.
+    /// - Parameter id: The rollback's ID, or `nil` for all that are owed or being retried.
+    public static func resolveRollback(_ id: UInt64?) -> Self { Self(.resolveRollback(id)) }
+
+    /// Cancels one of the actor's schedules.
+    public static func unschedule(name: String) -> Self { Self(.cancelSchedule(name)) }
+
+    /// Deletes the message with the given ID from a queue, unless the run has already received it.
+    public static func cancelMessage(_ id: UInt64, queue: String) -> Self {
+        Self(.cancelMessage(id, queue: queue))
+    }
+
+    /// Deletes the oldest messages of a queue: up to 10,000, or about 16 MiB. Repeat the command until the
+    /// outcome reports no change.
+    public static func purge(queue: String) -> Self { Self(.purge(queue: queue)) }
+
+    /// Moves messages from a dead-letter queue back to their original queue.
+    /// - Parameters:
+    ///   - queue: The name of the dead-letter queue.
+    ///   - message: The ID of the message to move. If `nil`, moves a batch of the oldest messages.
+    ///   - target: The original queue. Required only if several queues share the dead-letter queue.
+    public static func redeliver(queue: String, message: UInt64? = nil, to target: String? = nil) -> Self {
+        Self(.redeliver(queue: queue, message: message, to: target, body: nil))
+    }
+
+    /// Reads one chunk of a parked actor's stored data.
+    package static func readImage(piece: UInt64) -> Self { Self(.readImage(piece: piece)) }
+
+    /// Writes one chunk of the data that replaces a parked or missing actor.
+    /// - Parameters:
+    ///   - piece: The chunk, in base64.
+    ///   - source: The origin of the data, which must be the same for all chunks.
+    package static func restore(piece: String, source: String) -> Self {
+        Self(.restore(piece: piece, source: source))
+    }
+}
+
 extension Steering {
     /// Returns the command that fails a retrying step or rollback without further attempts.
     /// - Parameter step: The step's name or path, or a rollback's path. Omit it if only one step is retrying.

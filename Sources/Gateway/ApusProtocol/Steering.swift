@@ -8,66 +8,6 @@ import ApusBase
 ///
 /// If the command does not apply, nothing changes, and its `SteeringOutcome` gives the reason.
 public struct Steering: Hashable, Sendable {
-    /// A management command for an actor or its run.
-    ///
-    /// This enum does not gain cases. Newer commands, such as `failStep(_:)`, are factories on `Steering`.
-    public enum Command: Hashable, Sendable {
-        /// Continues a run from its point of failure. Steps that have exhausted their retries get new
-        /// attempts. If the actor is quarantined, this also releases it and clears its recorded faults.
-        case recover
-        /// Stops running any of the actor's code until the actor is released.
-        case park(reason: String)
-        /// Allows the code of a parked actor to run again.
-        case release
-        /// Pauses the run. Running operations are interrupted, and none start until the run is resumed. The
-        /// actor still serves actions and accepts messages.
-        case pause(reason: String)
-        /// Resumes a paused run. Timers that expired during the pause fire immediately.
-        case resume
-        /// Cancels the run without deleting the actor. The run's code observes the cancellation.
-        ///
-        /// Use this case for pattern matching. To create the command, call `cancel(rollback:)`.
-        /// - Parameter undoing: Whether to run the compensations of the run's steps first.
-        case cancel(undoing: Bool)
-        /// Rewinds the run to an operation, and executes that operation and all later ones again.
-        /// - Parameters:
-        ///   - step: The operation's name, or its path in the history.
-        ///   - isPreview: If `true`, only reports which operations would be repeated.
-        case rewind(step: String, isPreview: Bool = false)
-        /// Restarts the run from the beginning. The old history is kept as the previous run.
-        /// - Parameter input: The new input, or `nil` to reuse the current input.
-        case restart(input: Payload? = nil)
-        /// Cancels one of the actor's schedules.
-        case unschedule(name: String)
-        /// Exempts the actor from its kind's retention policy.
-        case keep
-        /// Reverts `keep`, so that the retention policy applies to the actor again.
-        case unkeep
-        /// Immediately retries every step that is waiting for its next attempt.
-        case retryNow
-        /// Deletes the message with the given ID from a queue, unless the run has already received it.
-        case cancelMessage(UInt64, queue: String)
-        /// Moves messages from a dead-letter queue back to their original queue.
-        /// - Parameters:
-        ///   - queue: The name of the dead-letter queue.
-        ///   - message: The ID of the message to move. If `nil`, moves a batch of the oldest messages.
-        ///   - to: The original queue. Required only if several queues share the dead-letter queue.
-        case redeliver(queue: String, message: UInt64? = nil, to: String? = nil)
-        /// Reads one chunk of a parked actor's stored data. Used by `apus actors restore`.
-        @_documentation(visibility: internal)
-        case readImage(piece: UInt64)
-        /// Writes one chunk of the data that replaces a parked or missing actor. Used by `apus actors
-        /// restore`.
-        /// - Parameters:
-        ///   - piece: The chunk, in base64.
-        ///   - source: The origin of the data, which must be the same for all chunks.
-        case restore(piece: String, source: String)
-
-        /// Returns the command that cancels the run. The actor is not deleted.
-        /// - Parameter rollback: Whether to run the compensations of the run's steps first.
-        public static func cancel(rollback: Bool) -> Steering.Command { .cancel(undoing: rollback) }
-    }
-
     /// Modifies a management command. A command rejects an option that it does not support.
     public struct Options: OptionSet, Hashable, Sendable {
         /// The bits of the options.
@@ -87,8 +27,7 @@ public struct Steering: Hashable, Sendable {
     }
 
     package var actorCommand: ActorCommand
-    /// The command to execute. If a factory of `Steering` has created the command, this is only a related
-    /// case; use `name` to identify it.
+    /// The command to execute.
     public var command: Command {
         get { Command(actorCommand) }
         set { actorCommand = newValue.actorCommand }
@@ -134,7 +73,7 @@ public struct Steering: Hashable, Sendable {
         var preview: Steering = self
         // Earlier releases support this preview, as a part of the command.
         if case .rewind(let step, _) = actorCommand {
-            preview.actorCommand = .rewind(step: step, isPreview: true)
+            preview.actorCommand = .rewind(to: step, isPreview: true)
             preview.options.remove(.preview)
         } else {
             preview.options.insert(.preview)

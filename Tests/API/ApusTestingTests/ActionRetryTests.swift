@@ -39,7 +39,6 @@ private struct Garage: DurableActor {
             return isFree
         }
         let insist = AsyncAction<NoInput, NoOutput> { context in
-            // Released programs can refer to the method with and without its labels.
             let waits = [context.wait(within:until:)]
             let wait = context.wait
             _ = try await waits[0](.zero) { _ in true }

@@ -224,7 +224,7 @@ struct ConditionTests {
         try await node.settle()
         #expect(try await node.history(of: node.tank).hasPrefix("full: wait completed"))
         try await node.tank.fill(0)
-        try await node.tank.steer(.rewind(step: "full"))
+        try await node.tank.steer(.rewind(to: "full"))
         try await node.settle()
         #expect(try await node.history(of: node.tank) == "full: wait waiting")
         try await node.tank.steer(.cancel(rollback: true))

@@ -255,7 +255,7 @@ private func errorCode(_ events: StreamEvents<String>) async -> String? {
         try await reader.read()
         #expect(reader.contents.end == .failed("the run failed"))
         try await node.advance(by: .minutes(1))
-        try await author.steer(.rewind(step: "write"))
+        try await author.steer(.rewind(to: "write"))
         let end = try #require(reader.contents.events.last)
         let later = try await author.events(of: story, from: .after(end.offset)).contents()
         #expect(later.events.first?.kind == .abandoned(attempt: 1, reason: .rewound))

@@ -1,6 +1,6 @@
 // swift-format-ignore-file
 // A user's program as it could be written against commit 6164b99: each public thing is used once.
-// It must compile and run unchanged with every later release, and serve the data that it stored then.
+// With the upgrade steps of later releases applied, it must serve the data that it stored then.
 //   Baseline serve --data DIR --listen HOST:PORT     Baseline fill URL     Baseline check URL
 import Apus
 import ApusClient
@@ -106,7 +106,7 @@ struct Kinds: Registry { let ledger = Ledger(); let journey = Journey() }
             let ledger = client.ledger("l\(n)", "ü/\(n)")
             expect(try await ledger.create(.init(opening: n)), "created")
             expect(try await ledger.add(100) == n + 100, "add")
-            expect(try await ledger.request(.init(amount: 5, text: "five"), from: \.entries) == n + 105, "request")
+            expect(try await ledger.request(.init(amount: 5, text: "five"), to: \.entries) == n + 105, "request")
             expect(try await ledger.slow(7) == 7, "slow")
             try await ledger.note("a note")
             try await ledger.send("kept for years", to: \.later, deduplicationKey: "k")

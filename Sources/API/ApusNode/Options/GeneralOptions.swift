@@ -99,9 +99,6 @@ struct GeneralOptions: SettingGroup {
 
 enum LogFormat: String, CaseIterable { case text, json }
 
-// Released programs can use this conformance in their own commands.
-extension Logger.Level: @retroactive ExpressibleByArgument {}
-
 extension SettingFormat where Value == String {
     fileprivate static var origin: Self {
         parsed("origin", expected: "https://HOST, http://HOST:PORT or *") { text in

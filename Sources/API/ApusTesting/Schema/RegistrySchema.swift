@@ -59,7 +59,7 @@ public enum RegistrySchema {
         }
     }
 
-    static func packageRoot(of source: String) -> URL {
+    private static func packageRoot(of source: String) -> URL {
         let folder = URL(filePath: source).deletingLastPathComponent()
         return sequence(first: folder) { $0.pathComponents.count > 1 ? $0.deletingLastPathComponent() : nil }
             .first { FileManager.default.fileExists(atPath: $0.appending(path: "Package.swift").path) }

@@ -1,23 +1,22 @@
 /// A 128-bit identifier that is generated without coordination and formatted as a UUID (RFC 9562).
-@_documentation(visibility: internal)
-public protocol Identifier128: Hashable, Comparable, Sendable, CustomStringConvertible {
+package protocol Identifier128: Hashable, Comparable, Sendable, CustomStringConvertible {
     var high: UInt64 { get }
     var low: UInt64 { get }
     init(high: UInt64, low: UInt64)
 }
 
 extension Identifier128 {
-    public static func < (a: Self, b: Self) -> Bool { (a.high, a.low) < (b.high, b.low) }
+    package static func < (a: Self, b: Self) -> Bool { (a.high, a.low) < (b.high, b.low) }
 
     /// A random (version 4) identifier.
-    public static func random(using generator: inout some RandomNumberGenerator) -> Self {
+    package static func random(using generator: inout some RandomNumberGenerator) -> Self {
         let high = generator.next() & 0xFFFF_FFFF_FFFF_0FFF | 0x0000_0000_0000_4000
         let low = generator.next() & 0x3FFF_FFFF_FFFF_FFFF | 0x8000_0000_0000_0000
         return Self(high: high, low: low)
     }
 
     /// The identifier as a lowercase UUID string.
-    public var description: String {
+    package var description: String {
         let digits = Array("0123456789abcdef".utf8)
         var text: [UInt8] = []
         text.reserveCapacity(36)
@@ -30,7 +29,7 @@ extension Identifier128 {
     }
 
     /// Parses a hyphenated UUID string, ignoring case. Returns nil for any other format.
-    public init?(_ text: String) {
+    package init?(_ text: String) {
         let bytes = Array(text.utf8)
         guard bytes.count == 36 else { return nil }
         var words: (UInt64, UInt64) = (0, 0)
@@ -66,9 +65,9 @@ package struct StoreID: Identifier128 {
 }
 
 /// Identifies a client session. Request sequence numbers are unique within a session.
-public struct SessionID: Identifier128 {
+package struct SessionID: Identifier128 {
     /// The upper and lower 64 bits.
-    public let high: UInt64, low: UInt64
+    package let high: UInt64, low: UInt64
     /// Creates an ID from its upper and lower 64 bits.
-    public init(high: UInt64, low: UInt64) { (self.high, self.low) = (high, low) }
+    package init(high: UInt64, low: UInt64) { (self.high, self.low) = (high, low) }
 }

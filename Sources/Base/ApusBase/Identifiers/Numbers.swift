@@ -23,11 +23,10 @@ package struct PartitionID: RawRepresentable, Hashable, Comparable, Sendable {
 }
 
 /// The ownership generation of a partition. Only one node may append to the partition's log in each epoch.
-@_documentation(visibility: internal)
-public struct Epoch: RawRepresentable, Hashable, Comparable, Sendable {
-    public var rawValue: UInt64
-    public init(rawValue: UInt64) { self.rawValue = rawValue }
-    public static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
+package struct Epoch: RawRepresentable, Hashable, Comparable, Sendable {
+    package var rawValue: UInt64
+    package init(rawValue: UInt64) { self.rawValue = rawValue }
+    package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
 /// The position of a record in its partition's log. Positions start at 1, and 0 denotes an empty log.

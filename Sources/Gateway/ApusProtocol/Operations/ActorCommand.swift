@@ -2,16 +2,14 @@ import ApusBase
 
 /// A management command, with one case for each operation.
 ///
-/// `Steering.Command` cannot grow, because a new case breaks exhaustive switches in users' code. Only
-/// `Steering+Command.swift` converts between the two. Give a new command a case here, a definition, and a
-/// public factory on `Steering`.
+/// Give a new command a case here, a definition, and a public factory on `Steering`.
 package enum ActorCommand: Hashable, Sendable {
     case pause(reason: String)
     case resume
     case cancel(rollback: Bool)
     case recover
     case retry
-    case rewind(step: String, isPreview: Bool)
+    case rewind(to: String, isPreview: Bool)
     case restart(input: Payload?)
     /// Fails a step. The value is its name or path, or nil for the only step that is being retried.
     case failStep(String?)

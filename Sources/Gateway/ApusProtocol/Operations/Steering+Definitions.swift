@@ -13,7 +13,7 @@ extension Steering {
         define("rewind", "Rewind the run", #"{"step":"charge","preview":false}"#, repetition: .needsIdentity)
         {
             let step = try $0.name("step", of: "an operation in the run's history")
-            return .rewind(step: step, isPreview: try $0.flag("preview") ?? false)
+            return .rewind(to: step, isPreview: try $0.flag("preview") ?? false)
         },
         define("restart", "Restart the run", #"{"input":1}"#, repetition: .needsIdentity) {
             .restart(input: try $0.member("input"))
@@ -28,7 +28,7 @@ extension Steering {
             .cancelSchedule(try schedule($0))
         },
         define("cancel-message", "Delete a queued message", #"{"queue":"orders","message":1}"#) {
-            guard let message = try $0.integer("message"), message != Command.reservedID else {
+            guard let message = try $0.integer("message") else {
                 throw ActorError.validation(
                     "\"message\" must be the numeric ID of a queued message", field: "message")
             }
@@ -64,7 +64,7 @@ extension Steering {
         ) {
             let id: UInt64? = try $0.integer("id")
             let selectsAll: Bool = try $0.flag("all") ?? false
-            guard selectsAll == (id == nil), id != Command.reservedID else {
+            guard selectsAll == (id == nil) else {
                 throw ActorError.validation(
                     "pass either the \"id\" of an owed rollback, or \"all\": true", field: "id")
             }

@@ -71,7 +71,7 @@ public enum ActorGrouping: Hashable, Sendable, CustomStringConvertible {
     /// The target of undelivered messages. A sender is counted once for each of its targets. The filter's
     /// `attention` must be `undelivered`.
     public static let target: ActorGrouping = .attribute(reservedTargetName)
-    /// `target` is not a case, because a new case would break exhaustive switches in released programs.
+    /// `target` is not a case, because a new case would break exhaustive switches in users' programs.
     private static let reservedTargetName: String = "apus:target"
 
     /// Parses `kind`, `status`, `step`, `errorType`, `error`, `target` or `attr.NAME`.

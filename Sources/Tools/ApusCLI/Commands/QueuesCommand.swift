@@ -77,9 +77,6 @@ struct QueuesCommand: AsyncParsableCommand {
 
         func validate() throws {
             try target.requireOneActor(for: "--message")
-            if message == Steering.Command.reservedID {
-                throw ValidationError("\(message) is not the ID of a message")
-            }
         }
 
         func run() async throws {

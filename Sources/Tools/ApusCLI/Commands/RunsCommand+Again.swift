@@ -32,7 +32,7 @@ extension RunsCommand {
         }
 
         func run() async throws {
-            let request = Steering(.rewind(step: to), options: repetition.options)
+            let request = Steering(.rewind(to: to), options: repetition.options)
             let command = PlannedCommand(request, to: target, rule: .alwaysAsks)
             try await command.run(isPreview: repetition.preview, isConfirmed: yes)
         }

@@ -83,7 +83,7 @@ extension RunsCommand {
         var all: Bool = false
 
         func validate() throws {
-            guard all == (id == nil), id != Steering.Command.reservedID else {
+            guard all == (id == nil) else {
                 throw ValidationError("pass either --id with the ID of an owed rollback, or --all")
             }
             guard confirmation.preview || !target.attribution.reason.isEmpty else {

@@ -104,7 +104,7 @@ private struct Jobs: Registry { let job = Job() }
     @Test("A description has the target of a rewind")
     func descriptionHasRewindTarget() async throws {
         let node = try await startJob("retries")
-        try await node.client.job("retries").steer(.rewind(step: "send"))
+        try await node.client.job("retries").steer(.rewind(to: "send"))
         #expect(try await describeRun("retries", on: node)?.steering?.map(\.rewoundTo) == ["send"])
     }
 

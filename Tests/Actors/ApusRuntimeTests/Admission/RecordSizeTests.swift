@@ -122,7 +122,7 @@ import WorkflowTrials
         for records in [4, 5, 7] {
             try await inWarehouse(script: Self.importer) { node in
                 node.replaceStore(by: before.reopened(crashAfter: records))
-                #expect(try await node.manage("depot", "a", .rewind(step: "begin")) == "done")
+                #expect(try await node.manage("depot", "a", .rewind(to: "begin")) == "done")
                 #expect(node.incarnationCount == 3, "the node crashes within the rewind")
                 try await node.poll(until: { $0.waitingFor.contains("asks") })
                 #expect(try await node.count() == "10")
@@ -139,12 +139,12 @@ import WorkflowTrials
     func anOversizedRewindWaitsForVersion3AndChangesNothing() async throws {
         try await inWarehouse(at: .v2, script: Self.importer) { node in
             try await Self.fill(node)
-            #expect(try await node.manage("depot", "a", .rewind(step: "begin")) == "cluster.upgrade_pending")
+            #expect(try await node.manage("depot", "a", .rewind(to: "begin")) == "cluster.upgrade_pending")
             #expect(try await node.count() == "5")
             #expect(try await node.pollUntilStatus("waiting").waitingFor.contains("asks"))
             #expect(node.effects.entries.count == 1)
             node.store.formatVersion = .v3
-            #expect(try await node.manage("depot", "a", .rewind(step: "begin")) == "done")
+            #expect(try await node.manage("depot", "a", .rewind(to: "begin")) == "done")
             try await node.poll(until: { $0.state.contains(#""count":10"#) })
         }
     }

@@ -107,9 +107,9 @@ struct TwinStepTests {
         case .cancel: try await run.send(.cancel(rollback: false))
         case .rollBack: try await run.send(.cancel(rollback: true))
         case .restart: try await run.send(.restart())
-        case .rewind: try await run.send(.rewind(step: "work"))
-        case .rewindEarlier: try await run.send(.rewind(step: "before"))
-        case .previewRewind: try await run.send(.rewind(step: "before", isPreview: true))
+        case .rewind: try await run.send(.rewind(to: "work"))
+        case .rewindEarlier: try await run.send(.rewind(to: "before"))
+        case .previewRewind: try await run.send(.rewind(to: "before", isPreview: true))
         case .retryNow: try await run.send(.retryNow)
         case .recover: try await run.send(.recover)
         case .destroy:

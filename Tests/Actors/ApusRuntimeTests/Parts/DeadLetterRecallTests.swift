@@ -23,7 +23,7 @@ struct DeadLetterRecallTests {
 
     @Test(
         "A message that succeeds has no dead letter",
-        arguments: [Steering.Command.recover, .rewind(step: "work"), .rewind(step: "take")])
+        arguments: [Steering.Command.recover, .rewind(to: "work"), .rewind(to: "take")])
     func aMessageThatSucceedsHasNoDeadLetter(command: Steering.Command) async throws {
         try await inAllModes(expecting: ["failed", "1", "waiting", "0"], Self.worker) { node in
             let failure = try await Self.failOnce(node)
@@ -35,7 +35,7 @@ struct DeadLetterRecallTests {
 
     @Test(
         "A message that fails again has one dead letter",
-        arguments: [Steering.Command.recover, .rewind(step: "work"), .rewind(step: "take")])
+        arguments: [Steering.Command.recover, .rewind(to: "work"), .rewind(to: "take")])
     func aMessageThatFailsAgainHasOneDeadLetter(command: Steering.Command) async throws {
         try await inAllModes(expecting: ["failed", "1", "failed", "1"], Self.worker) { node in
             let failure = try await Self.failOnce(node)
@@ -70,7 +70,7 @@ struct DeadLetterRecallTests {
             try await node.send("lab", "a", "parcels", #""x""#)
             let failure = [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
             node.effects.record("fixed")
-            _ = try await node.manage("lab", "a", .rewind(step: "take-two"))
+            _ = try await node.manage("lab", "a", .rewind(to: "take-two"))
             let end = [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
             return failure + end + [try await node.call("lab", "a", "count")]
         }

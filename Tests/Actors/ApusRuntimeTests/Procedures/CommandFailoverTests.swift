@@ -46,7 +46,7 @@ struct CommandFailoverTests {
         _ = try await description(once: "failed")
         let commands: [(Steering.Command, then: String)] = [
             (.recover, "waiting"), (.pause(reason: ""), "paused"), (.resume, "waiting"),
-            (.rewind(step: "mail"), "waiting"), (.restart(), "waiting"),
+            (.rewind(to: "mail"), "waiting"), (.restart(), "waiting"),
             (.cancel(rollback: true), "cancelled"),
         ]
         for (number, (command, status)) in commands.enumerated() {

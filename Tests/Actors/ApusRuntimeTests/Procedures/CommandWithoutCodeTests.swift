@@ -17,7 +17,7 @@ import WorkflowTrials
         "The actor stays asleep and keeps its timers",
         arguments: [
             Steering.Command.unschedule(name: "first"), .unschedule(name: "unknown"), .release, .recover,
-            .resume, .rewind(step: "night", isPreview: true), .rewind(step: "unknown"), .readImage(piece: 0),
+            .resume, .rewind(to: "night", isPreview: true), .rewind(to: "unknown"), .readImage(piece: 0),
         ])
     func theActorStaysAsleepAndKeepsItsTimers(command: Steering.Command) async throws {
         try await inWarehouse(.hibernatedAtEveryWait, script: Self.sleeper) { node in

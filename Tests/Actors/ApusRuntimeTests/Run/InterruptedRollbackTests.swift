@@ -32,8 +32,8 @@ struct InterruptedRollbackTests {
     @Test("W81: a run cannot be rewound to a point after a step whose compensation has begun")
     func rewindCannotSkipStartedCompensation() async throws {
         let outcomes = try await duringRelease { node in
-            try await node.manage("lab", "a", .rewind(step: "charge", isPreview: false)) + " "
-                + node.manage("lab", "a", .rewind(step: "reserve", isPreview: false))
+            try await node.manage("lab", "a", .rewind(to: "charge", isPreview: false)) + " "
+                + node.manage("lab", "a", .rewind(to: "reserve", isPreview: false))
         }
         #expect(outcomes == "actor.not_recoverable done")
     }
@@ -42,7 +42,7 @@ struct InterruptedRollbackTests {
     func rewindListsInterruptedCompensation() async throws {
         let listsKey = try await duringRelease { node in
             let key = try #require(node.effects.entries.last?.idempotencyKey)
-            let rewind = Steering(.rewind(step: "reserve", isPreview: false))
+            let rewind = Steering(.rewind(to: "reserve", isPreview: false))
             let reply = try await node.perform("lab", "a", .steer(rewind))
             guard case .output(let output) = reply else { return "" }
             return "\(output.text.contains("outcome unknown") && output.text.contains(key))"

@@ -74,7 +74,7 @@ struct InterruptedStepTests {
 
     @Test(
         "W54 W81: a rewind and a restart compensate the interrupted step, and no other",
-        arguments: [Steering.Command.rewind(step: "charge"), .rewind(step: "reserve"), .restart()])
+        arguments: [Steering.Command.rewind(to: "charge"), .rewind(to: "reserve"), .restart()])
     func rewindAndRestartCompensateStep(command: Steering.Command) async throws {
         try await inAllModes(expecting: ["completed", "charge", "refund unknown", "charge"], Self.order) {
             node -> [String] in
@@ -103,7 +103,7 @@ struct InterruptedStepTests {
             try await node.create()
             try await node.waitFor("all charges begin") { node.effects.entries.count == 60 }
             let keys = node.effects.entries.map(\.idempotencyKey)
-            _ = try await outcome(of: .rewind(step: "price"), node)
+            _ = try await outcome(of: .rewind(to: "price"), node)
             node.crash()
             let history = try await node.history("lab", "a")
             return keys.count { !history.contains($0) }
@@ -135,7 +135,7 @@ struct InterruptedStepTests {
             }
         } _: { node -> String in
             try await startCharging(node)
-            let detail = try await outcome(of: .rewind(step: "price", isPreview: true), node)
+            let detail = try await outcome(of: .rewind(to: "price", isPreview: true), node)
             #expect(try await node.history("lab", "a").contains("charge") == false)
             return detail
         }
@@ -173,7 +173,7 @@ struct InterruptedStepTests {
             let unknown = try await unknownSteps(node).sorted()
             let names = node.effects.distinctNames
             return [
-                Array(names.suffix(2)), unknown, [try await node.manage("lab", "a", .rewind(step: "after"))],
+                Array(names.suffix(2)), unknown, [try await node.manage("lab", "a", .rewind(to: "after"))],
             ]
         }
     }

@@ -26,12 +26,12 @@ struct RewindTests {
         ) { node in
             try await node.create()
             var seen = [try await node.settledStatus()]
-            seen.append(try await node.manage("lab", "a", .rewind(step: "charge", isPreview: true)))
-            seen.append(try await node.manage("lab", "a", .rewind(step: "paid")))
+            seen.append(try await node.manage("lab", "a", .rewind(to: "charge", isPreview: true)))
+            seen.append(try await node.manage("lab", "a", .rewind(to: "paid")))
             seen.append(try await node.settledStatus())
-            seen.append(try await node.manage("lab", "a", .rewind(step: "charge")))
+            seen.append(try await node.manage("lab", "a", .rewind(to: "charge")))
             seen.append(try await node.settledStatus())
-            seen.append(try await node.manage("lab", "a", .rewind(step: "refund")))
+            seen.append(try await node.manage("lab", "a", .rewind(to: "refund")))
             return seen + [try await node.call("lab", "a", "count")]
         }
         #expect(effects.filter { $0.name == "charge" }.count == 2)
@@ -46,7 +46,7 @@ struct RewindTests {
             try await node.waitFor("the run sleeps") {
                 try await node.describe("lab", "a").status == "sleeping"
             }
-            let done = try await node.manage("lab", "a", .rewind(step: "charge"))
+            let done = try await node.manage("lab", "a", .rewind(to: "charge"))
             return [done, try await node.settledStatus(), try await node.call("lab", "a", "count")]
         }
         #expect(Set(effects.map(\.name)) == ["charge", "ship"])
@@ -71,10 +71,10 @@ struct RewindTests {
                 try await node.send("lab", "a", "jobs", "\"\(job)\"")
                 _ = try await node.settledStatus()
             }
-            var seen = [try await node.manage("lab", "a", .rewind(step: "work"))]
+            var seen = [try await node.manage("lab", "a", .rewind(to: "work"))]
             seen.append(try await node.settledStatus())
             seen.append(try await node.notes())
-            seen.append(try await node.manage("lab", "a", .rewind(step: "jobs/#0/take")))
+            seen.append(try await node.manage("lab", "a", .rewind(to: "jobs/#0/take")))
             seen.append(try await node.settledStatus())
             return seen + [try await node.notes(), try await node.queuedCount("lab", "a")]
         }
@@ -105,10 +105,10 @@ struct RewindTests {
         } _: { node -> [String] in
             try await node.create()
             var seen = [try await node.settledStatus()]
-            seen.append(try await node.manage("lab", "a", .rewind(step: "try")))
-            seen.append(try await node.manage("lab", "a", .rewind(step: "first")))
+            seen.append(try await node.manage("lab", "a", .rewind(to: "try")))
+            seen.append(try await node.manage("lab", "a", .rewind(to: "first")))
             seen.append(try await node.settledStatus())
-            seen.append(try await node.manage("lab", "a", .rewind(step: "all/parcel/ship")))
+            seen.append(try await node.manage("lab", "a", .rewind(to: "all/parcel/ship")))
             return seen + [try await node.settledStatus()]
         }
         let counts = ["charge", "pack", "ship", "try"].map { name -> Int in
@@ -135,8 +135,8 @@ struct RewindTests {
             try await node.create()
             var seen = [try await node.settledStatus()]
             node.effects.record("fixed")
-            seen.append(try await node.manage("lab", "a", .rewind(step: "charge")))
-            seen.append(try await node.manage("lab", "a", .rewind(step: "reserve")))
+            seen.append(try await node.manage("lab", "a", .rewind(to: "charge")))
+            seen.append(try await node.manage("lab", "a", .rewind(to: "reserve")))
             return seen + [try await node.settledStatus()]
         }
     }

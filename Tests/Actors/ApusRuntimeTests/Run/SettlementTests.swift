@@ -130,7 +130,7 @@ struct SettlementTests {
                 case .deletion: [.destroy]
                 case .restart: [.steer(Steering(.restart(input: nil), by: "ada")), .destroy]
                 case .rewind:
-                    [.steer(Steering(.rewind(step: "begin", isPreview: false), by: "ada")), .destroy]
+                    [.steer(Steering(.rewind(to: "begin", isPreview: false), by: "ada")), .destroy]
                 }
             for operation in operations { _ = try await node.perform("watcher", "w", operation) }
             try await node.waitForStoredCalls(1)

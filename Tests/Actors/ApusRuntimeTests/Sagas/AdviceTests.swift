@@ -68,7 +68,7 @@ struct AdviceTests {
             try await workflow.step("confirm") { throw Unretryable("rejected") }
         }
         #expect(try subscription.read(ReadAdvice())["rewindTarget"]?.string == "charge")
-        try subscription.send(.rewind(step: "charge"), .rollback)
+        try subscription.send(.rewind(to: "charge"), .rollback)
         #expect(subscription.service.state.charges.map(\.order) == ["lamp", "desk", "desk"])
     }
 
@@ -223,7 +223,7 @@ struct AdviceTests {
     func previewNamesObstacle() throws {
         let billing = try Billing(Billing.consumer)
         try billing.send(.park(reason: "audit"))
-        for command in [Steering.Command.cancel(rollback: false), .restart(), .rewind(step: "open")] {
+        for command in [Steering.Command.cancel(rollback: false), .restart(), .rewind(to: "open")] {
             #expect(try billing.send(command, .preview).contains("; the command is rejected for now: "))
             #expect(throws: ActorError.self) { try billing.send(command) }
         }

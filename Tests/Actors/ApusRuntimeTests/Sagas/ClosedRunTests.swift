@@ -34,7 +34,7 @@ struct ClosedRunTests {
 
     private static let child: String = "sale/child"
     private static let repetitions: [ActorCommand] = [
-        .recover, .restart(input: nil), .rewind(step: "screen", isPreview: false),
+        .recover, .restart(input: nil), .rewind(to: "screen", isPreview: false),
     ]
 
     /// A child that fails during an outage before it has anything to roll back, so that it is recoverable.

@@ -66,7 +66,7 @@ struct CommandTableTests {
             switch line.prefix(while: \.isLetter) {
             case "cancel": .cancel(rollback: rollsBack)
             case "restart": .restart()
-            case "rewind": .rewind(step: "open")
+            case "rewind": .rewind(to: "open")
             default: .recover
             }
         if rollsBack, command != .cancel(rollback: true) { options.insert(.rollback) }

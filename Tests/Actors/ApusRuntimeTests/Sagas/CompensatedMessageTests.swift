@@ -212,7 +212,7 @@ struct CompensatedMessageTests {
 
     @Test(
         "W288: a run that continues with the order takes its dead letter back", arguments: Scope.allCases,
-        [Steering.Command.recover, .rewind(step: "check"), .rewind(step: "outer")])
+        [Steering.Command.recover, .rewind(to: "check"), .rewind(to: "outer")])
     func continuedRunTakesOrderBack(scope: Scope, command: Steering.Command) throws {
         let shop = try SagaShop(edition: .v1) { workflow, provider in
             let work = Branch<Sale, NoOutput>("work") { branch in

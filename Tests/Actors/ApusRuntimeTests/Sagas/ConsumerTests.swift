@@ -238,7 +238,7 @@ struct ConsumerTests {
                 try await scope.sleep("long", for: .days(1))
             }
         }
-        try node.command(.rewind(step: "next", isPreview: false), on: "lab/e")
+        try node.command(.rewind(to: "next", isPreview: false), on: "lab/e")
         #expect(try node.json("state", "count", of: "lab/e") == "1")
     }
 
@@ -252,7 +252,7 @@ struct ConsumerTests {
                 }
             }
         }
-        try node.command(.rewind(step: "work", isPreview: false), on: "lab/e")
+        try node.command(.rewind(to: "work", isPreview: false), on: "lab/e")
         try node.run(for: .minutes(1))
         #expect(log.names == ["work", "work"])
     }

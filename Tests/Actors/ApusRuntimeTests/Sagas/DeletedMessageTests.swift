@@ -26,7 +26,7 @@ struct DeletedMessageTests {
 
     @Test(
         "W163: a dead letter returns only while it exists", arguments: ["orders", "asks"],
-        [Steering.Command.restart(), .rewind(step: "order")])
+        [Steering.Command.restart(), .rewind(to: "order")])
     func deletedLetterNeverReturns(queue: String, command: Steering.Command) throws {
         for isDeleted in [false, true] {
             let billing = try failedLoop(on: queue)
@@ -57,7 +57,7 @@ struct DeletedMessageTests {
 
     @Test(
         "A run does not continue with a deleted message", arguments: ["orders", "asks"],
-        [Steering.Command.recover, .rewind(step: "ship")])
+        [Steering.Command.recover, .rewind(to: "ship")])
     func runDoesNotResumeDeletedMessage(queue: String, command: Steering.Command) throws {
         let kept = try failedLoop(on: queue, charges: false)
         try kept.send(command)
@@ -68,7 +68,7 @@ struct DeletedMessageTests {
         let error = #expect(throws: ActorError.self) { try billing.send(command) }
         #expect(error?.message.contains("messages that were deleted") == true)
         #expect(try billing.read(ReadAdvice())["canContinue"]?.boolean == false)
-        try billing.send(.rewind(step: "order"))
+        try billing.send(.rewind(to: "order"))
         #expect(try billing.status == "waiting" && billing.state("deliveries") == 1)
     }
 

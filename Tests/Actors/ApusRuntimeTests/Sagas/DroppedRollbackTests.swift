@@ -144,7 +144,7 @@ struct DroppedRollbackTests {
         let shop: SagaShop = try subscription(ship: .rejecting)
         try shop.node.run(for: .minutes(2))
         shop.provider.set([:])
-        let rewind: ActorCommand = .rewind(step: "months/#3/card", isPreview: false)
+        let rewind: ActorCommand = .rewind(to: "months/#3/card", isPreview: false)
         if isResolved {
             try shop.send(.resolveRollback(nil))
             #expect(throws: ActorError.self) { try shop.send(rewind, .rollback) }

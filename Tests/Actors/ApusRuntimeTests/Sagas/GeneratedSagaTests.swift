@@ -129,7 +129,7 @@ struct GeneratedSagaTests {
             case 8 where shape.children.isEmpty || !shape.isConsumer: try give(.cancel(rollback: false))
             case 9, 10: try give(.restart(input: nil), .rollback)
             case 11 where !shape.isConsumer:
-                try give(.rewind(step: pick(["open", "card", "ship"]), isPreview: false), .rollback)
+                try give(.rewind(to: pick(["open", "card", "ship"]), isPreview: false), .rollback)
             case 11: try give(.skipMessage(nil, queue: nil))
             case 12 where shape.children.isEmpty: try repeatWithoutRollback()
             case 13: try give(pick([.pause(reason: ""), .resume, .resume, .retry]), to: actor)

@@ -41,7 +41,7 @@ struct RandomOperator {
         case 5, 6: try sendOrder()
         case 7: try give(.cancel(rollback: pick([false, true])))
         case 8, 9, 10: try give(.restart(input: nil), options)
-        case 11, 12: try give(.rewind(step: pick(["open", "charge", "ship"]), isPreview: false), options)
+        case 11, 12: try give(.rewind(to: pick(["open", "charge", "ship"]), isPreview: false), options)
         case 13:
             try give(
                 .redeliver(queue: "orders:failed", message: nil, to: nil, body: nil),

@@ -34,7 +34,7 @@ extension SagaShop {
 
     /// W291: the advice for a rewind has every clause of its preview that names repeated work.
     private func expectRepeatedWork(in remedy: Remedy, for actor: String) throws {
-        let rewind = ActorCommand.rewind(step: remedy.arguments.last ?? "", isPreview: true)
+        let rewind = ActorCommand.rewind(to: remedy.arguments.last ?? "", isPreview: true)
         let preview: String = try send(rewind, .rollback, to: actor)
         for clause in preview.split(separator: "; ") where clause.hasPrefix("these ") {
             guard clause.contains("repeat") || clause.contains("run again") else { continue }
@@ -54,7 +54,7 @@ extension SagaShop {
         case "recover": return try send(.recover, to: arguments[2])
         case "restart": return try send(.restart(input: nil), options, to: actor)
         case "rewind":
-            return try send(.rewind(step: arguments.last ?? "", isPreview: false), options, to: actor)
+            return try send(.rewind(to: arguments.last ?? "", isPreview: false), options, to: actor)
         case "cancel": return try send(.cancel(rollback: false), to: actor)
         default: throw ActorError("unknown_remedy", "\(arguments)")
         }

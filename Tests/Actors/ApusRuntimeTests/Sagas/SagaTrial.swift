@@ -155,7 +155,7 @@ struct SagaTrial {
         case "retry": command = .retry
         case "cancel": command = .cancel(rollback: false)
         case "restart": command = .restart(input: nil)
-        case "rewind": command = .rewind(step: value("--to"), isPreview: false)
+        case "rewind": command = .rewind(to: value("--to"), isPreview: false)
         case "fail":
             // The operator gives up a rollback, and retries it later.
             try shop.send(.failStep(value("--step")), to: advice.actor)

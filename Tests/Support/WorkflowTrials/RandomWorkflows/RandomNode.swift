@@ -156,7 +156,7 @@ struct RandomNode {
             let path = names.indices.map {
                 $0 > 0 && names[$0 - 1].hasPrefix("loop") ? "#" + names[$0] : names[$0]
             }
-            steer(.rewind(step: path.joined(separator: "/")))
+            steer(.rewind(to: path.joined(separator: "/")))
             appliedCommands[lastRequestNumber] = AppliedCommand(
                 command: command, targetPath: "/" + names.joined(separator: "/"),
                 effectsBefore: mockService.successes)

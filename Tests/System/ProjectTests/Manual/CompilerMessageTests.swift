@@ -62,7 +62,6 @@ struct CompilerMessageTests {
         .inRun(
             #"try await workflow.step("a") { print(workflow.key) }"#, "mutable capture of 'inout' parameter"
         ),
-        .inRun("workflow.state.count += 1", "'state' is a get-only property"),
         .inRun(
             #"try await workflow.call("a", \App.bad, "k") { $0.add(1) }"#, "no member 'bad'", isClear: true),
         .inRun(
@@ -108,7 +107,7 @@ struct CompilerMessageTests {
             #"try await workflow.loop("a") { _ in try await workflow.step("b") {} }"#,
             "overlapping accesses"),
         .inRun(
-            #"try await workflow.loop("a") { loop in if loop.state.count > 0 { return .done } }"#,
+            #"try await workflow.loop("a") { loop in if loop.key.parts.isEmpty { return .done } }"#,
             "missing return in closure"),
     ]
 

@@ -53,7 +53,7 @@ struct RejectedNodeTests {
                 struct State: DurableState { var count = 0 }
 
                 func run(_ workflow: inout Workflow<Self>) async throws {
-                    let before = workflow.state.count
+                    let before = try await workflow.read("before") { $0.count }
                     let after = try await workflow.step("right") {
                         before + 1
                     } commit: { turn, value in
@@ -167,7 +167,7 @@ struct RejectedNodeTests {
                     try await workflow.step("shares") {
                         basket.items.append("lamp") // refused: non-Sendable type
                     }
-                    workflow.state.paid = true // refused: get-only property
+                    workflow.state.paid = true // refused: can change in a replay
                     let decision = try await workflow.next("wait", from: \.approvals)
                     try await decision.complete(true) // refused: declare it as CompletableQueue
                     _ = try await workflow.next("wait", from: \.approval) // refused: has no member 'approval'

@@ -47,9 +47,6 @@ struct TargetNameTests {
         }
     }
 
-    /// The modules that released programs import under these names.
-    private static let deprecatedModules: Set<String> = ["ClientProtocol", "ScheduleCore"]
-
     /// Evaluates the manifest as for a dependent package, which does not see the system tier.
     private func manifest() throws -> Manifest {
         let folder = try Folder()
@@ -67,6 +64,6 @@ struct TargetNameTests {
         let reserved = try manifest().targetsOfProducts
         #expect(reserved.isSuperset(of: ["ApusCommand", "ApusTLS", "CApusSQLite"]))
         let unprefixed = reserved.filter { !$0.hasPrefix("Apus") && !$0.hasPrefix("CApus") }
-        #expect(unprefixed == Self.deprecatedModules)
+        #expect(unprefixed.isEmpty)
     }
 }

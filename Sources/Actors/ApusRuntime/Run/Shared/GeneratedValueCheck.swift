@@ -4,7 +4,7 @@ import ApusWorkflowCore
 
 /// Compares the values that the code generates with those of the history, so that none of them moves (W8).
 ///
-/// A replay may omit all values between two operations, as `workflow.state.id ?? workflow.uuid()` does, or
+/// A replay may omit all values between two operations, as `cachedID ?? workflow.uuid()` does, or
 /// add values where the history has none, as in all entries of earlier releases. If an added value moves a
 /// later one, the operation after that value detects it. A run with an edition then stalls. Any other run
 /// warns, and continues.
