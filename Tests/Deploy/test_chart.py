@@ -89,5 +89,5 @@ class ChartTests(Sandbox):
             self.assertEqual(set(container["resources"]), {"requests", "limits"})
 
     def test_values_of_an_installed_release_still_render(self) -> None:
-        values = "{guard: {kubectlImage: k}, stopDelaySeconds: null, oneMachine: null, initResources: null}"
+        values = "{stopDelaySeconds: null, oneMachine: null, initResources: null}"
         self.assertIn("terminationGracePeriodSeconds: 780\n", self.shell(TEMPLATE, values))

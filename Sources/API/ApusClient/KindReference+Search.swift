@@ -94,7 +94,6 @@ extension KindReference {
         _ document: [UInt8], of search: ActorSearch
     ) throws -> SearchPage<Definition.State> {
         let page = try JSONDecoder().decode(RunsDocument<Run>.self, from: Data(document))
-        try page.checkApplied(search)
         let actors = zip(page.actors, try ActorPage(Payload(document)).actors).map { listed, actor in
             let state = try? PayloadCoding.decode(
                 ListedState<Definition.State>.self,

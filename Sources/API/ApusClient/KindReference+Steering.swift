@@ -89,7 +89,6 @@ extension KindReference {
         repeat {
             let document = try await connection.get(search.path)
             let page = try JSONDecoder().decode(RunsDocument<RunDocument>.self, from: Data(document))
-            try page.checkApplied(search)
             for actor in page.actors {
                 let address = try actor.address
                 guard statuses.isEmpty || statuses.contains(actor.run?.status.rawValue ?? "") else {

@@ -101,9 +101,6 @@ struct ActorRouteParser {
             var rejection: HTTPRoute.Rejection = HTTPRoute.notAllowed(method, ["GET", "HEAD", "DELETE"])
             rejection.error.message += "; to upload a file, use /blobs?name=NAME"
             throw rejection
-        // Accept `POST …/database/describe` for compatibility with earlier releases.
-        case ("database", 2) where route.last == "describe" && method == "POST":
-            return .actor(address, DatabaseRequest(.describe).definition)
         default: break
         }
         var values = isRead || word == "await" ? HTTPRoute.parameters(query) : [:]

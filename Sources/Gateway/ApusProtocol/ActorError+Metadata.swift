@@ -15,12 +15,7 @@ extension ActorError {
     }
 
     /// Whether the request was forbidden because it needs the `call` scope, and no other.
-    package var requiresOnlyCallScope: Bool {
-        guard typedCode == .forbidden else { return false }
-        if let requiredScopes { return requiredScopes == ["call"] }
-        // Nodes up to release 0.5 name the scope only in the message.
-        return message.hasSuffix("scope: call")
-    }
+    package var requiresOnlyCallScope: Bool { typedCode == .forbidden && requiredScopes == ["call"] }
 
     /// Whether the request was forbidden because `authorize` failed, so that a later request may be allowed.
     package var isUndecided: Bool {
@@ -42,9 +37,5 @@ extension ActorError {
     }
 
     /// Whether the node has lost the earlier chunks of a database import, as it does in a failover.
-    package var requiresImportRestart: Bool {
-        if let expectedChunkOffset { return expectedChunkOffset == 0 }
-        // Nodes up to release 0.5 name the offset only in the message.
-        return message.hasSuffix("expected offset 0")
-    }
+    package var requiresImportRestart: Bool { expectedChunkOffset == 0 }
 }

@@ -20,12 +20,10 @@ package struct ActorPage: Sendable {
     /// The cursor for the next page. It can point past the last returned actor if a filter excluded the
     /// actors that followed.
     package var nextCursor: SearchPosition?
-    /// The minimum age by which the page was filtered. The response echoes it so that clients can detect an
-    /// older node that ignores this filter.
+    /// The minimum age by which the page was filtered. Clients of release 0.11 require it in the response.
     package var olderSeconds: UInt64?
 
-    /// Whether the search used the index. Clients use this to detect an older node that ignores the newer
-    /// search parameters.
+    /// Whether the search used the index. Clients of release 0.11 require this member in the response.
     package var isIndexed = false
     /// The number of actors whose search attributes are not backfilled yet.
     package var unindexedCount = 0

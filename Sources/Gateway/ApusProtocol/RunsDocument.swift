@@ -16,15 +16,12 @@ package struct RunsDocument<Run: Decodable & Sendable>: Decodable, Sendable {
     }
 
     package var actors: [Actor]
-    /// The age filter, as echoed by the node. `nil` if none was requested or an older node ignored it.
-    package var olderSeconds: UInt64?
     /// The number of actors whose search attributes are not backfilled yet.
     package var unindexed: Int?
     /// The kinds that the result lacks, because the caller may not list them.
     package var omittedKinds: [String]?
     /// Whether the filter reaches beyond the kinds or keys to which the caller's token is restricted.
     package var restricted: Bool?
-    private var indexed: Bool?
     private var more: Bool
     private var next: String?
 
@@ -34,19 +31,6 @@ package struct RunsDocument<Run: Decodable & Sendable>: Decodable, Sendable {
             guard more else { return nil }
             return try next.flatMap(SearchPosition.init)
                 ?? actors.last.map { SearchPosition(address: try $0.address) }
-        }
-    }
-
-    /// Throws if the response came from an older node that ignored some of the search parameters. Pass
-    /// `false` for `checksAge` if the caller filters by age itself.
-    package func checkApplied(_ search: ActorSearch, checksAge: Bool = true) throws(ActorError) {
-        if !search.isLegacyCompatible, indexed != true {
-            throw .badRequest(
-                "the node runs an older release that cannot perform this search; upgrade the node")
-        }
-        if checksAge, search.filter.olderSeconds != nil, olderSeconds == nil {
-            throw .badRequest(
-                "the node runs an older release that cannot filter runs by age; upgrade the node")
         }
     }
 }

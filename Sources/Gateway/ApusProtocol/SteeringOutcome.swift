@@ -9,13 +9,10 @@ public struct SteeringOutcome: Codable, Hashable, Sendable {
     /// The totals of a preview.
     package var plan: PlanTotals?
 
-    /// Nodes and clients up to release 0.6 identify a skipped command only by this prefix of `detail`.
-    private static let skippedPrefix: String = "skipped: "
-
     package static let kept: SteeringOutcome = .skipped("the actor is kept")
 
     package static func skipped(_ reason: String) -> Self {
-        Self(changed: false, detail: skippedPrefix + reason, skipped: true)
+        Self(changed: false, detail: "skipped: " + reason, skipped: true)
     }
 
     package static func preview(_ detail: String, _ plan: PlanTotals = PlanTotals()) -> Self {
@@ -30,10 +27,9 @@ public struct SteeringOutcome: Codable, Hashable, Sendable {
     }
 
     private init(changed: Bool, detail: String, skipped: Bool?) {
-        let isMarkedByText: Bool = skipped == nil && !changed && detail.hasPrefix(Self.skippedPrefix)
         self.changed = changed
         self.detail = detail
-        self.skipped = isMarkedByText ? true : skipped
+        self.skipped = skipped
     }
 
     /// Parses the JSON form. Returns `nil` if it is malformed.
@@ -42,16 +38,6 @@ public struct SteeringOutcome: Codable, Hashable, Sendable {
             let detail = members["detail"]?.string
         else { return nil }
         self.init(changed: changed, detail: detail, skipped: members["skipped"]?.boolean)
-    }
-
-    /// Decodes the response of a node of any release.
-    public init(from decoder: any Decoder) throws {
-        let members = try decoder.container(keyedBy: CodingKeys.self)
-        self.init(
-            changed: try members.decode(Bool.self, forKey: .changed),
-            detail: try members.decode(String.self, forKey: .detail),
-            skipped: try members.decodeIfPresent(Bool.self, forKey: .skipped))
-        plan = try members.decodeIfPresent(PlanTotals.self, forKey: .plan)
     }
 
     /// Whether the command was not applied because the actor did not meet its conditions.

@@ -20,7 +20,6 @@ struct ErrorMetadataTests {
         var error = ActorError.outOfScope(.call, reader)
         #expect(error.typedCode == .forbidden)
         #expect(error.metadata == ["requiredScopes": "call"])
-        // Released clients match this text.
         #expect(error.message == "the token lacks the required scope: call")
         error.message = "reworded"
         #expect(error.requiresOnlyCallScope)
@@ -36,12 +35,5 @@ struct ErrorMetadataTests {
         let error = ActorError(database: cause)
         #expect(error.typedCode == .databaseValue)
         #expect(error.requiresImportRestart == (offset == 0))
-    }
-
-    @Test("The errors of an older node are recognized by their messages")
-    func olderNodeFallsBackToText() {
-        #expect(ActorError(.forbidden, "the token lacks the required scope: call").requiresOnlyCallScope)
-        let message = "the chunk at offset 9 is out of order; expected offset 0"
-        #expect(ActorError(.databaseValue, message).requiresImportRestart)
     }
 }

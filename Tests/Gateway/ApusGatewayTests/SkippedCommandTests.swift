@@ -5,11 +5,11 @@ import Testing
 
 @Suite("Outcomes of skipped commands") struct SkippedCommandTests {
     @Test(
-        "The field marks a skipped command, and the text does only for older nodes",
+        "Only the field marks a skipped command",
         arguments: [
             (#"{"changed":false,"detail":"other words","skipped":true}"#, true),
             (#"{"changed":false,"detail":"skipped: a","skipped":false}"#, false),
-            (#"{"changed":false,"detail":"skipped: a"}"#, true),
+            (#"{"changed":false,"detail":"skipped: a"}"#, false),
             (#"{"changed":true,"detail":"skipped: a"}"#, false),
             (#"{"changed":false,"detail":"the actor is not parked"}"#, false),
         ])
@@ -19,11 +19,10 @@ import Testing
         #expect(SteeringOutcome(Payload(json)) == outcome)
     }
 
-    @Test("Only a skipped command has the field, and it keeps the prefix that older clients read")
-    func encodingServesOlderClients() {
+    @Test("Only a skipped command has the field, and its detail has a prefix")
+    func onlySkippedCommandHasField() {
         let skipped = SteeringOutcome.skipped("a")
         #expect(skipped.document.text == #"{"changed":false,"detail":"skipped: a","skipped":true}"#)
-        #expect(skipped == SteeringOutcome(changed: false, detail: "skipped: a"))
         #expect(
             SteeringOutcome(changed: true, detail: "a").document.text == #"{"changed":true,"detail":"a"}"#)
     }

@@ -84,6 +84,18 @@ final class BackupSafetyTests {
         #expect(try ClusterState.decode(stored.snapshot.state).map?.access == table)
     }
 
+    @Test("A backup without a session ID is rejected, and does not block the next one")
+    func backupNeedsSessionID() async throws {
+        let (node, connection) = try await start("first")
+        for step in ["hold", "done"] {
+            await #expect(throws: OperatorFailure.self) {
+                try await connection.send(.POST, "/backup/" + step)
+            }
+        }
+        _ = try await connection.send(.POST, "/backup/hold", Payload(encoding: "next").bytes)
+        try await node.stop()
+    }
+
     #if SYSTEM_TIER
     @Test(
         "A backup takes over an expired lease, and the former holder can no longer end the lease", .systemTier
@@ -185,7 +197,12 @@ final class BackupSafetyTests {
             ]
             for (method, suffix, verb) in requests {
                 let path = address.requestPath + suffix
-                for uri in [path, try #require(ActorAddress.legacyPath(of: path))] {
+                // In the short form, an encoded letter keeps a key part from being read as a route.
+                let later: [String] = parts.dropFirst().map { part in
+                    "%" + String(Array(part.utf8)[0], radix: 16) + part.dropFirst()
+                }
+                let shortPath: String = "/actors/note/" + ([parts[0]] + later).joined(separator: "/")
+                for uri in [path, shortPath + suffix] {
                     #expect(
                         try HTTPRoute(method: method, uri: uri)
                             == .actor(address, verb, verb == .action ? ["name": "a"] : [:]))

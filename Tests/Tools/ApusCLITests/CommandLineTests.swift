@@ -29,16 +29,6 @@ struct CommandLineTests {
     @Test("Ages have a unit", arguments: [("90s", 90.0), ("15m", 900), ("1H", 3_600), ("2d", 172_800)])
     func agesHaveAUnit(_ text: String, _ seconds: Double) { #expect(Age(argument: text)?.seconds == seconds) }
 
-    @Test(
-        "A minimum age of zero matches every actor",
-        arguments: [
-            ("1m", 40, true), ("1m", 41, false), ("1m", nil, false), ("0s", nil, true), ("0s", 101, true),
-        ])
-    func anAgeOfZeroFitsEveryActor(_ text: String, _ since: Double?, _ fits: Bool) throws {
-        let age = try #require(Age(argument: text))
-        #expect(age.isReached(since: since.map(Instant.init(seconds:)), now: Instant(seconds: 100)) == fits)
-    }
-
     #if SYSTEM_TIER
     @Test(
         "Documented arguments are parsed", .systemTier,

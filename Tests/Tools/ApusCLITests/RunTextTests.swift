@@ -26,7 +26,7 @@ struct RunTextTests {
 
     private static let waitingRun = """
         "status":"waiting","since":"2026-11-23T03:43:26.424Z","startedAt":"2026-11-23T03:43:25.717Z",
-        "waitingFor":"a message in \\"approval\\""
+        "waitingFor":"a message in \\"approval\\"","explanation":"The run waits for a message."
         """
     private static let retriedStep = """
         {"sequence":1,"path":"validate-order","kind":"step","at":"2026-11-23T03:43:26.417Z",
@@ -55,7 +55,7 @@ struct RunTextTests {
         #expect(
             runText.lines(now: Self.now, .plain) == [
                 "order/o-1/a%20b  waiting for 1m 34s",
-                #"  waiting for a message in "approval""#,
+                "  details     The run waits for a message.",
                 "  started     2026-11-23 03:43:25 UTC",
                 "  in memory   yes",
                 "  queues      approval (2)",
@@ -175,32 +175,14 @@ struct RunTextTests {
 
     static let statusCases: [(String, String, String)] = [
         (
-            #""status":"sleeping","since":"2026-11-23T03:43:26.424Z","waitingFor":"a timer""#,
-            #"{"sequence":1,"path":"nap","kind":"sleep","at":"2026-11-23T03:43:26.424Z","status":"sleeping","#
-                + #""until":"2026-11-25T07:45:00.000Z"}"#,
-            "  waiting for a timer, until 2026-11-25 07:45:00 UTC (in 2d 04h)"
-        ),
-        (
-            #""status":"running","since":"2026-11-23T03:44:59.500Z","waitingFor":"step \"a\", attempt 2""#,
+            #""status":"stalled","since":"2026-11-23T03:44:59.500Z","explanation":"It has\nno \"a\".""#,
             "",
-            #"  executing   step "a", attempt 2"#
-        ),
-        (
-            #""status":"stalled","since":"2026-11-23T03:44:59.500Z","reason":"the history has\nno \"a\"""#,
-            "",
-            #"  stalled by  the history has no "a""#
+            #"  details     It has no "a"."#
         ),
         (
             #""status":"failed","since":"2026-11-23T03:43:29.717Z","failure":{"type":"Oops","message":"no"}"#,
             "",
             "  failed with Oops: no"
-        ),
-        (
-            #""status":"quarantined","since":"2026-11-23T03:44:59.500Z","reason":"turn \"add\": overflow","#
-                + #""strikes":[{"at":"2026-11-23T03:44:58.500Z","reason":"the code of run: overflow"},"#
-                + #"{"at":"2026-11-23T03:44:59.500Z","reason":"turn \"add\": overflow"}]"#,
-            "",
-            #"  reason      turn "add": overflow"#
         ),
         (
             #""status":"quarantined","since":"2026-11-23T03:44:59.500Z","reason":"turn \"add\": overflow","#
@@ -244,6 +226,22 @@ struct RunTextTests {
             #""status":"completed","since":"2026-11-23T03:44:25.717Z","startedAt":"2026-11-23T03:43:25.717Z""#
         let last = try Self.runText(run: ended, entries: Self.retriedStep)
         #expect(changes.take(last, now: Self.now, .plain) == ["03:44:25.717  run completed after 1m 00s"])
+    }
+
+    @Test("A watched run shows the end of its sleep")
+    func watchedRunShowsEndOfSleep() throws {
+        let text = try Self.runText(
+            run: """
+                "status":"sleeping","since":"2026-11-23T03:43:26.424Z","waitingFor":"a timer",
+                "startedAt":"2026-11-23T03:43:25.717Z"
+                """,
+            entries: """
+                {"sequence":1,"path":"nap","kind":"sleep","at":"2026-11-23T03:43:26.424Z","status":"sleeping",
+                "until":"2026-11-25T07:45:00.000Z"}
+                """)
+        var changes = RunChanges()
+        let line: String = try #require(changes.take(text, now: Self.now, .plain).last)
+        #expect(line.hasSuffix("waiting for a timer, until 2026-11-25 07:45:00 UTC (in 2d 04h)"))
     }
 
     @Test("Stored text cannot move the cursor")

@@ -119,13 +119,13 @@ struct SearchAccess {
         // Read the actor list directly if the search has no filters and is ordered by key. The list is
         // already in that order, so the search index is not needed.
         let listed: ActorPage? =
-            search.isLegacyCompatible && !search.filter.leavesOut ? try await scan(search) : nil
+            search.isPlainListing && !search.filter.leavesOut ? try await scan(search) : nil
         // A node of an earlier release counts its partitions only in a search.
         if let listed, listed.coverage != nil { return matches(of: search, in: listed) }
         do {
             return try await result(of: search).page(for: search)
         } catch  where error.is(.upgradePending) {
-            guard search.isLegacyCompatible else { throw asked.isLegacyCompatible ? forbidden(scope) : error }
+            guard search.isPlainListing else { throw asked.isPlainListing ? forbidden(scope) : error }
             if let listed { return matches(of: search, in: listed) }
             return matches(of: search, in: try await scan(search))
         }

@@ -138,8 +138,8 @@ package struct ActorSearch: Hashable, Sendable {
 
     package var groupsByTarget: Bool { groupings?.contains(.target) == true }
 
-    /// Whether the search uses only parameters that releases before format version 3 support.
-    package var isLegacyCompatible: Bool {
+    /// Whether a scan of the actor list can answer the search, without the search index.
+    package var isPlainListing: Bool {
         var basic = ActorFilter(statuses: filter.statuses, fields: filter.fields)
         basic.kinds = filter.kinds
         basic.olderSeconds = filter.olderSeconds

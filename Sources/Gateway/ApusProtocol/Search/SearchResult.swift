@@ -102,7 +102,7 @@ package struct SearchResult: Hashable, Sendable {
         page.hasMore = nextPosition != nil
         page.nextCursor = nextPosition
         page.olderSeconds = search.filter.olderSeconds
-        page.isIndexed = !search.isLegacyCompatible
+        page.isIndexed = !search.isPlainListing
         page.unindexedCount = unindexedCount
         return page
     }

@@ -9,7 +9,6 @@ package final class BackupRun: Sendable {
     /// How long to wait for a failover, or for the lease of an interrupted backup to expire.
     private static let retryTimeout: Duration = .seconds(7)
     private static let leaseRenewalInterval: Duration = .seconds(1)
-    private static let keepAliveInterval: Duration = .seconds(20)
 
     package let folder: BackupFolder
     /// The read limit in bytes per second, or `nil` for no limit.
@@ -100,9 +99,7 @@ package final class BackupRun: Sendable {
         // message delivery.
         let existing = try await folder.store.list(PartitionArchive.directory)
         try await folder.store.requireMatchingKey()
-        let renewals = nodes.map {
-            repeatRequest(BackupAPI.renewLease, to: [$0], every: Self.leaseRenewalInterval)
-        }
+        let renewals = nodes.map(startRenewingLease)
         defer { for task in renewals { task.cancel() } }
         do {
             let snapshot = try await takeConsistentSnapshot()
@@ -110,10 +107,6 @@ package final class BackupRun: Sendable {
             guard unavailableCount == 0 || !isTemporary else {
                 throw OperatorFailure.ended("\(unavailableCount) partitions are unavailable at the moment")
             }
-            // Send keep-alive requests as well. Nodes of earlier releases do not support leases, and
-            // abort a backup that stays idle for too long.
-            let keepAlive = repeatRequest(BackupAPI.resumeDelivery, to: nodes, every: Self.keepAliveInterval)
-            defer { keepAlive.cancel() }
             let retention: BackupRetention = retention(
                 of: snapshot.manifest.writer, lineages: snapshot.lineages)
             // The backup may succeed without the space, and `finish` reports an unreadable manifest.
@@ -161,16 +154,12 @@ package final class BackupRun: Sendable {
         try await node.send(step.request(json: session))
     }
 
-    /// Repeats a step until the returned task is cancelled. Errors are ignored: a node may lack the step or
-    /// not be locked yet, and `requireLocks` detects a lost lease.
-    private func repeatRequest(
-        _ step: Step, to nodes: [any NodeClient], every period: Duration
-    ) -> Task<Void, Never> {
+    /// Renews the lease until the returned task is cancelled. Errors are ignored: the node may not be locked
+    /// yet, and `requireLocks` detects a lost lease.
+    private func startRenewingLease(at node: any NodeClient) -> Task<Void, Never> {
         Task {
-            await Task.repeating(every: period) {
-                for node in nodes {
-                    _ = try? await request(step, from: node)
-                }
+            await Task.repeating(every: Self.leaseRenewalInterval) {
+                _ = try? await request(BackupAPI.renewLease, from: node)
             }
         }
     }

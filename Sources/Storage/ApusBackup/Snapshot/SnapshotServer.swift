@@ -18,10 +18,8 @@ package final class SnapshotServer: Sendable {
     private static let deliveryPauseMax = Duration.seconds(20)
     /// The idle time after which a backup is considered abandoned and its snapshots are released.
     private static let idleTimeout = Duration.seconds(120)
-    private static let idleTimeoutText: String = "two minutes"
     /// The duration of a backup's lease. If the client does not renew it, another backup may take over.
     private static let leaseTime: Duration = .seconds(5)
-    private static let leaseTimeText: String = "five seconds"
     private static let idleCheckInterval: Duration = .seconds(10)
     private static let emptyResponse: Payload = .init("{}")
 
@@ -34,15 +32,6 @@ package final class SnapshotServer: Sendable {
         var readers: [PartitionID: SnapshotReader] = [:]
         var lastUsedAt = ContinuousClock.now
         var expiryTask: Task<Void, Never>?
-
-        /// Whether the client has no session ID. It renews no lease, so only `idleTimeout` ends its backup.
-        var hasOlderClient: Bool { session == .some(.null) }
-
-        /// Whether `candidate` is the current session. An idle node accepts an older client's null session.
-        func accepts(_ candidate: Payload) -> Bool {
-            guard let session else { return candidate == .null }
-            return candidate == session
-        }
     }
 
     private let store: PartitionStore
@@ -74,7 +63,7 @@ package final class SnapshotServer: Sendable {
         (try? Data(contentsOf: timeFile)).flatMap { Double(String(decoding: $0, as: UTF8.self)) }
     }
 
-    /// Performs a step of the backup `session`. Older clients send a null session.
+    /// Performs a step of the backup `session`.
     package func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
         try admit(operation, from: session)
         switch operation {
@@ -101,7 +90,7 @@ package final class SnapshotServer: Sendable {
     /// Checks that `session` holds the lease and renews it, each only if the operation calls for that.
     private func admit(_ operation: BackupOperation, from session: Payload) throws(ActorError) {
         try state.withLock { (state) throws(ActorError) in
-            if operation.requiresSession, !state.accepts(session) {
+            if operation.requiresSession, state.session != session {
                 throw Self.backupError("its lease has expired, or another backup has taken over")
             }
             if operation.renewsLease { state.lastUsedAt = .now }
@@ -134,13 +123,16 @@ package final class SnapshotServer: Sendable {
     /// - Returns: The encoded `BackupNode`.
     /// - Throws: `backupBusy` if another backup is in progress.
     private func pauseDelivery(_ session: Payload) async throws(ActorError) -> Payload {
+        guard session.string != nil else {
+            throw .badRequest("the body must be a JSON string that identifies the backup")
+        }
         let now = ContinuousClock.now
-        endBackup { state in !state.hasOlderClient && now - state.lastUsedAt > Self.leaseTime }
+        endBackup { state in now - state.lastUsedAt > Self.leaseTime }
         try state.withLock { (state) throws(ActorError) in
             guard state.session == nil else {
-                let time = state.hasOlderClient ? Self.idleTimeoutText : Self.leaseTimeText
                 throw ActorError(
-                    .backupBusy, "another backup is in progress; an abandoned backup expires after \(time)")
+                    .backupBusy,
+                    "another backup is in progress; an abandoned backup expires after five seconds")
             }
             state.session = session
             state.pausedAt = now

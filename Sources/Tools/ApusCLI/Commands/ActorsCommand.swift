@@ -86,9 +86,6 @@ struct ActorsCommand: AsyncParsableCommand {
             let bytes = try await node.get(search.path)
             var list = try node.decode(ListDocument.self, from: bytes)
             let page = try node.decode(RunsDocument<RunDocument>.self, from: bytes)
-            do throws(ActorError) { try page.checkApplied(search) } catch {
-                throw OperatorFailure.refused(error)
-            }
             node.omittedKinds.report(page.omittedKinds)
             node.omittedKinds.report(restricted: page.restricted)
             try await node.checkKinds(of: search.filter, foundNone: list.actors.isEmpty, isJSON: common.json)

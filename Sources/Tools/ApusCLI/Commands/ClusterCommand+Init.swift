@@ -75,7 +75,6 @@ extension ClusterCommand {
             var seeds: [(NodeLocation, ClusterDocument)] = []
             for location in seed
             where location != common.node && !seeds.contains(where: { $0.0 == location }) {
-                // A seed of release 0.9 reports a single node's data only to a caller with a token.
                 let other = NodeConnection(location, like: node)
                 let found: ClusterDocument = try await Self.fetchCluster(other, within: wait)
                 let known: [String] = ([own] + seeds.map(\.1)).compactMap(\.instance)
@@ -84,11 +83,6 @@ extension ClusterCommand {
             }
             if let rejectionReason = ClusterText.rejectionReason(for: own, at: common.node, seeds: seeds) {
                 throw OperatorFailure.refused(ActorError(.clusterCommandRefused, rejectionReason))
-            }
-            for (location, found) in seeds where found.hasData == nil {
-                Console.printError(
-                    "warning: the node at \(location) runs an older release, which does not report a "
-                        + "restored backup; check that its data directory is empty")
             }
             let settings = ClusterRequest.Initialize {
                 $0.nodes = nodes ?? (seeds.isEmpty ? nil : 1 + seeds.count)

@@ -49,14 +49,6 @@ final class ProgramCheck {
 
     deinit { try? FileManager.default.removeItem(atPath: scratch) }
 
-    /// Whether the program is recent enough to check a file of saved runs in this way.
-    func supportsSavedRuns() throws -> Bool {
-        var probe: DeployCheck = check
-        probe.savedRuns = "\(scratch)/empty"
-        try Data().write(to: URL(filePath: "\(scratch)/empty"))
-        return (try? run(options.with, on: probe, errors: .nullDevice))?.savedRuns != nil
-    }
-
     /// Checks one batch. If the deployed program has some of the same findings, repeats the batch so that
     /// they do not fail it (W140). A batch without data checks the ended children of the earlier batches.
     func perform(files: [String] = [], savedRuns: String? = nil) async throws {
@@ -87,9 +79,7 @@ final class ProgramCheck {
         if let deployed = options.deployed {
             var request = DeployCheck(cluster: check.cluster, kinds: [])
             request.samples = samples
-            if let found = try run(deployed, on: request).deployedFindings { return found }
-            Console.printError("\(deployed) predates --deployed, so a finding may not be new")
-            return []
+            return try run(deployed, on: request).deployedFindings ?? []
         }
         do {
             return try await findingsOfNodes(in: samples)
@@ -154,15 +144,12 @@ final class ProgramCheck {
         return true
     }
 
-    private func run(
-        _ path: String, on check: DeployCheck, errors: FileHandle = .standardError
-    ) throws -> DeployCheck {
+    private func run(_ path: String, on check: DeployCheck) throws -> DeployCheck {
         let request = URL(filePath: "\(scratch)/check")
         let result = URL(filePath: "\(scratch)/check.result")
         defer { try? FileManager.default.removeItem(at: result) }
         try JSONEncoder().encode(check).write(to: request)
-        let status = try Self.execute(
-            path, ["--deploy-check", request.path], output: .nullDevice, errors: errors)
+        let status = try Self.execute(path, ["--deploy-check", request.path])
         guard let updated = try? JSONDecoder().decode(DeployCheck.self, from: Data(contentsOf: result)) else {
             throw OperatorFailure.ended(
                 """
@@ -174,14 +161,11 @@ final class ProgramCheck {
     }
 
     /// Runs a program to its end, and returns its exit status.
-    static func execute(
-        _ path: String, _ arguments: [String], output: FileHandle, errors: FileHandle = .standardError
-    ) throws -> Int32 {
+    private static func execute(_ path: String, _ arguments: [String]) throws -> Int32 {
         let program = Process()
         program.executableURL = URL(filePath: path)
         program.arguments = arguments
-        program.standardOutput = output
-        program.standardError = errors
+        program.standardOutput = FileHandle.nullDevice
         do {
             try program.run()
         } catch {

@@ -53,9 +53,8 @@ extension RunsCommand {
             do throws(OperatorFailure) {
                 report = try node.decode(
                     from: await node.sendWithRetries(.GET, "/v2/problems?" + search.query))
-            } catch .refused(let cause) where cause.is(.routeNotFound) || cause.is(.forbidden) {
-                let reason: String = cause.is(.forbidden) ? cause.message : "the node runs an earlier release"
-                Console.printError("warning: only blocked and slow runs are listed: \(reason)")
+            } catch .refused(let cause) where cause.is(.forbidden) {
+                Console.printError("warning: only blocked and slow runs are listed: \(cause.message)")
                 return ProblemsDocument()
             } catch {
                 throw error

@@ -49,33 +49,9 @@ extension RunsCommand {
                 Console.print(program.check, asJSON: common.json, or: ["no actors match"])
                 return
             }
-            if try program.supportsSavedRuns() {
-                try await program.perform(savedRuns: file)
-                await program.compareEditions(asksNodes: true)
-                try program.report(json: common.json)
-            } else {
-                try checkWithEarlierRelease(file, count: count)
-            }
-        }
-
-        /// Runs a program that prints its own verdict.
-        private func checkWithEarlierRelease(_ file: String, count: Int) throws {
-            let with: String = options.with
-            guard !options.rollback, options.accept.isEmpty, options.deployed == nil else {
-                throw OperatorFailure.ended("\(with) does not support these options here; use `apus verify`")
-            }
-            let output = URL(filePath: file + ".output")
-            try Data().write(to: output)
-            let status = try ProgramCheck.execute(
-                with, ["--verify", file], output: FileHandle(forWritingTo: output))
-            let printed = String(decoding: try Data(contentsOf: output), as: UTF8.self)
-            let verdict: String = printed.trimmingCharacters(in: .newlines)
-            Console.print(["output": verdict], asJSON: common.json, or: [verdict])
-            guard status == 0 else { throw ExitCode(1) }
-            guard printed.contains("\(count) checked") else {
-                throw OperatorFailure.ended(
-                    "\(with) did not report a result; check that it is an Apus program")
-            }
+            try await program.perform(savedRuns: file)
+            await program.compareEditions(asksNodes: true)
+            try program.report(json: common.json)
         }
     }
 }

@@ -23,11 +23,6 @@ struct SchedulesCommand: AsyncParsableCommand {
             repeat {
                 let bytes = try await node.get(search.path)
                 let page: RunsDocument<RunDocument> = try node.decode(from: bytes)
-                do throws(ActorError) {
-                    try page.checkApplied(search)
-                } catch {
-                    throw OperatorFailure.refused(error)
-                }
                 node.omittedKinds.report(page.omittedKinds)
                 node.omittedKinds.report(restricted: page.restricted)
                 unindexedCount = max(unindexedCount, page.unindexed ?? 0)

@@ -13,7 +13,7 @@ struct TypesCommand: AsyncParsableCommand {
 
     @Flag(help: "Print a module for the Python client.") var python: Bool = false
     @Flag(help: "Print a registry for the Swift client.") var swift: Bool = false
-    @Flag(help: "Generate enums that accept cases which the server adds later. Needs a node of release 0.8.")
+    @Flag(help: "Generate enums that accept cases which the server adds later.")
     var openEnums: Bool = false
     @OptionGroup var common: CommonOptions
 

@@ -52,11 +52,6 @@ struct VerifyCommand: NodeCommand {
         let scratch: String = program.scratch
         // Run the program on an empty batch first, to detect an unusable program before any data is copied.
         try await program.perform()
-        if options.rollback, program.check.isRollback == nil {
-            Console.printError(
-                "\(options.with) predates --rollback, so it fails for each property that it does not read; "
-                    + "ignore those problems, and do not declare the properties as removed")
-        }
         let folder = try s3.folder(at: from ?? "\(scratch)/data")
         if from == nil {
             Console.printError("copying the data of \(node.location)")

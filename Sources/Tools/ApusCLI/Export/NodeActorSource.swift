@@ -29,7 +29,6 @@ struct NodeActorSource: ActorSource {
             let page: RunsDocument<RunDocument> = try node.decode(from: json)
             let actors: [NodeActor]
             do throws(ActorError) {
-                try page.checkApplied(search)
                 actors = try ActorPage(Payload(json)).actors.map {
                     NodeActor(address: $0.address, listing: $0.description, node: node)
                 }

@@ -48,19 +48,11 @@ extension NodeConnection {
                 // The result holds only for later pages, because the backfill continues.
                 if isIndexSufficient { page = try decode(from: await fetchPage(of: search)) }
             }
-            do {
-                try page.checkApplied(search, checksAge: false)
-            } catch {
-                throw OperatorFailure.refused(error)
-            }
             unindexed = max(unindexed, page.unindexed ?? 0)
             omittedKinds.report(page.omittedKinds)
             omittedKinds.report(restricted: page.restricted)
-            // Older nodes ignore the age filter, so apply it here.
-            let age = page.olderSeconds == nil ? filter.olderSeconds.map(Age.init) : nil
             for actor in page.actors {
                 isNone = false
-                if let age, !age.isReached(since: actor.run?.since, now: .now) { continue }
                 do {
                     try await body(actor.address, actor.run)
                 } catch OperatorFailure.refused(let error)
@@ -75,12 +67,7 @@ extension NodeConnection {
     }
 
     func fetchPage(of search: ActorSearch) async throws(OperatorFailure) -> [UInt8] {
-        do {
-            return try await sendWithRetries(.GET, search.path)
-        } catch {
-            let reason: AttentionReason? = search.filter.attention.flatMap(AttentionReason.init(rawValue:))
-            throw error.naming(reason?.firstVersion ?? .v1)
-        }
+        try await sendWithRetries(.GET, search.path)
     }
 
     /// Reports each kind of the filter that the node does not have. That is an error if no actor matched, and

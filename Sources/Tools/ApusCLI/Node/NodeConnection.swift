@@ -120,34 +120,12 @@ package struct NodeConnection: NodeClient {
         _ method: HTTPMethod, _ path: String, _ body: [UInt8] = [], key: String? = nil,
         within time: Duration = responseTimeout
     ) async throws(OperatorFailure) -> [UInt8] {
-        var failure = OperatorFailure.refused(.noRoute)
-        for form in PathForm.all(method: method.rawValue, path: path) {
-            guard try await passes(form.probes, within: time) else {
-                failure = .ended(
-                    """
-                    a proxy at \(location) would change the path \(path); upgrade the nodes, or specify a \
-                    node's own address with --node URL
-                    """)
-                continue
-            }
-            let reply = try await response(method, form.path, body, key: key, within: time)
-            if reply.isSuccess { return reply.body }
-            guard let rejection = try? JSONDecoder().decode(ErrorResponseBody.self, from: Data(reply.body))
-            else { throw .foreign(location, "\(path) returned status \(reply.status)") }
-            failure = .refused(rejection.error)
-            guard rejection.error.is(.routeNotFound) else { break }
-        }
-        throw failure
-    }
-
-    private func passes(
-        _ probes: [PathForm.Probe], within time: Duration
-    ) async throws(OperatorFailure) -> Bool {
-        for probe in probes {
-            let reply = try await response(.GET, probe.path, [], key: nil, within: time)
-            guard reply.status == probe.status else { return false }
-        }
-        return true
+        let target: String = EscapedPath.escape(path) ?? path
+        let reply = try await response(method, target, body, key: key, within: time)
+        if reply.isSuccess { return reply.body }
+        guard let rejection = try? JSONDecoder().decode(ErrorResponseBody.self, from: Data(reply.body))
+        else { throw .foreign(location, "\(path) returned status \(reply.status)") }
+        throw .refused(rejection.error)
     }
 
     private func response(
@@ -189,12 +167,8 @@ package struct NodeConnection: NodeClient {
         let (method, path) = (
             HTTPMethod(rawValue: definition.route?.method ?? "POST"), address.requestPath + target
         )
-        do throws(OperatorFailure) {
-            guard let time else { return try await sendWithRetries(method, path, body, key: key) }
-            return try await send(method, path, body, key: key, within: time)
-        } catch {
-            throw error.naming(operation.firstVersion)
-        }
+        guard let time else { return try await sendWithRetries(method, path, body, key: key) }
+        return try await send(method, path, body, key: key, within: time)
     }
 
     /// Performs a read operation, and returns both the decoded output and the raw JSON response.
@@ -240,20 +214,5 @@ package struct NodeConnection: NodeClient {
                 throw error
             }
         }
-    }
-}
-
-extension OperatorFailure {
-    /// Adds the format version that a request needs, if an older node would reject the request in this way.
-    package func naming(_ needed: FormatVersion) -> OperatorFailure {
-        guard needed > .v1, case .refused(var error) = self else { return self }
-        let lacksRoute: Bool = error.is(.routeNotFound) || error.is(.methodNotAllowed)
-        let lacksOption: Bool = ["attention", "preview", "rollback"].contains(error.metadata["field"])
-        guard lacksRoute || lacksOption else { return self }
-        error.message = """
-            this command needs format version \(needed), so check that all nodes are upgraded; the node \
-            responded: \(error.message)
-            """
-        return .refused(error)
     }
 }

@@ -42,7 +42,7 @@ package enum ActorText {
         if let run = actor.run {
             let since = status(of: run, in: actor, style) + " for \(Phrases.duration(now - run.since))"
             lines.append(line("run", since, style))
-            lines += (RunText.reasonLines(run, [], now) + RunText.commandLines(run)).map {
+            lines += (RunText.reasonLines(run) + RunText.commandLines(run)).map {
                 line($0, $1, style)
             }
         }

@@ -14,10 +14,4 @@ package struct Age: Hashable, Sendable, ExpressibleByArgument {
         guard let age = try? Self.parse(argument) else { return nil }
         self = age
     }
-
-    /// Returns whether at least this much time has passed between `since` and `now`. As in `ActorFilter`, an
-    /// age of 0 always matches, even if `since` is nil or in the future.
-    package func isReached(since: Instant?, now: Instant) -> Bool {
-        seconds == 0 || since.map { now - $0 >= seconds } == true
-    }
 }

@@ -17,7 +17,7 @@ package struct RunText: Sendable {
         lines += problems
         let rollbacks: RollbackText = RollbackText(history.entries)
         let earlierWork: [(String, String)] = RollbackText.earlierWork(of: run.steering ?? [])
-        lines += (rollbacks.summary + earlierWork + details(run, now)).map { ActorText.line($0, $1, style) }
+        lines += (rollbacks.summary + earlierWork + details(run)).map { ActorText.line($0, $1, style) }
         lines.append("")
         guard !history.entries.isEmpty else { return lines + ["  nothing recorded yet"] }
         let shown: [EntryDocument] = history.entries.filter(isShown)
@@ -34,8 +34,8 @@ package struct RunText: Sendable {
         return entry.rollbackState == nil || entry.status != "due"
     }
 
-    private func details(_ run: RunDocument, _ now: Instant) -> [(String, String)] {
-        var facts: [(String, String)] = Self.reasonLines(run, history.entries, now)
+    private func details(_ run: RunDocument) -> [(String, String)] {
+        var facts: [(String, String)] = Self.reasonLines(run)
         facts.append(("started", Phrases.time(run.startedAt)))
         if run.hasEnded {
             facts.append(
@@ -47,22 +47,14 @@ package struct RunText: Sendable {
     }
 
     /// The lines that explain why a run is waiting, blocked or failed.
-    static func reasonLines(
-        _ run: RunDocument, _ entries: [EntryDocument], _ now: Instant
-    ) -> [(String, String)] {
-        guard let explanation = run.explanation else {
-            // Nodes of earlier releases send no explanation, so derive one from the history.
-            return (waitDescription(run, entries, now).map { [$0] } ?? []) + problems(run)
-        }
+    static func reasonLines(_ run: RunDocument) -> [(String, String)] {
         let isOver = run.hasEnded && run.status != .failed && run.reason == nil
-        return (isOver ? [] : [("details", Phrases.oneLine(explanation))]) + problems(run, isExplained: true)
+        guard let explanation = run.explanation, !isOver else { return problems(run) }
+        return [("details", Phrases.oneLine(explanation))] + problems(run)
     }
 
-    private static func problems(_ run: RunDocument, isExplained: Bool = false) -> [(String, String)] {
+    private static func problems(_ run: RunDocument) -> [(String, String)] {
         var problems: [(String, String)] = []
-        if let reason = run.reason, !isExplained {
-            problems.append((run.status == .stalled ? "stalled by" : "reason", Phrases.oneLine(reason)))
-        }
         for strike in run.strikes ?? [] where strike.reason != run.reason {
             problems.append(("fault", "\(Phrases.time(strike.at)): \(Phrases.oneLine(strike.reason))"))
         }

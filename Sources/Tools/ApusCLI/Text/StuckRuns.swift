@@ -1,8 +1,8 @@
 import ApusBase
 import ApusProtocol
 
-/// Compares all unfinished runs, which is too costly for the node's list of problems. It finds deadlocked and
-/// unusually slow runs, and the blocked runs that a node of an earlier release does not report as problems.
+/// Compares all unfinished runs, which is too costly for the node's list of problems. It finds blocked,
+/// deadlocked and unusually slow runs.
 package struct StuckRuns {
     /// A run is stuck if it has spent this many times longer at an operation than the median run at that
     /// operation.

@@ -26,8 +26,7 @@ package struct DeployCheck: Codable, Sendable {
     package private(set) var incompatibleCount: Int = 0
     package private(set) var problems: [Problem] = []
     package var ignoredDeclarations: [String] = []
-    /// Whether the program is an earlier release. A program built with release 0.4 omits this member and
-    /// the following ones.
+    /// Whether the program is an earlier release.
     package var isRollback: Bool?
     /// The findings that do not fail the check.
     package private(set) var warnings: [Problem]?
@@ -35,8 +34,7 @@ package struct DeployCheck: Codable, Sendable {
     package var accepted: [String]?
     /// The number of actors in `incompatibleCount` whose findings are all undecided.
     package private(set) var undecidedCount: Int?
-    /// A file of saved runs to check instead of `files`. A program built with release 0.5 omits this member
-    /// and the following ones.
+    /// A file of saved runs to check instead of `files`.
     package var savedRuns: String?
     /// The folder in which the program stores samples of the data with failing findings.
     package var sampleFolder: String?
@@ -49,8 +47,7 @@ package struct DeployCheck: Codable, Sendable {
     /// The rules that the deploy changes for all actors. The command sets this member for its report.
     package var editionNote: String?
     /// A file of saved runs, to which each batch of `files` adds the parents and children that have pending
-    /// rollbacks. A batch without files then checks those children. A program built with release 0.9 omits
-    /// it.
+    /// rollbacks. A batch without files then checks those children.
     package var familyRuns: String?
 
     package init(cluster: String, kinds: [String]) {
