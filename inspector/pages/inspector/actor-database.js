@@ -70,9 +70,7 @@ export class ActorDatabase extends View {
           h("li", h("button", { title: sql, onclick: () => look(name) }, name)))),
         this.#form(),
         this.#error && h("p.error", { role: "alert" }, this.#error)),
-      this.#answer && h("section.card", h("h2", "Result"),
-        this.#answer.warning && h("p.error", { role: "alert" }, `Warning: ${this.#answer.warning}`),
-        this.#table()))
+      this.#answer && h("section.card", h("h2", "Result"), this.#table()))
   }
 
   #form() {

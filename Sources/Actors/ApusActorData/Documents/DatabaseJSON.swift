@@ -45,7 +45,6 @@ package enum DatabaseJSON {
             "changedRows": result.changedRows, "columns": result.columns,
             "earlier": result.earlier?.map { Payload(encode(result: $0)).verbatim },
             "lastRowId": result.lastRowId, "rows": result.rows?.map { $0.map { encode(value: $0).verbatim } },
-            "warning": result.warning,
         ]).bytes
     }
 

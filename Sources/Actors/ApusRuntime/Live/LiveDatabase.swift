@@ -269,8 +269,8 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         turnTime.store(now.rawValue, ordering: .relaxed)
     }
 
-    /// Applies the pending migrations in the turn's transaction, and returns their warnings.
-    func migrate(_ migrations: [SQL]) throws(DatabaseError) -> [String] {
+    /// Applies the pending migrations in the turn's transaction.
+    func migrate(_ migrations: [SQL]) throws(DatabaseError) {
         try withDatabase(.write, in: turnNumber) { (database) throws(DatabaseError) in
             try database.migrate(migrations)
         }

@@ -69,7 +69,7 @@ final class DatabasePart: ActorPart {
     func migrateNewActor(_ host: any PartHost) throws(ActorError) {
         guard !host.kind.migrations.isEmpty else { return }
         do {
-            log(migrationWarnings: try connection.migrate(host.kind.migrations), host)
+            try connection.migrate(host.kind.migrations)
         } catch {
             host.logger.error("\(host.address): the database migration failed: \(error)")
             throw .databaseUnreadable
@@ -106,10 +106,9 @@ final class DatabasePart: ActorPart {
                 return done(nil)
             }
             let (staged, turn) = try performTurn("the migrations", host) {
-                let (warnings, staged) = try connection.runBulk(.migration, stagingOver: threshold) {
+                let (_, staged) = try connection.runBulk(.migration, stagingOver: threshold) {
                     (database) throws(DatabaseError) in try database.migrate(migrations)
                 }
-                log(migrationWarnings: warnings, host)
                 return (staged, TurnEffects())
             }
             guard let staged, !isCheck else {
@@ -126,10 +125,6 @@ final class DatabasePart: ActorPart {
                 }
             }
         } catch { done(error) }
-    }
-
-    private func log(migrationWarnings warnings: [String], _ host: any PartHost) {
-        for warning in warnings { host.warnOnce(about: warning, warning) }
     }
 
     // MARK: Requests from operators
@@ -228,10 +223,9 @@ final class DatabasePart: ActorPart {
         }
         let json = try DatabaseJSON.encode(DatabaseDocuments.Progress(received: received))
         let migrations = host.kind.migrations
-        let (warnings, staged) = try connection.runBulk(.migration, stagingOver: threshold) {
+        let (_, staged) = try connection.runBulk(.migration, stagingOver: threshold) {
             (database) throws(DatabaseError) in try database.replaceWithUpload(migrations: migrations)
         }
-        log(migrationWarnings: warnings, host)
         return Response(json: json, isChange: true, staged: staged)
     }
 

@@ -25,8 +25,6 @@ package enum DatabaseDocuments {
         /// For a script, the result sets that precede the last one. A new result set starts whenever the
         /// columns change.
         package var earlier: [Result]?
-        /// Says that a script ran again without foreign keys.
-        package var warning: String?
 
         package init(_ rows: [SQLRow]) {
             columns = rows.first?.columns ?? []

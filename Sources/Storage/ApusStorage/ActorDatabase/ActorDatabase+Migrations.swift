@@ -3,20 +3,16 @@ import ApusBase
 extension ActorDatabase {
     /// Applies the pending migrations inside the open transaction. SQLite's `user_version` stores the number
     /// of applied migrations.
-    /// - Returns: a warning for each migration that ran again without foreign keys.
     /// - Throws: the error of the first failing migration, with its number. The caller must roll back.
-    @discardableResult
-    package func migrate(_ migrations: [SQL]) throws(DatabaseError) -> [String] {
+    package func migrate(_ migrations: [SQL]) throws(DatabaseError) {
         let version = try first(Int.self, "PRAGMA user_version") ?? 0
         try Self.check(version: version, against: migrations.count)
-        return try withConnection { (connection, access) throws(DatabaseError) in
+        try withConnection { (connection, access) throws(DatabaseError) in
             var runner = ScriptRunner(on: connection, access: access, isMigration: true)
-            var warnings: [String] = []
             for (index, migration) in migrations.enumerated().dropFirst(version) {
                 let name: String = "migration \(index + 1) of \(migrations.count)"
                 do throws(DatabaseError) {
-                    let outcome: ScriptRunner.Outcome = try runner.run(migration)
-                    if outcome.isRepeated { warnings.append("\(name) \(ScriptRunner.repetitionWarning)") }
+                    _ = try runner.run(migration)
                 } catch {
                     var failure = error
                     failure.message = "\(name): \(error.message)"
@@ -26,7 +22,6 @@ extension ActorDatabase {
             try runner.finish()
             // Runs as a privileged statement, because actors may not set this pragma.
             try connection.perform("PRAGMA user_version = \(migrations.count)")
-            return warnings
         }
     }
 

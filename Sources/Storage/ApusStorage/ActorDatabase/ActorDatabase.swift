@@ -113,7 +113,10 @@ package final class ActorDatabase: SQLPerformer {
     private func flush() throws(DatabaseError) -> CapturedPages? {
         _ = try requireOpenTransaction()
         guard let connection, connection.isInTransaction || bulkOptions != nil else { return nil }
-        if connection.isInTransaction { try connection.perform("COMMIT") }
+        if connection.isInTransaction {
+            try connection.checkChangedSchema()
+            try connection.perform("COMMIT")
+        }
         return connection.pages
     }
 
@@ -148,7 +151,7 @@ package final class ActorDatabase: SQLPerformer {
         if connection.isInTransaction { _ = try? connection.perform("ROLLBACK") }
         // Close the connection if its page cache may still contain uncommitted pages.
         let isClean = connection.failure == nil && connection.pages.dirtyPageCount == 0
-        if !isClean || connection.hasTemporaryObjects || connection.isInTransaction { closeConnection() }
+        if !isClean || !connection.isReusable || connection.isInTransaction { closeConnection() }
     }
 
     /// Reverts the last commit. Call this if the commit's change could not be added to a log record.
@@ -249,10 +252,8 @@ package final class ActorDatabase: SQLPerformer {
     package func runScript(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
         try withConnection { (connection, access) throws(DatabaseError) in
             var runner = ScriptRunner(on: connection, access: access, isMigration: false)
-            let outcome: ScriptRunner.Outcome = try runner.run(sql)
+            let result: DatabaseDocuments.Result = try runner.run(sql)
             try runner.finish()
-            var result: DatabaseDocuments.Result = outcome.result
-            if outcome.isRepeated { result.warning = "the script \(ScriptRunner.repetitionWarning)" }
             return result
         }
     }

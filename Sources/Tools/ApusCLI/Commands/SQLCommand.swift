@@ -136,7 +136,6 @@ struct SQLCommand: NodeCommand {
         }
         if common.json { return Console.print(json: bytes) }
         let result = DatabaseText.restoringReals(in: try node.decode(from: bytes), from: bytes)
-        if let warning = result.warning { Console.printError("warning: \(warning)") }
         if csv {
             Console.write(byteOrderMark + DatabaseText.csv(result))
         } else {

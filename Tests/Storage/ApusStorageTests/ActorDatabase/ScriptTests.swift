@@ -43,6 +43,7 @@ struct ScriptTests {
             ("PRAGMA defer_foreign_keys = ON; \(rebuildScript)", [1, 2]),
             (
                 """
+                PRAGMA foreign_keys=OFF;
                 CREATE TABLE copy AS SELECT * FROM author; DELETE FROM author; DROP TABLE author;
                 CREATE TABLE author (id INTEGER PRIMARY KEY, name); INSERT INTO author SELECT * FROM copy
                 """, [1, 2]
@@ -57,10 +58,22 @@ struct ScriptTests {
             ("PRAGMA journal_mode=WAL; BEGIN; DELETE FROM author; ROLLBACK", [1, 2]),
             ("DELETE FROM author WHERE name = 'dropbox' -- drop it", [1]),
             ("DELETE FROM author WHERE id = 2; DROP TABLE junk", [1]),
-            ("DELETE FROM author WHERE id = 2; \(rebuildScript)", [1]),
-            ("\(rebuildScript) DELETE FROM author WHERE id = 2", [1]),
-            // Released migrations rely on this result, although SQLite would delete the second post.
-            ("\(rebuildScript) PRAGMA foreign_keys=ON; REPLACE INTO author VALUES (2, 'bo')", [1, 2]),
+            (
+                """
+                PRAGMA foreign_keys=OFF; \(rebuildScript)
+                DELETE FROM post WHERE author = 2; DELETE FROM author WHERE id = 2
+                """, [1]
+            ),
+            // Triggers and full-text indexes also change other rows, but they are not foreign key actions.
+            (
+                """
+                \(rebuildScript) CREATE VIRTUAL TABLE names USING fts5(name);
+                CREATE TRIGGER log AFTER UPDATE ON post BEGIN INSERT INTO junk VALUES (1); END;
+                CREATE TRIGGER hello AFTER INSERT ON author BEGIN INSERT INTO post VALUES (new.id); END;
+                INSERT INTO names SELECT name FROM author; UPDATE post SET author = author;
+                INSERT INTO author VALUES (3, 'cy')
+                """, [1, 2, 3]
+            ),
         ], [true, false])
     func scriptKeepsOrDeletesChildRows(script: (text: String, posts: [Int]), isMigration: Bool) throws {
         let sql = SQL(text: script.text)
@@ -82,6 +95,7 @@ struct ScriptTests {
                 "row 3"
             ),
             ("INSERT INTO post VALUES (9)", "FOREIGN KEY constraint failed"),
+            ("ALTER TABLE post ADD COLUMN editor AS (9) REFERENCES author", #"row 1 of "post" references"#),
             ("BEGIN; DELETE FROM post;", "without a COMMIT"),
             ("SELECT 1;\n-- next\nDELETE FROM missing", "no such table: missing (line 3, column 1)"),
         ], [true, false])
@@ -97,11 +111,60 @@ struct ScriptTests {
         #expect(error?.description.contains(script.message) == true, "\(error?.description ?? "")")
     }
 
-    @Test("A migration may assume that foreign keys are off, and its settings end with it")
+    @Test(
+        "A script that drops a referenced table and causes a cascade fails, and names the right form",
+        arguments: [
+            "DELETE FROM author WHERE id = 2; \(rebuildScript)",
+            "\(rebuildScript) DELETE FROM author WHERE id = 2; INSERT INTO author (name) VALUES ('eve')",
+            "PRAGMA foreign_keys=OFF; \(rebuildScript) PRAGMA foreign_keys=ON; REPLACE INTO author VALUES (2, '')",
+            """
+            CREATE TABLE copy AS SELECT * FROM author; DELETE FROM author; DROP TABLE author;
+            CREATE TABLE author (id INTEGER PRIMARY KEY, name); INSERT INTO author SELECT * FROM copy
+            """,
+            """
+            \(rebuildScript) CREATE TRIGGER purge AFTER INSERT ON junk BEGIN DELETE FROM AUTHOR; END;
+            INSERT INTO junk VALUES (1)
+            """,
+            """
+            \(rebuildScript) CREATE TABLE tree (id PRIMARY KEY, parent REFERENCES tree ON UPDATE SET NULL);
+            INSERT INTO tree VALUES (1, NULL), (2, 1); UPDATE tree SET id = 3 WHERE id = 1
+            """,
+        ], [true, false])
+    func rebuildWithCascadeFails(script: String, isMigration: Bool) throws {
+        let sql = SQL(text: script)
+        let error = #expect(throws: DatabaseError.self) {
+            if isMigration {
+                try database.migrate([Self.schema, sql])
+            } else {
+                _ = try database.runScript(sql)
+            }
+        }
+        #expect(error?.message.contains("both drops a referenced table") == true)
+        #expect(error?.message.contains("begin it with PRAGMA foreign_keys = OFF") == true)
+    }
+
+    @Test(
+        "A migration that fails with foreign keys does not run again without them",
+        arguments: [
+            "INSERT INTO post VALUES (3); INSERT INTO author VALUES (3, 'c')",
+            "ALTER TABLE post ADD COLUMN editor REFERENCES author DEFAULT 1",
+        ])
+    func failedMigrationIsNotRepeated(script: String) throws {
+        let error = #expect(throws: DatabaseError.self) {
+            try database.migrate([Self.schema, SQL(text: script)])
+        }
+        #expect(error?.message.contains("begin it with PRAGMA foreign_keys = OFF") == true)
+        database.begin(at: context)
+        try database.migrate([Self.schema, SQL(text: "PRAGMA foreign_keys = OFF; " + script)])
+        #expect(try database.commit() != nil)
+    }
+
+    @Test("A migration's settings end with it")
     func migrationSettingsDoNotPersist() throws {
         database.begin(at: context)
         try database.migrate([
-            Self.schema, "INSERT INTO post VALUES (3); INSERT INTO author VALUES (3, 'c')",
+            Self.schema,
+            "PRAGMA foreign_keys=OFF; INSERT INTO post VALUES (3); INSERT INTO author VALUES (3, 'c')",
             "PRAGMA legacy_alter_table=ON; PRAGMA defer_foreign_keys=ON; PRAGMA foreign_keys=OFF",
         ])
         #expect(try database.query(Int.self, "SELECT author FROM post") == [1, 2, 3])

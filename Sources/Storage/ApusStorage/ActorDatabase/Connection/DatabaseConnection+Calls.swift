@@ -89,6 +89,11 @@ extension DatabaseConnection {
                 if StatementRules.createsTemporaryObject(action, inDatabase: text(database)) {
                     connection.hasTemporaryObjects = true
                 }
+                if connection.isInScript {
+                    connection.writtenTables.record(action, text(first))
+                } else {
+                    connection.foreignKeyHazards.record(action, text(first))
+                }
                 let intent = StatementIntent(action: action, text(first), text(second))
                 if connection.isInScript, let intent {
                     connection.intent = intent

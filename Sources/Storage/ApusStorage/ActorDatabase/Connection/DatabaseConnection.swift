@@ -27,6 +27,10 @@ final class DatabaseConnection {
     var isInScript = false
     /// The special handling that the last compiled script statement needs, if any. Set by the authorizer.
     var intent: StatementIntent?
+    /// The tables that the last compiled script statement can write. Set by the authorizer.
+    var writtenTables: WrittenTables = WrittenTables()
+    /// Set by the authorizer for statements outside scripts. It ends with the connection.
+    var foreignKeyHazards: ForeignKeyHazards = ForeignKeyHazards()
     /// Whether the connection is closing. Page writes then fail, so that SQLite does not roll back a bulk
     /// transaction page by page.
     private(set) var isClosing = false
@@ -104,6 +108,9 @@ final class DatabaseConnection {
         usesSecureDelete = isOn
     }
 
+    /// Whether the next transaction may use this connection and its cached statements.
+    var isReusable: Bool { !hasTemporaryObjects && foreignKeyHazards == ForeignKeyHazards() }
+
     var isInTransaction: Bool { sqlite3_get_autocommit(handle) == 0 }
 
     func begin() throws(DatabaseError) {
@@ -114,15 +121,16 @@ final class DatabaseConnection {
     /// Runs an internal statement, bypassing `StatementRules`.
     /// - Returns: the first column of the first row, if there is one.
     @discardableResult
-    func perform(_ sql: String, _ parameter: SQLValue? = nil) throws(DatabaseError) -> SQLValue? {
+    func perform(_ sql: String, _ parameters: SQLValue...) throws(DatabaseError) -> SQLValue? {
         let wasPrivileged = isPrivileged
         isPrivileged = true
         defer { isPrivileged = wasPrivileged }
         let (statement, _) = try acquireStatement(sql, from: 0)
         guard let statement else { return nil }
         defer { releaseStatement(statement, for: sql) }
-        if let parameter, case let code = statement.bind(parameter, at: 1), code != SQLITE_OK {
-            throw error(code, in: sql)
+        for (index, parameter) in parameters.enumerated() {
+            let code: Int32 = statement.bind(parameter, at: Int32(index + 1))
+            guard code == SQLITE_OK else { throw error(code, in: sql) }
         }
         var first: SQLValue?
         while true {
@@ -144,6 +152,7 @@ final class DatabaseConnection {
     ) throws(DatabaseError) -> (PreparedStatement?, end: Int) {
         rejectionReason = nil
         intent = nil
+        if isInScript { writtenTables = WrittenTables() }
         let key = StatementKey(sql: sql, isPrivileged: isPrivileged)
         // Scripts bypass the cache, because `intent` is set only during compilation.
         if start == 0, isPrivileged || !isInScript, let known = statements[key], !known.isInUse {

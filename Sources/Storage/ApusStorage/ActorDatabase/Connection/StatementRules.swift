@@ -7,8 +7,9 @@ enum StatementRules {
     private static let pragmasWithArgument: Set = [
         "table_info", "table_xinfo", "table_list", "index_list", "index_info", "index_xinfo",
         "foreign_key_list", "foreign_key_check", "integrity_check", "quick_check", "application_id",
-        "defer_foreign_keys", "incremental_vacuum", "optimize",
+        "incremental_vacuum", "optimize",
     ]
+    private static let trueValues: Set<String?> = ["on", "true", "yes", "1"]
 
     /// Checks an SQLite authorizer action and its two arguments. Returns an error message, or nil if the
     /// action is allowed.
@@ -28,7 +29,11 @@ enum StatementRules {
             guard let name = first?.lowercased(), second != nil, !pragmasWithArgument.contains(name) else {
                 return nil
             }
+            if name == "defer_foreign_keys", trueValues.contains(second?.lowercased()) { return nil }
             return switch name {
+            // SQLite forgets the pending violations when the pragma is turned off.
+            case "defer_foreign_keys":
+                "PRAGMA defer_foreign_keys can only be set to ON in a turn; it ends with the turn"
             case "foreign_keys":
                 """
                 foreign keys are always enforced in a turn; to rebuild a table, use a migration or \

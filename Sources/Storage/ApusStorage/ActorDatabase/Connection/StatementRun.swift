@@ -72,6 +72,7 @@ struct StatementRun {
     ) throws(DatabaseError) -> Int {
         let (taken, end) = try connection.acquireStatement(sql.text, from: start)
         let intent = connection.intent
+        let writtenTables: WrittenTables = connection.writtenTables
         // Only single-statement strings are cached.
         let isWhole = start == 0 && isBlank(after: end)
         defer {
@@ -93,7 +94,7 @@ struct StatementRun {
         // Report surplus parameters before the statement has any effect.
         if isWhole, !parameters.isEmpty { throw parameterError() }
         let indirectChanges = try step(statement, row)
-        script?.finish(intent, indirectChanges: indirectChanges)
+        try script?.finish(intent, writing: writtenTables, indirectChanges: indirectChanges)
         return isWhole ? sql.text.utf8.count : end
     }
 

@@ -7,32 +7,27 @@ import CApusSQLite
 /// never triggers foreign key actions, because scripts drop a table in order to rebuild it.
 final class ScriptSession {
     private let connection: DatabaseConnection
-    /// Whether the script may enforce foreign keys. If not, enforcement is off for the whole script.
-    let allowsForeignKeys: Bool
-    private var enforcesForeignKeys: Bool
+    private var enforcesForeignKeys: Bool = true
     private var hasBegunTransaction = false
     private var hasSettings = false
+    private var hasAlteredTable: Bool = false
 
     let collectsRows: Bool
     var result = DatabaseDocuments.Result()
     /// Whether some statement ran without immediate foreign key checks.
-    private(set) var needsForeignKeyCheck: Bool
+    private(set) var needsForeignKeyCheck: Bool = false
     /// Whether the script dropped a table that a foreign key references.
     private(set) var hasDroppedParent = false
-    /// Whether a foreign key action or a trigger changed rows while foreign keys were on.
+    /// Whether a foreign key action may have changed rows.
     private(set) var hasCascaded = false
 
-    init(on connection: DatabaseConnection, allowsForeignKeys: Bool, collectsRows: Bool) {
+    init(on connection: DatabaseConnection, collectsRows: Bool) {
         self.connection = connection
-        self.allowsForeignKeys = allowsForeignKeys
         self.collectsRows = collectsRows
-        enforcesForeignKeys = allowsForeignKeys
-        needsForeignKeyCheck = !allowsForeignKeys
     }
 
     func run(_ sql: SQL, access: ActorDatabase.Access) throws(DatabaseError) {
         connection.isInScript = true
-        connection.enforceForeignKeys(enforcesForeignKeys)
         defer {
             connection.isInScript = false
             connection.enforceForeignKeys(true)
@@ -45,6 +40,7 @@ final class ScriptSession {
         guard !hasBegunTransaction else {
             throw DatabaseError(.statement, "the script has a BEGIN without a COMMIT; it may be truncated")
         }
+        if hasAlteredTable, try connection.hasGeneratedReference() { needsForeignKeyCheck = true }
         if access == .write {
             result.changedRows = changes.changedRows
             result.lastRowId = changes.lastRowID
@@ -69,7 +65,7 @@ final class ScriptSession {
             try connection.perform("RELEASE apus_begin")
             hasBegunTransaction = false
         case .foreignKeys(let isOn):
-            enforcesForeignKeys = isOn && allowsForeignKeys
+            enforcesForeignKeys = isOn
             if !isOn { needsForeignKeyCheck = true }
             connection.enforceForeignKeys(enforcesForeignKeys)
         // Require a final foreign key check, because turning `defer_foreign_keys` off discards pending
@@ -78,8 +74,9 @@ final class ScriptSession {
             hasSettings = true
             needsForeignKeyCheck = true
         case .tuning: break
+        case .alterTable: hasAlteredTable = true
         case .dropTable(let name):
-            guard try isReferenced(name) else { return }
+            guard try connection.isReferenced(name) else { return }
             hasDroppedParent = true
             needsForeignKeyCheck = true
             connection.enforceForeignKeys(false)
@@ -88,19 +85,13 @@ final class ScriptSession {
 
     /// Called after a statement has run.
     /// - Parameter indirectChanges: the number of rows that triggers and foreign key actions changed.
-    func finish(_ intent: StatementIntent?, indirectChanges: Int64) {
+    func finish(
+        _ intent: StatementIntent?, writing tables: WrittenTables, indirectChanges: Int64
+    ) throws(DatabaseError) {
         if case .dropTable = intent {
             connection.enforceForeignKeys(enforcesForeignKeys)
-        } else if enforcesForeignKeys, indirectChanges > 0 {
-            hasCascaded = true
+        } else if enforcesForeignKeys, indirectChanges > 0, !hasCascaded {
+            hasCascaded = try connection.hasForeignKeyAction(among: tables)
         }
-    }
-
-    private func isReferenced(_ table: String) throws(DatabaseError) -> Bool {
-        let sql = """
-            SELECT 1 FROM sqlite_schema AS child, pragma_foreign_key_list(child.name) AS reference
-            WHERE child.type = 'table' AND reference."table" = ? COLLATE NOCASE LIMIT 1
-            """
-        return try connection.perform(sql, .text(table)) != nil
     }
 }

@@ -9,6 +9,7 @@ enum StatementIntent: Equatable {
     /// A performance pragma, such as `journal_mode`, which is accepted and ignored.
     case tuning
     case dropTable(String)
+    case alterTable
 
     private static let tuningPragmas: Set = [
         "journal_mode", "synchronous", "busy_timeout", "cache_size", "temp_store", "mmap_size", "page_size",
@@ -21,6 +22,7 @@ enum StatementIntent: Equatable {
         case (SQLITE_TRANSACTION, "commit"): self = .commit
         case (SQLITE_TRANSACTION, "rollback"): self = .rollback
         case (SQLITE_DROP_TABLE, _): self = .dropTable(first ?? "")
+        case (SQLITE_ALTER_TABLE, _): self = .alterTable
         case (SQLITE_PRAGMA, let name?):
             guard let value = second?.lowercased() else { return nil }
             switch name {
@@ -39,7 +41,7 @@ enum StatementIntent: Equatable {
     var isEmulated: Bool {
         switch self {
         case .begin, .commit, .rollback, .foreignKeys, .tuning: true
-        case .temporarySetting, .dropTable: false
+        case .temporarySetting, .dropTable, .alterTable: false
         }
     }
 }

@@ -101,9 +101,7 @@ extension ActorDatabase {
 
     /// Replaces the database with the received file, checks it and migrates it. The open transaction must be
     /// a bulk transaction that has run no statement.
-    /// - Returns: the warnings of the migrations.
-    @discardableResult
-    package func replaceWithUpload(migrations: [SQL]) throws(DatabaseError) -> [String] {
+    package func replaceWithUpload(migrations: [SQL]) throws(DatabaseError) {
         guard let upload, upload.receivedBytes == upload.size else {
             throw DatabaseError(.value, "no complete file has been received")
         }
@@ -115,17 +113,19 @@ extension ActorDatabase {
             guard problem == "ok" else {
                 throw DatabaseError(.damaged, "the database file is corrupt: \(problem)")
             }
-            return try migrateImported(migrations)
+            try migrateImported(migrations)
+            // Other tools write files without enforcing foreign keys.
+            try withConnection { (connection, _) throws(DatabaseError) in try connection.checkForeignKeys() }
         } catch {
             rejectedUpload = (upload.version, error)
             throw error
         }
     }
 
-    private func migrateImported(_ migrations: [SQL]) throws(DatabaseError) -> [String] {
+    private func migrateImported(_ migrations: [SQL]) throws(DatabaseError) {
         let version = try first(Int.self, "PRAGMA user_version") ?? 0
         do {
-            return try migrate(migrations)
+            try migrate(migrations)
         } catch {
             var failure = error
             failure.message += """
