@@ -22,7 +22,8 @@ package protocol ActorInstance: AnyObject, Sendable {
     /// Runs an action or a query. A query returns nil effects. `scheduledAt` is the due time if a schedule
     /// triggered the action.
     func perform(
-        _ action: String, input: [UInt8], now: Timestamp, scheduledAt: Timestamp?, caller: RequestContext?
+        _ action: String, input: [UInt8], origin: InputOrigin, now: Timestamp, scheduledAt: Timestamp?,
+        caller: RequestContext?
     ) throws -> (output: [UInt8], effects: TurnEffects?)
     /// Runs an asynchronous action, and returns its output as JSON.
     @concurrent func perform(
@@ -82,9 +83,9 @@ package protocol ActorKindDefinition: Sendable {
     /// The number of events to retain for late subscribers, by event name. Zero counts are omitted.
     var retainedEventCounts: [String: Int] { get }
     /// Fails with `actor.validation_error` if the input does not decode.
-    func validate(input: [UInt8]) throws(ActorError)
+    func validate(input: [UInt8], origin: InputOrigin) throws(ActorError)
     /// Fails with `actor.validation_error` if the action's input does not decode.
-    func validate(input: [UInt8], of action: String) throws(ActorError)
+    func validate(input: [UInt8], of action: String, origin: InputOrigin) throws(ActorError)
     func makeInstance(
         key: ActorKey, database: any DatabaseSource, streams: any StreamSource, blobs: any BlobSource,
         queues: any QueueSource,
@@ -120,28 +121,29 @@ package protocol QueueDeclaration: Sendable {
     var isCompletable: Bool { get }
     var bodyType: Any.Type { get }
     /// Fails with `actor.validation_error` if the body does not decode.
-    func validate(body: [UInt8]) throws(ActorError)
+    func validate(body: [UInt8], origin: InputOrigin) throws(ActorError)
 }
 
 extension QueueOf: QueueDeclaration {
     package var isCompletable: Bool { Reply.self != Never.self }
     package var bodyType: Any.Type { Body.self }
-    package func validate(body: [UInt8]) throws(ActorError) {
-        _ = try PayloadCoding.decodeInput(Body.self, from: body)
+    package func validate(body: [UInt8], origin: InputOrigin) throws(ActorError) {
+        _ = try PayloadCoding.decodeInput(Body.self, from: body, origin: origin)
     }
 }
 
 /// The dispatch tables and options of one kind. It is a class so that all instances can share it.
 final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     typealias Performer =
-        @Sendable (TypedInstance<Definition>, [UInt8], Timestamp, Timestamp?, RequestContext?) throws -> (
+        @Sendable (TypedInstance<Definition>, [UInt8], InputOrigin, Timestamp, Timestamp?, RequestContext?)
+        throws -> (
             [UInt8], TurnEffects?
         )
 
     typealias AsyncPerformer =
         @Sendable (TypedInstance<Definition>, [UInt8], any ActionDriver) async throws -> [UInt8]
 
-    typealias Validator = @Sendable ([UInt8]) throws(ActorError) -> Void
+    typealias Validator = @Sendable ([UInt8], InputOrigin) throws(ActorError) -> Void
 
     let name: String
     let storedNames: StoredNames
@@ -264,11 +266,13 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
         return nearMisses + onRequestWarnings + authorizeWarnings + connectionWarnings + searchWarnings
     }
 
-    func validate(input: [UInt8]) throws(ActorError) {
-        _ = try PayloadCoding.decodeInput(Definition.Input.self, from: input)
+    func validate(input: [UInt8], origin: InputOrigin) throws(ActorError) {
+        _ = try PayloadCoding.decodeInput(Definition.Input.self, from: input, origin: origin)
     }
 
-    func validate(input: [UInt8], of action: String) throws(ActorError) { try validators[action]?(input) }
+    func validate(input: [UInt8], of action: String, origin: InputOrigin) throws(ActorError) {
+        try validators[action]?(input, origin)
+    }
 
     func makeInstance(
         key: ActorKey, database: any DatabaseSource, streams: any StreamSource, blobs: any BlobSource,
@@ -292,11 +296,13 @@ protocol ErasedAction<Definition>: Sendable {
 extension ActorAction: ErasedAction {
     var isQuery: Bool { false }
     var validator: KindDefinition<Definition>.Validator {
-        { bytes throws(ActorError) in _ = try PayloadCoding.decodeInput(Input.self, from: bytes) }
+        { bytes, origin throws(ActorError) in
+            _ = try PayloadCoding.decodeInput(Input.self, from: bytes, origin: origin)
+        }
     }
     var performer: KindDefinition<Definition>.Performer {
-        { instance, bytes, now, scheduledAt, caller in
-            let input = try PayloadCoding.decodeInput(Input.self, from: bytes)
+        { instance, bytes, origin, now, scheduledAt, caller in
+            let input = try PayloadCoding.decodeInput(Input.self, from: bytes, origin: origin)
             let (output, effects) = try instance.runTurn(now: now, scheduledAt: scheduledAt, caller: caller) {
                 turn in
                 try body(&turn, input)
@@ -309,9 +315,9 @@ extension ActorAction: ErasedAction {
 extension ActorQuery: ErasedAction {
     var isQuery: Bool { true }
     /// Accepts any input, because an `ActorQuery` has no input.
-    var validator: KindDefinition<Definition>.Validator { { _ in } }
+    var validator: KindDefinition<Definition>.Validator { { _, _ in } }
     var performer: KindDefinition<Definition>.Performer {
-        { instance, _, now, _, caller in
+        { instance, _, _, now, _, caller in
             (try PayloadCoding.encode(try body(instance.view(now: now, caller: caller))), nil)
         }
     }

@@ -339,12 +339,14 @@ extension ActorAsyncAction: ErasedAsyncAction {
     var isStream: Bool { false }
 
     var validator: KindDefinition<Definition>.Validator {
-        { bytes throws(ActorError) in _ = try PayloadCoding.decodeInput(Input.self, from: bytes) }
+        { bytes, origin throws(ActorError) in
+            _ = try PayloadCoding.decodeInput(Input.self, from: bytes, origin: origin)
+        }
     }
 
     var performer: KindDefinition<Definition>.AsyncPerformer {
         { instance, bytes, driver in
-            let input = try PayloadCoding.decodeInput(Input.self, from: bytes)
+            let input = try PayloadCoding.decodeInput(Input.self, from: bytes, origin: .stored)
             let context = ActionContext(instance: instance, driver: driver)
             return try PayloadCoding.encode(try await body(context, input))
         }

@@ -53,37 +53,6 @@ enum DateCoding {
         return result
     }
 
-    /// The cause of the error for a number that is probably a Unix time.
-    private struct SuspectedUnixTime: Error { let number: Double }
-
-    /// The Unix milliseconds of the years 1978 to 2199. As seconds since 2001, all are after the year 9999.
-    private static let unixMillis: Range<Double> = 252_423_993_601..<7_258_118_400_000
-
-    /// Reads a date from a client, and rejects Unix milliseconds and microseconds. Unix seconds cannot be
-    /// detected, because they are also plausible as seconds since 2001.
-    @Sendable static func readInput(_ decoder: any Decoder) throws -> Date {
-        let date = try read(decoder)
-        let number = date.timeIntervalSinceReferenceDate
-        guard unixMillis.contains(number) || unixMillis.contains(number / 1_000) else { return date }
-        // With a UTC offset, text can also name an instant just after the year 9999.
-        let isText = (try? decoder.singleValueContainer().decode(String.self)) != nil
-        if isText { return date }
-        let advice = "\(Int(number)) looks like a Unix time; send a date as text like 2026-07-01T09:00:00Z"
-        throw DecodingError.dataCorrupted(
-            DecodingError.Context(
-                codingPath: decoder.codingPath, debugDescription: advice,
-                underlyingError: SuspectedUnixTime(number: number)))
-    }
-
-    /// Whether `readInput` rejected a number that Swift code encoded from a `Date`. A decoder cannot see the
-    /// marker, so this function searches the JSON for it.
-    static func isAboutMarkedDate(_ context: DecodingError.Context, in json: [UInt8]) -> Bool {
-        guard let suspect = context.underlyingError as? SuspectedUnixTime,
-            let marked = DateMarker.json(secondsSince2001: suspect.number)
-        else { return false }
-        return String(decoding: json, as: UTF8.self).contains(marked)
-    }
-
     @Sendable static func read(_ decoder: any Decoder) throws -> Date {
         let container = try decoder.singleValueContainer()
         if let seconds = try? container.decode(Double.self) {

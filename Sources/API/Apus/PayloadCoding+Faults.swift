@@ -2,15 +2,21 @@ import ApusProtocol
 
 /// Error messages for values that do not match their type (A15).
 extension PayloadCoding {
-    /// Decodes client input.
+    /// Decodes an input.
     /// - Throws: `actor.validation_error`, with the field, the expected type and the actual value.
     package static func decodeInput<Value: Decodable>(
-        _ type: Value.Type, from bytes: [UInt8]
+        _ type: Value.Type, from bytes: [UInt8], origin: InputOrigin = .client
     ) throws(ActorError) -> Value {
-        do {
-            return try NumberText.accepting(for: type, in: bytes) {
-                try decodeWithPaths(type, from: bytes, isInput: true)
+        func decode(_ json: [UInt8]) throws -> Value {
+            try NumberText.accepting(for: type, in: json) {
+                try decodeWithPaths(type, from: json, isInput: true)
             }
+        }
+        // The most common inputs skip the cost of the check.
+        let hasNoDates: Bool = type == Int.self || type == String.self || type == NoInput.self
+        do {
+            if origin == .stored || hasNoDates { return try decode(bytes) }
+            return try BareDates.rejecting(in: bytes, decode)
         } catch {
             throw validationError(error, in: bytes)
         }

@@ -21,7 +21,7 @@ package enum PayloadCoding {
     }()
     private static let inputDecoder: JSONDecoder = {
         let decoder = JSONDecoder()
-        decoder.dateDecodingStrategy = .custom(DateCoding.readInput)
+        decoder.dateDecodingStrategy = .custom(BareDates.read)
         decoder.dataDecodingStrategy = .custom(Base64Text.read)
         return decoder
     }()
@@ -111,7 +111,7 @@ package enum PayloadCoding {
         return bytes
     }
 
-    /// Decodes a value. `isInput` adds the checks that apply to new input, but not to stored values.
+    /// Decodes a value. `isInput` reports its dates to `BareDates`.
     package static func decode<Value: Decodable>(
         _ type: Value.Type, from bytes: [UInt8], isInput: Bool = false
     ) throws -> Value {
@@ -187,10 +187,6 @@ package enum PayloadCoding {
     ) throws -> Value {
         do {
             return try decode(type, from: bytes, isInput: isInput)
-        } catch DecodingError.dataCorrupted(let context)
-            where DateCoding.isAboutMarkedDate(context, in: bytes)
-        {
-            return try decode(type, from: bytes)
         } catch DecodingError.dataCorrupted(let context) where context.codingPath.isEmpty {
             // The overlay would read a top-level date without the date strategy.
             if type == Date.self { throw DecodingError.dataCorrupted(context) }

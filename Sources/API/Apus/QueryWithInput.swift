@@ -30,12 +30,14 @@ extension ActorQueryWithInput: ErasedAction {
     var isQuery: Bool { true }
 
     var validator: KindDefinition<Definition>.Validator {
-        { bytes throws(ActorError) in _ = try PayloadCoding.decodeInput(Input.self, from: bytes) }
+        { bytes, origin throws(ActorError) in
+            _ = try PayloadCoding.decodeInput(Input.self, from: bytes, origin: origin)
+        }
     }
 
     var performer: KindDefinition<Definition>.Performer {
-        { instance, bytes, now, _, caller in
-            let input = try PayloadCoding.decodeInput(Input.self, from: bytes)
+        { instance, bytes, origin, now, _, caller in
+            let input = try PayloadCoding.decodeInput(Input.self, from: bytes, origin: origin)
             return (try PayloadCoding.encode(try body(instance.view(now: now, caller: caller), input)), nil)
         }
     }

@@ -67,12 +67,14 @@ extension ActorStreamAction: ErasedAsyncAction {
     var isStream: Bool { true }
 
     var validator: KindDefinition<Definition>.Validator {
-        { bytes throws(ActorError) in _ = try PayloadCoding.decodeInput(Input.self, from: bytes) }
+        { bytes, origin throws(ActorError) in
+            _ = try PayloadCoding.decodeInput(Input.self, from: bytes, origin: origin)
+        }
     }
 
     var performer: KindDefinition<Definition>.AsyncPerformer {
         { instance, bytes, driver in
-            let input = try PayloadCoding.decodeInput(Input.self, from: bytes)
+            let input = try PayloadCoding.decodeInput(Input.self, from: bytes, origin: .stored)
             try await driver.yield(.opened)
             try await body(
                 ActionContext(instance: instance, driver: driver), input, ValueWriter(driver: driver))

@@ -54,7 +54,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
 
     package func create(input: [UInt8]?, now: Timestamp, caller: RequestContext?) throws -> TurnEffects {
         let input = try input.map { bytes throws(ActorError) in
-            try PayloadCoding.decodeInput(Definition.Input.self, from: bytes)
+            try PayloadCoding.decodeInput(Definition.Input.self, from: bytes, origin: .stored)
         }
         return try runTurn(now: now, caller: caller) { turn in
             try kind.definition.onCreate(&turn, input: input)
@@ -120,12 +120,13 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     var address: ActorAddress { get throws { ActorAddress(kind: try ActorKind(kind.name), key: key) } }
 
     package func perform(
-        _ action: String, input: [UInt8], now: Timestamp, scheduledAt: Timestamp?, caller: RequestContext?
+        _ action: String, input: [UInt8], origin: InputOrigin, now: Timestamp, scheduledAt: Timestamp?,
+        caller: RequestContext?
     ) throws -> (output: [UInt8], effects: TurnEffects?) {
         guard let performer = kind.performers[action] else {
             throw ActorError.actionNotFound(action, kind: try ActorKind(kind.name), known: kind.actions)
         }
-        return try performer(self, input, now, scheduledAt, caller)
+        return try performer(self, input, origin, now, scheduledAt, caller)
     }
 
     @concurrent package func perform(

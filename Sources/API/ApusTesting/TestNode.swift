@@ -174,7 +174,7 @@ public final class TestNode<R: Registry>: Sendable {
         with handler: @escaping @Sendable (Input, StepAttempt) async throws -> Output
     ) {
         let replacement: RemoteJob.Replacement = { json, attempt in
-            let input: Input = try PayloadCoding.decodeInput(Input.self, from: json)
+            let input: Input = try PayloadCoding.decodeInput(Input.self, from: json, origin: .stored)
             return try PayloadCoding.encode(await handler(input, attempt))
         }
         faults.taskReplacements.withLock { $0[task.name] = replacement }

@@ -77,6 +77,41 @@ package enum DateMarker {
         return text
     }
 
+    /// The values of the numbers in a JSON text.
+    package struct Numbers {
+        /// The numbers that are spelled as Apus writes a date.
+        package var dates: Set<Double> = []
+        package var others: Set<Double> = []
+    }
+
+    /// Classifies the numbers in well-formed JSON.
+    package static func numbers(in json: [UInt8]) -> Numbers {
+        var numbers = Numbers()
+        var index = 0
+        while index < json.count {
+            switch json[index] {
+            case UInt8(ascii: "\""): index = JSONScanner.closingQuote(from: index, json.span) + 1
+            case UInt8(ascii: "-"), UInt8(ascii: "0")...UInt8(ascii: "9"):
+                let digits: ArraySlice<UInt8> = json[index...].prefix(while: JSONNumber.allows)
+                index = digits.endIndex
+                guard let number = Double(String(decoding: digits, as: UTF8.self)) else { continue }
+                if isDate(digits, number) {
+                    numbers.dates.insert(number)
+                } else {
+                    numbers.others.insert(number)
+                }
+            default: index += 1
+            }
+        }
+        return numbers
+    }
+
+    /// A date that needs an exponent of its own, such as `1e+20`, cannot have the marker.
+    private static func isDate(_ digits: ArraySlice<UInt8>, _ number: Double) -> Bool {
+        if digits.suffix(mark.count).elementsEqual(mark) { return true }
+        return digits.contains(UInt8(ascii: "e")) && json(secondsSince2001: number) == nil
+    }
+
     private static func isMarked(_ index: Int, _ json: borrowing Span<UInt8>) -> Bool {
         guard index + mark.count <= json.count else { return false }
         for offset in mark.indices where json[index + offset] != mark[offset] { return false }

@@ -1,4 +1,5 @@
 import Apus
+import ApusProtocol
 import Foundation
 
 /// Any JSON value. Generated types use it where the node cannot describe a type, as for a recursive property.
@@ -12,9 +13,9 @@ public enum UntypedValue: Codable, Hashable, Sendable {
     case array([UntypedValue])
     case object([String: UntypedValue])
 
-    /// Converts a value of your own type.
+    /// Converts a value of your own type. A date becomes text.
     public init(encoding value: some Encodable) throws {
-        self = try PayloadCoding.decode(Self.self, from: PayloadCoding.encode(value))
+        self = try PayloadCoding.decode(Self.self, from: DateMarker.asText(PayloadCoding.encode(value)))
     }
 
     /// Converts the value to your own type.

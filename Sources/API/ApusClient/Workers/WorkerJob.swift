@@ -35,7 +35,9 @@ public struct WorkerJob: Sendable {
 
     /// Returns the last checkpoint of an earlier attempt, or throws if it does not decode as `type`.
     public func checkpoint<Value: Codable & Sendable>(as type: Value.Type) throws -> Value? {
-        try assignment["checkpoint"].map { try PayloadCoding.decodeInput(type, from: $0.bytes) }
+        try assignment["checkpoint"].map {
+            try PayloadCoding.decodeInput(type, from: $0.bytes, origin: .stored)
+        }
     }
 
     /// Appends a value to the step's progress stream, and returns when it and the checkpoint are stored.

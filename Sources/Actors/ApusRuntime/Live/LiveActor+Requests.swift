@@ -108,20 +108,21 @@ extension LiveActor {
     }
 
     /// Validates the input of a request, so that an invalid request does not create the actor.
-    func validateInput(_ operation: ActorRequest.Operation) throws(ActorError) {
+    func validateInput(_ operation: ActorRequest.Operation, origin: InputOrigin) throws(ActorError) {
         switch operation {
         case .action(let name, let input):
-            try turns.validate { try kind.validate(input: input.bytes, of: name) }
+            try turns.validate { try kind.validate(input: input.bytes, of: name, origin: origin) }
         case .send(let queue, let body, let options):
-            try parts.queues.intake.validate(body.bytes, for: queue, options, self)
+            try parts.queues.intake.validate(body.bytes, origin: origin, for: queue, options, self)
         case .request(let queue, let body, _, let options):
-            try parts.queues.intake.validate(body.bytes, for: queue, options, isAwaited: true, self)
+            try parts.queues.intake.validate(
+                body.bytes, origin: origin, for: queue, options, isAwaited: true, self)
         case .connection(let use):
             try turns.validate {
                 try kind.connectionRules?.validateParameters(ConnectionInput(use.document).parameters.bytes)
             }
         case .getOrCreate(let input?), .create(let input?):
-            try turns.validate { try kind.validate(input: input.bytes) }
+            try turns.validate { try kind.validate(input: input.bytes, origin: origin) }
         default: break
         }
     }
@@ -140,7 +141,8 @@ extension LiveActor {
                 [now] () throws -> (ActorReply, TurnEffects?) in
                 if message.destroysTarget { return (.destroyed, try instance.destroy(now: now, caller: nil)) }
                 return try parts.actions.call(
-                    action, input, at: now, outputBytesMax: ActorMessage.payloadBytesMax, self)
+                    action, input, origin: .stored, at: now, outputBytesMax: ActorMessage.payloadBytesMax,
+                    self)
             }
             let operations =
                 [partition.inbox.markApplied(place)]

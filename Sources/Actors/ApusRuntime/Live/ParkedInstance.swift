@@ -37,7 +37,8 @@ final class ParkedInstance: ActorInstance {
     func handleCancellation(_ cancellation: RunCancellation, now: Timestamp) -> TurnEffects { TurnEffects() }
 
     func perform(
-        _ action: String, input: [UInt8], now: Timestamp, scheduledAt: Timestamp?, caller: RequestContext?
+        _ action: String, input: [UInt8], origin: InputOrigin, now: Timestamp, scheduledAt: Timestamp?,
+        caller: RequestContext?
     ) throws -> (output: [UInt8], effects: TurnEffects?) { throw rejection }
 
     @concurrent func perform(

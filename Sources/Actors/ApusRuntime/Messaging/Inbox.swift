@@ -273,7 +273,8 @@ final class Inbox {
     ) throws -> LiveActor {
         let input: [UInt8]? = if case .getOrCreate(let input) = operation { input?.bytes } else { nil }
         do {
-            return try partition.actors.create(address, input: input, for: operation, replacing: tombstone)
+            return try partition.actors.create(
+                address, input: input, for: operation, origin: .stored, replacing: tombstone)
         } catch let error as ActorError where error.isTypeMismatch {
             // Create the actor despite the type mismatch, so that the message is queued and later messages do
             // not overtake it.

@@ -38,7 +38,8 @@ final class ActionPart: ActorPart, ActionOwner {
         }
         respond(to: request, .action(name), isQuery: host.kind.queries.contains(name), host) { now in
             try call(
-                name, input.bytes, at: now, outputBytesMax: RecordedValue.bytesMax,
+                name, input.bytes, origin: request.inputOrigin, at: now,
+                outputBytesMax: RecordedValue.bytesMax,
                 caller: request.request.context,
                 host)
         }
@@ -46,12 +47,12 @@ final class ActionPart: ActorPart, ActionOwner {
 
     /// Calls the code of a synchronous action, inside a turn.
     func call(
-        _ name: String, _ input: [UInt8], at now: Timestamp, outputBytesMax: Int,
+        _ name: String, _ input: [UInt8], origin: InputOrigin, at now: Timestamp, outputBytesMax: Int,
         caller: RequestContext? = nil,
         _ host: any TurnHost
     ) throws -> (ActorReply, TurnEffects?) {
         let (output, effects) = try host.instance.perform(
-            name, input: input, now: now, scheduledAt: nil, caller: caller)
+            name, input: input, origin: origin, now: now, scheduledAt: nil, caller: caller)
         try ActorError.checkSize(output.count, "the action's output", limit: outputBytesMax)
         return (.output(Payload(output)), effects)
     }
@@ -117,8 +118,10 @@ final class ActionPart: ActorPart, ActionOwner {
         do {
             if action.identity != nil { try recordedTurns.load(host) }
             // Validate the input first, so that an invalid request does not consume its idempotency key.
-            if request.request.clientKey != nil || request.isStoredCall, action.httpRequest == nil {
-                try host.turns.validate { try host.kind.validate(input: input.bytes, of: action.name) }
+            if action.httpRequest == nil {
+                try host.turns.validate {
+                    try host.kind.validate(input: input.bytes, of: action.name, origin: request.inputOrigin)
+                }
             }
             guard host.isActive else { throw ActorError.moved }
             try bindKey(of: action, host)

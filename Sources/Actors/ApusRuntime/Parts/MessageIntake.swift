@@ -19,7 +19,8 @@ struct MessageIntake {
     /// - Parameter decodes: whether to decode the body, which runs user code.
     @discardableResult
     func validate(
-        _ body: [UInt8], for queue: String, _ options: MessageOptions, isAwaited: Bool = false,
+        _ body: [UInt8], origin: InputOrigin, for queue: String, _ options: MessageOptions,
+        isAwaited: Bool = false,
         decodes: Bool = true, _ host: any TurnHost
     ) throws(ActorError) -> QueueRules {
         guard let declaration = host.kind.queues[queue] else {
@@ -27,7 +28,7 @@ struct MessageIntake {
         }
         let rules = declaration.rules
         try ActorError.checkSize(body.count, "the message", limit: rules.messageBytesMax)
-        if decodes { try host.turns.validate { try declaration.validate(body: body) } }
+        if decodes { try host.turns.validate { try declaration.validate(body: body, origin: origin) } }
         try options.validate()
         guard !isAwaited || declaration.isCompletable else {
             throw .badRequest("queue \"\(queue)\" does not support replies; send the message without waiting")
@@ -45,7 +46,8 @@ struct MessageIntake {
         let isRefused: Bool
         let blobHolder: String?
         do throws(ActorError) {
-            rules = try validate(body.bytes, for: queue, options, isAwaited: waits, host)
+            rules = try validate(
+                body.bytes, origin: request.inputOrigin, for: queue, options, isAwaited: waits, host)
             if waits, host.waiterCount >= host.settings.waitersMax { throw .overloaded }
             blobHolder = try queues.blobs.holder(of: request.request)
             let awaitsRecovery = request.isStoredCall && host.hasRunFailed
@@ -157,9 +159,11 @@ struct MessageIntake {
         var rules =
             host.kind.queues[queue] == nil
             ? Queue<NoInput>(capacity: Self.undeclaredCapacity).rules
-            : try validate(body, for: queue, options, decodes: false, host)
+            : try validate(body, origin: .stored, for: queue, options, decodes: false, host)
         if !host.isQuarantined, let declaration = host.kind.queues[queue] {
-            do throws(ActorError) { try host.turns.validate { try declaration.validate(body: body) } } catch {
+            do throws(ActorError) {
+                try host.turns.validate { try declaration.validate(body: body, origin: .stored) }
+            } catch {
                 // Queue the message despite a type mismatch. The run stalls on it until compatible code is
                 // deployed.
                 guard error.isTypeMismatch else { throw error }

@@ -270,7 +270,8 @@ final class SchedulePart: ActorPart {
             let now = host.now
             var (output, turn) = try host.turns.perform(.action(firing.action), mayExceedOutboxLimit: true) {
                 let (output, effects) = try host.instance.perform(
-                    firing.action, input: firing.input, now: now, scheduledAt: firing.dueTime,
+                    firing.action, input: firing.input, origin: .stored, now: now,
+                    scheduledAt: firing.dueTime,
                     caller: nil)
                 return (output, effects ?? TurnEffects())
             }

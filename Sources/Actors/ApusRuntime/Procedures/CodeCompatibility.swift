@@ -53,20 +53,20 @@ enum PendingWork {
         switch self {
         case .action(let name, let input):
             do {
-                try kind.validate(input: input, of: kind.storedNames.action(name))
+                try kind.validate(input: input, of: kind.storedNames.action(name), origin: .stored)
             } catch {
                 return "the input of action \"\(name)\" cannot be decoded: \(error.message)"
             }
         case .creation(let input):
             guard Payload(input) != .null else { return nil }
             do {
-                try kind.validate(input: input)
+                try kind.validate(input: input, origin: .stored)
             } catch {
                 return "the actor's input cannot be decoded: \(error.message)"
             }
         case .message(let name, let body):
             do {
-                try kind.queues[kind.storedNames.queue(name)]?.validate(body: body)
+                try kind.queues[kind.storedNames.queue(name)]?.validate(body: body, origin: .stored)
             } catch {
                 return "the body for queue \"\(name)\" cannot be decoded: \(error.message)"
             }

@@ -98,7 +98,7 @@ struct MessageCommands {
         if let body {
             // The check needs the user's decoder.
             if let rejection = actor.lifecycle.rejection, !actor.lifecycle.isCommandOnly { throw rejection }
-            try queues.intake.validate(body.bytes, for: target, MessageOptions(), actor)
+            try queues.intake.validate(body.bytes, origin: .client, for: target, MessageOptions(), actor)
         }
         let run: StoredRun = try storedRun()
         // In a former dead-letter queue, only the failure distinguishes a dead letter from other messages.

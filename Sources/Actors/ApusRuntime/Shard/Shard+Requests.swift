@@ -155,7 +155,8 @@ extension Shard {
             try DiskAdmission(shard: self).checkCreation(by: request)
             try liveActors.capacity.admitActor(for: request)
             actor = try partition.actors.create(
-                address, input: nil, for: request.request.operation, replacing: tombstone)
+                address, input: nil, for: request.request.operation, origin: request.inputOrigin,
+                replacing: tombstone)
         }
         // Requeue the request if `onWake` has destroyed the actor.
         if actor.lifecycle.isLeaving { actor.slot.queue.putBack(request) } else { actor.perform(request) }
@@ -200,6 +201,7 @@ extension Shard {
             try liveActors.capacity.admitActor(for: request)
             let made = try partition.actors.create(
                 address, input: input?.bytes, by: request.request, for: request.request.operation,
+                origin: request.inputOrigin,
                 replacing: tombstone)
             let reply = ActorReply.created(true, Payload(encoding: ActorDocument(made)))
             whenCommitted(partition, .call { request.reply(.success(reply)) })

@@ -1,3 +1,4 @@
+import Apus
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
@@ -56,6 +57,9 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     var needsCode: Bool {
         if case .destroy = request.operation { isStoredCall } else { definition.runsUserCode }
     }
+
+    /// The input of a stored call or a firing comes from an actor.
+    var inputOrigin: InputOrigin { isStoredCall || scheduledAt != nil ? .stored : .client }
 
     /// Whether the caller may use the request. The shard is known only between `begin(in:)` and the reply.
     private var isOnShard: Bool { ownedPartition?.shard.isOnShard ?? true }

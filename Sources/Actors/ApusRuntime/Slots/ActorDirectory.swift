@@ -1,3 +1,4 @@
+import Apus
 import ApusActorData
 import ApusBase
 import ApusExecutor
@@ -177,7 +178,7 @@ final class ActorDirectory {
 
     func create(
         _ address: ActorAddress, input: [UInt8]?, by request: ActorRequest? = nil,
-        for operation: ActorRequest.Operation?, replacing tombstone: Tombstone?
+        for operation: ActorRequest.Operation?, origin: InputOrigin, replacing tombstone: Tombstone?
     ) throws -> LiveActor {
         guard partition.isServing else { throw ActorError.notOwner }
         try KindAdmission(shard: shard).checkCreation(of: address, by: operation)
@@ -191,7 +192,7 @@ final class ActorDirectory {
         occupySlot(with: actor)
         do {
             // Validate the input first, so that an invalid request does not create the actor.
-            if let operation { try actor.validateInput(operation) }
+            if let operation { try actor.validateInput(operation, origin: origin) }
             try actor.activation.create(by: request, replacing: tombstone)
             // The epoch may have ended while the creation hooks ran.
             if partition.hasEnded { throw ActorError.moved }

@@ -116,7 +116,7 @@ struct ScriptTests {
         arguments: [
             "DELETE FROM author WHERE id = 2; \(rebuildScript)",
             "\(rebuildScript) DELETE FROM author WHERE id = 2; INSERT INTO author (name) VALUES ('eve')",
-            "PRAGMA foreign_keys=OFF; \(rebuildScript) PRAGMA foreign_keys=ON; REPLACE INTO author VALUES (2, '')",
+            "\(rebuildScript) PRAGMA foreign_keys=ON; REPLACE INTO author VALUES (2, 'bo')",
             """
             CREATE TABLE copy AS SELECT * FROM author; DELETE FROM author; DROP TABLE author;
             CREATE TABLE author (id INTEGER PRIMARY KEY, name); INSERT INTO author SELECT * FROM copy

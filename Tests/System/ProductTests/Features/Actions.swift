@@ -75,7 +75,7 @@ struct Actions: Feature {
         let date = "2026-12-31T23:59:59.999999Z"
         let echo = try await actor.post("actions/echoDate", "\"\(date)\"")
         try verify(echo.body["output"]?.string == date, "a date returns unchanged", "\(echo)")
-        let unixTime = try await actor.post("actions/echoDate", "1798761600000")
+        let unixTime = try await actor.post("actions/echoDate", "1798761600")
         try verify(unixTime.errorCode == "validation_error", "a Unix time is not a date", "\(unixTime)")
     }
 

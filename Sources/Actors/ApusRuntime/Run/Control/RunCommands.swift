@@ -275,7 +275,8 @@ struct RunCommands {
     func restart(input: [UInt8]?) throws -> RunCommandResult {
         if let result = try request.checkRepetition(.repeatsWork) { return result }
         if let reason = try reasonToSkip(.restart) { return .unchanged(detail: reason) }
-        if let input { try host.turns.validate { try host.kind.validate(input: input) } }
+        let origin: InputOrigin = request.parent == nil ? .client : .stored
+        if let input { try host.turns.validate { try host.kind.validate(input: input, origin: origin) } }
         try execution.loadHistory()
         // A parent never repeats its command, so its child stalls instead of refusing it.
         let command = RunPlan.Command.restart(repeatOptions)
