@@ -132,7 +132,9 @@ extension DurableActor where MakeMemoryOutput == NoState {
 
 extension DurableActor {
     /// The default connection options.
-    public var connectionOptions: ConnectionOptions { ConnectionOptions() }
+    public var connectionOptions: ConnectionOptions {
+        DefaultSetting.value(ConnectionOptions(), of: Self.self)
+    }
 
     /// The default implementation does nothing.
     public func onDisconnect(

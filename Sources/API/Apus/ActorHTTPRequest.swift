@@ -94,19 +94,20 @@ extension DurableActor where OnRequestOutput == NoRequestHandler {
 extension KindDefinition {
     var handlesRequests: Bool { Definition.OnRequestOutput.self == ActorHTTPResponse.self }
 
-    /// A warning if the kind has an `onRequest` method with the wrong signature.
-    var onRequestWarnings: [String] {
+    /// An `onRequest` method with the wrong signature.
+    var onRequestMiss: NearMiss? {
+        guard !handlesRequests else { return nil }
         let hasOtherResult = Definition.OnRequestOutput.self != NoRequestHandler.self
-        guard !handlesRequests,
-            hasOtherResult
-                || TypeMember.all(of: definition).contains(where: { $0.name == "onRequest" && $0.isMethod })
-        else { return [] }
-        return [
+        let methods: [TypeMember] = TypeMember.all(of: definition).filter {
+            $0.name == "onRequest" && $0.isMethod
+        }
+        guard hasOtherResult || !methods.isEmpty else { return nil }
+        let isIntended: Bool = methods.contains { $0.mentions(["ActorHTTPRequest", "ActorHTTPResponse"]) }
+        return NearMiss(
             """
             \(name): `onRequest` has the wrong signature and would never be called; write `func onRequest(_ \
             context: ActionContext<Self>, _ request: ActorHTTPRequest) async throws -> ActorHTTPResponse`
-            """
-        ]
+            """, isCertain: hasOtherResult || isIntended)
     }
 }
 

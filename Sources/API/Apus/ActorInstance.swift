@@ -106,8 +106,8 @@ package protocol ActorKindDefinition: Sendable {
     var authorizeSearch: (@Sendable (Caller) async throws -> SearchPermission)? { get }
     /// Returns the routes of the kind's webhooks. Throws if a declaration is invalid.
     func webhookRoutes() throws -> [WebhookRoute]
-    /// Warnings about declarations and hooks that would be silently ignored.
-    var diagnostics: [String] { get }
+    /// The declarations and hooks that would be silently ignored.
+    var nearMisses: [NearMiss] { get }
     var skippedHooks: SkippedHooks { get }
     /// Whether the kind declares an `Input`.
     var takesInput: Bool { get }
@@ -255,15 +255,12 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
         $0.declared as? any CleanupHook
     }
 
-    private var editionWarnings: [String] {
-        edition == nil ? NearMisses.editionWarnings(onKind: definition, named: name) : []
-    }
-
-    var diagnostics: [String] {
-        var nearMisses: [String] = NearMisses.warnings(in: definition, named: name) + editionWarnings
-        nearMisses += NearMisses.middlewareWarnings(
-            onKind: definition, named: name, registered: stepMiddleware)
-        return nearMisses + onRequestWarnings + authorizeWarnings + connectionWarnings + searchWarnings
+    var nearMisses: [NearMiss] {
+        var misplaced: [NearMiss] = edition == nil ? NearMisses.editions(onKind: definition) : []
+        misplaced += NearMisses.middleware(onKind: definition, registered: stepMiddleware)
+        var found: [NearMiss] = NearMisses.all(in: definition, named: name)
+        found += misplaced.map { $0.prefixed(by: name) }
+        return found + [onRequestMiss, authorizeMiss, onConnectMiss, authorizeSearchMiss].compactMap { $0 }
     }
 
     func validate(input: [UInt8], origin: InputOrigin) throws(ActorError) {

@@ -82,15 +82,16 @@ extension TypedInstance: ConnectionHooks {
 extension KindDefinition {
     /// A warning if the kind appears to use connections, but its `onConnect` is missing or has the wrong
     /// signature.
-    var connectionWarnings: [String] {
-        guard connectionRules == nil else { return [] }
+    var onConnectMiss: NearMiss? {
+        guard connectionRules == nil else { return nil }
         let hasSignals = DeclarationTable<Definition.Events>.shared.members.contains {
             $0.declared is any SignalDeclaration
         }
         let hasHook = TypeMember.all(of: definition).contains {
             $0.name == "onConnect" && $0.mentions(["Turn"])
         }
-        guard hasSignals || hasHook else { return [] }
-        return [ActorError.connectionsUnsupported(kind: name).message]
+        guard hasSignals || hasHook else { return nil }
+        // A kind without connections can share its events with one that has them.
+        return NearMiss(ActorError.connectionsUnsupported(kind: name).message, isCertain: hasHook)
     }
 }

@@ -183,13 +183,13 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
 
 extension DurableActor {
     /// The default actor options.
-    public var options: ActorOptions { ActorOptions() }
+    public var options: ActorOptions { DefaultSetting.value(ActorOptions(), of: Self.self) }
     /// By default, actors are retained forever.
-    public var retention: RetentionPolicy { .forever }
+    public var retention: RetentionPolicy { DefaultSetting.value(.forever, of: Self.self) }
     /// By default, a kind has no database migrations.
-    public var migrations: [SQL] { [] }
+    public var migrations: [SQL] { DefaultSetting.value([], of: Self.self) }
     /// By default, a kind has no webhooks.
-    public var webhooks: [Webhook<Self>] { [] }
+    public var webhooks: [Webhook<Self>] { DefaultSetting.value([], of: Self.self) }
     /// The default implementation does nothing.
     public func onCreate(_ turn: inout Turn<Self>, input: Input?) throws {
         turn.instance.kind.skippedHooks.defaultWasCalled("onCreate")
@@ -335,7 +335,7 @@ public protocol Registry: Sendable {
 
 extension Registry {
     /// By default, a registry has no middleware.
-    public var stepMiddleware: [any StepMiddleware] { [] }
+    public var stepMiddleware: [any StepMiddleware] { DefaultSetting.value([], of: Self.self) }
 }
 
 /// The return type of the default authorization hooks. It indicates that the kind does not implement the

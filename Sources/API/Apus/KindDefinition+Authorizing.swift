@@ -15,11 +15,7 @@ extension DurableActor where AuthorizeSearchOutput == NoAuthorization {
 
 extension KindDefinition {
     var authorizeSearch: (@Sendable (Caller) async throws -> SearchPermission)? {
-        // Install a hook even if the method has the wrong signature, so that searches are denied instead of
-        // unrestricted.
-        guard Definition.AuthorizeSearchOutput.self != NoAuthorization.self || hasInvalidSearchHook else {
-            return nil
-        }
+        guard Definition.AuthorizeSearchOutput.self != NoAuthorization.self else { return nil }
         return { [definition] caller in
             let output: Definition.AuthorizeSearchOutput = try await definition.authorizeSearch(caller)
             return output as? SearchPermission ?? .denied
@@ -36,14 +32,13 @@ extension KindDefinition {
         }
     }
 
-    var searchWarnings: [String] {
-        guard hasInvalidSearchHook else { return [] }
-        return [
+    var authorizeSearchMiss: NearMiss? {
+        guard hasInvalidSearchHook else { return nil }
+        return NearMiss(
             """
-            \(name): `authorizeSearch` has the wrong signature, so only operators can search; write `func \
-            authorizeSearch(_ caller: Caller) -> SearchPermission`
-            """
-        ]
+            \(name): `authorizeSearch` has the wrong signature; write `func authorizeSearch(_ caller: \
+            Caller) -> SearchPermission`
+            """, isCertain: true)
     }
 
     var authorizeRule: AuthorizeRule? {
@@ -66,11 +61,12 @@ extension KindDefinition {
         Output.self == Void.self || output as? Bool == true
     }
 
-    /// A warning if the kind has an `authorize` method that is not a valid hook. It is not an error, because
+    /// An `authorize` method that is not a valid hook, and that `InvalidAuthorize` has let pass, because
     /// a method without `Caller` or `AccessRequest` parameters may have an unrelated purpose.
-    var authorizeWarnings: [String] {
+    var authorizeMiss: NearMiss? {
         let exists = TypeMember.all(of: definition).contains { $0.name == "authorize" && $0.isMethod }
-        return authorizeRule == nil && exists ? [InvalidAuthorize(kind: name).description] : []
+        guard authorizeRule == nil, exists else { return nil }
+        return NearMiss(InvalidAuthorize(kind: name).description, isCertain: false)
     }
 }
 

@@ -90,7 +90,8 @@ package final class MemberNode: Sendable {
     ) async throws -> MemberNode {
         try configuration.gateway.checkListeners(host: configuration.host, port: configuration.port)
         let kinds = try RegistryReader.kinds(of: registry)
-        await ProgramWarnings.log(for: registry, kinds: kinds, settings: configuration.settings, to: logger)
+        try await StartupChecks.perform(
+            for: registry, kinds: kinds, settings: configuration.settings, logger: logger)
         let configuration = try await configuration.withAuditLog(logger).withMCPTools(of: kinds, in: registry)
         let files = try FileBudget.ofProcess(
             wantedStores: StoreConfiguration(directory: configuration.dataDirectory).openStateStoresMax,

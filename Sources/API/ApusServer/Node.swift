@@ -199,7 +199,8 @@ package final class Node: Sendable {
     ) async throws -> Node {
         try configuration.gateway.checkListeners(host: configuration.host, port: configuration.port)
         let kinds = try RegistryReader.kinds(of: registry)
-        await ProgramWarnings.log(for: registry, kinds: kinds, settings: configuration.settings, to: logger)
+        try await StartupChecks.perform(
+            for: registry, kinds: kinds, settings: configuration.settings, logger: logger)
         let configuration = try await configuration.withAuditLog(logger).withMCPTools(of: kinds, in: registry)
         var storage: StoreConfiguration = configuration.singleNodeStorage(logger)
         let files = try FileBudget.ofProcess(

@@ -16,13 +16,13 @@ extension Logger {
 }
 
 extension RegistryReader {
-    /// Returns a registry's kinds, and logs the declarations that a node warns about when it starts.
+    /// Returns a registry's kinds, after the check of its declarations that a node performs when it starts.
     static func kinds(
         of registry: some Registry, reportingTo logger: Logger
     ) throws -> [any ActorKindDefinition] {
         let found: [any ActorKindDefinition] = try kinds(of: registry)
         // The default logger of a test shows only errors.
-        for warning in NearMisses.warnings(in: registry, kinds: found) { logger.error("\(warning)") }
+        for warning in try NearMisses.check(registry, kinds: found) { logger.error("\(warning)") }
         return found
     }
 }

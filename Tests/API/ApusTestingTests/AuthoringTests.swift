@@ -154,10 +154,11 @@ struct AuthoringTests {
         await node.stop()
     }
 
-    @Test("Ignored declarations produce startup warnings that show the fix")
+    @Test("Ignored declarations produce messages that show the fix")
     func ignoredDeclarationsProduceWarnings() throws {
-        #expect(try RegistryReader.kinds(of: Practice()).flatMap(\.diagnostics) == [])
-        let diagnostics = try RegistryReader.kinds(of: IgnoredDeclarations.Kinds()).flatMap(\.diagnostics)
+        #expect(try RegistryReader.kinds(of: Practice()).flatMap(\.nearMisses).map(\.message) == [])
+        let diagnostics = try RegistryReader.kinds(of: IgnoredDeclarations.Kinds()).flatMap(\.nearMisses).map(
+            \.message)
         #expect(
             diagnostics == [
                 "misnamed: `struct Query: Declarations` would be ignored; "

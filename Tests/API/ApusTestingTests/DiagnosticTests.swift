@@ -12,7 +12,6 @@ enum Diagnosed {
         mutating func onCreate(_ turn: inout Turn<Self>, input: NoInput?) {}
         mutating func onSleep(_ turn: inout Turn<Self>) {}
         mutating func onDestroy(_ turn: inout Turn<Self>) {}
-        mutating func onCancel(_ turn: inout Turn<Self>, _ cancellation: RunCancellation) {}
         mutating func run(_ workflow: inout Workflow<Self>) async throws {}
     }
 
@@ -69,9 +68,7 @@ struct DiagnosticTests {
             try await node.client.ported(key).destroy()
         }
         let hooks: [String] = log.lines.map { $0.split(separator: "`").prefix(2).joined() }
-        #expect(hooks == ["onCancel", "onCreate", "run", "onSleep", "onDestroy"].map { "ported: \($0)" })
-        let warnings = try RegistryReader.kinds(of: Diagnosed.Kinds()).flatMap(\.diagnostics)
-        #expect(warnings.map { $0.hasPrefix("ported: `onCancel` is never called") } == [true])
+        #expect(hooks == ["onCreate", "run", "onSleep", "onDestroy"].map { "ported: \($0)" })
     }
 
     @Test("A mutating run fails a test that replays")

@@ -19,7 +19,7 @@ extension SplitMix64: DurableActor {
             imported: `struct Messages: Declarations` would be ignored; rename it to `struct Queues: \
             Declarations`
             """
-        #expect(try RegistryReader.kinds(of: Kinds()).flatMap(\.diagnostics) == [warning])
+        #expect(try RegistryReader.kinds(of: Kinds()).flatMap(\.nearMisses).map(\.message) == [warning])
     }
 }
 #endif

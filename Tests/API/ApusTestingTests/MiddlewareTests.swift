@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import ApusClient
 import ApusTesting
 import Logging
@@ -156,7 +157,7 @@ struct MiddlewareTests {
         #expect(log.editionWarnings.isEmpty)
     }
 
-    @Test("A test node reports middleware that is declared on a kind")
+    @Test("A test node rejects middleware that is declared on a kind")
     func middlewareOnKindIsReported() async throws {
         struct Misplacing: DurableActor { let stepMiddleware = [Layer { _, next in try await next() }] }
         struct Misplaced: Registry { let item = Misplacing() }
@@ -166,8 +167,8 @@ struct MiddlewareTests {
         }
         _ = try await TestNode(Forwarding(), logger: log.logger)
         #expect(log.lines.isEmpty)
-        _ = try await TestNode(Misplaced(), logger: log.logger)
-        #expect(log.lines.map { $0.hasPrefix("item: `stepMiddleware` would be ignored") } == [true])
+        let error = await #expect(throws: SetupError.self) { try await TestNode(Misplaced()) }
+        #expect(error?.description.hasPrefix("item: `stepMiddleware` would be ignored") == true)
     }
 
     @Test("An attempt fails if middleware throws before next, or never calls it")

@@ -59,6 +59,8 @@ enum NearlyRight {
     }
 }
 
+private struct Drafts: Registry { let draft = NearlyRight.Draft() }
+
 @Suite("Near misses")
 struct NearMissTests {
     #if os(Linux)
@@ -82,7 +84,7 @@ struct NearMissTests {
 
     @Test("An action named destroy never destroys the actor by accident")
     func actionNamedDestroyKeepsActor() async throws {
-        let node = try await TestNode(NearlyRight.Kinds())
+        let node = try await TestNode(Drafts())
         let draft = node.client.draft("a")
         try await draft[action: \.destroy]()
         await #expect(throws: ActorError.self) { try await draft.destroy() }

@@ -28,7 +28,7 @@ public struct FormerName: Sendable {
 
 extension DurableActor {
     /// By default, nothing is renamed.
-    public var formerNames: [FormerName] { [] }
+    public var formerNames: [FormerName] { DefaultSetting.value([], of: Self.self) }
 
     /// Returns the name under which this kind is stored: its former name if it was renamed, or else the
     /// registry property name `label`.

@@ -11,8 +11,10 @@ public protocol _AuthorizeNearMisses {
     associatedtype _AuthorizeExtra = NoAuthorization
     associatedtype _MutatingAuthorizeOutput = NoAuthorization
 
-    /// Warnings about wrongly declared access checks in protocols that refine ``DurableActor``.
+    /// Errors about wrongly declared access checks in protocols that refine ``DurableActor``.
     var _ignoredGuards: [String] { get }
+    /// Warnings about such checks, for a build in which a correct declaration can be invisible.
+    var _suspectedGuards: [String] { get }
 
     /// Detects a `mutating` variant. A correct `authorize` also satisfies this requirement.
     mutating func authorize(_: Caller, _: AccessRequest) async throws -> _MutatingAuthorizeOutput
@@ -60,6 +62,7 @@ public protocol _AuthorizeNearMisses {
 /// Default implementations. They are generic over `_AuthorizeMiss`, so they do not affect its inference.
 extension _AuthorizeNearMisses {
     public var _ignoredGuards: [String] { [] }
+    public var _suspectedGuards: [String] { [] }
     public func authorize(caller: Caller, request: AccessRequest) async throws -> _AuthorizeMiss {
         throw PlaceholderError()
     }

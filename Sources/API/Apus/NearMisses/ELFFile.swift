@@ -33,12 +33,9 @@ final class ELFFile {
 
     /// Returns the name of the type whose metadata is at a position in the file.
     func typeName(atOffset offset: Int) -> String? {
-        guard let table = symbolTable, let address = address(ofOffset: offset) else { return nil }
-        // An entry has 24 bytes. It starts with st_name, and st_value is at byte 8.
-        let value: [UInt8] = withUnsafeBytes(of: UInt64(address)) { Array($0) }
-        let entries: [Int] = offsets(of: value, in: table.entries).map { $0 - 8 }
+        guard let table = symbolTable else { return nil }
         let prefix = "type metadata for "
-        for entry in entries where (entry - table.entries.lowerBound).isMultiple(of: 24) {
+        for entry in entries(atOffset: offset) {
             let name: Int = table.names.lowerBound + field(entry, UInt32.self)
             if let symbol = demangledName(at: name, in: table.names, suffixes: ["N"]),
                 symbol.hasPrefix(prefix)
@@ -47,6 +44,20 @@ final class ELFFile {
             }
         }
         return nil
+    }
+
+    /// Whether a symbol at a position in the file is visible outside its module.
+    func isExported(atOffset offset: Int) -> Bool {
+        // The upper half of st_info, at byte 4, is 0 for a local symbol.
+        entries(atOffset: offset).contains { field($0 + 4, UInt8.self) >> 4 != 0 }
+    }
+
+    private func entries(atOffset offset: Int) -> [Int] {
+        guard let table = symbolTable, let address = address(ofOffset: offset) else { return [] }
+        // An entry has 24 bytes. It starts with st_name, and st_value is at byte 8.
+        let value: [UInt8] = withUnsafeBytes(of: UInt64(address)) { Array($0) }
+        let starts: [Int] = offsets(of: value, in: table.entries).map { $0 - 8 }
+        return starts.filter { ($0 - table.entries.lowerBound).isMultiple(of: 24) }
     }
 
     private var symbolTable: (entries: Range<Int>, names: Range<Int>)? {

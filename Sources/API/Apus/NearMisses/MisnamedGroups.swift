@@ -30,6 +30,8 @@ enum MisnamedGroups {
             return symbols.contains("\(descriptor) \(group) : Apus.Declarations in \(conformingModule)")
         }
         func isGroup(_ name: String) -> Bool {
+            // A type alias can give the group another role.
+            if groups.contains(where: { "\($0.1)" == name }) { return false }
             if isGroupInExtension(name) { return true }
             // The symbol table rules out a name much faster than a lookup does.
             if hasSymbols, TypeMember.protocols(of: "\(typeName).\(name)").isEmpty { return false }

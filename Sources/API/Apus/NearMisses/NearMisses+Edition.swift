@@ -1,6 +1,6 @@
 extension NearMisses {
-    /// Warns about an edition that is static or computed, if the registry has no effective edition.
-    static func editionWarnings(in registry: some Registry) -> [String] {
+    /// Finds an edition that is static or computed, if the registry has no effective edition.
+    static func editions(in registry: some Registry) -> [NearMiss] {
         guard RegistryReader.edition(of: registry) == nil else { return [] }
         // A stored optional that is nil deliberately selects no edition.
         let unset: [String] = Mirror(reflecting: registry).children
@@ -8,15 +8,20 @@ extension NearMisses {
         let members: [TypeMember] =
             TypeMember.all(of: registry) + TypeMember.declaredMembers(inPrivateType: type(of: registry))
         return editionProperties(among: members).filter { !unset.contains($0) }.map {
-            "`\($0)` would be ignored; write `\(Edition.declaration)`"
+            ignoredEdition($0, advice: "write `\(Edition.declaration)`")
         }
     }
 
-    /// Warns about an edition that is declared on a kind instead of the registry.
-    static func editionWarnings(onKind definition: some DurableActor, named kind: String) -> [String] {
+    /// Finds an edition that is declared on a kind instead of the registry.
+    static func editions(onKind definition: some DurableActor) -> [NearMiss] {
         editionProperties(among: TypeMember.all(of: definition)).map {
-            "\(kind): `\($0)` would be ignored; write `\(Edition.declaration)` in the registry"
+            ignoredEdition($0, advice: "write `\(Edition.declaration)` in the registry")
         }
+    }
+
+    private static func ignoredEdition(_ name: String, advice: String) -> NearMiss {
+        NearMiss(
+            "`\(name)` would be ignored; \(advice)", isCertain: ["edition", "static edition"].contains(name))
     }
 
     /// Returns the names of the properties whose type mentions `Edition`.

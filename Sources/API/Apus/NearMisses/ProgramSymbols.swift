@@ -7,7 +7,7 @@ import Glibc
 /// Reads the symbol tables of the running program and its libraries, on Linux.
 ///
 /// An optimized build has no symbols for unused internal members, unless it uses `-enable-testing`.
-enum ProgramSymbols {
+package enum ProgramSymbols {
     #if canImport(Glibc)
     /// The symbols by their module, and then by their top-level type.
     private static let cache: Mutex<[String: [String: [String]]]> = Mutex([:])
@@ -45,11 +45,18 @@ enum ProgramSymbols {
         return place.file.open()?.typeName(atOffset: place.offset)
     }
 
+    /// Whether a type is public or was compiled with `-enable-testing`. Returns false for a generic type.
+    package static func isExported(_ type: any Any.Type) -> Bool {
+        guard let place = LoadedFile.containing(type) else { return false }
+        return place.file.open()?.isExported(atOffset: place.offset) ?? false
+    }
+
     private static func read(prefix: String) -> [String] {
         LoadedFile.all().flatMap { $0.open()?.members(withPrefix: prefix) ?? [] }
     }
     #else
     static func all(near type: String, in module: String) -> [String] { [] }
     static func name(of type: any Any.Type) -> String? { nil }
+    package static func isExported(_ type: any Any.Type) -> Bool { false }
     #endif
 }

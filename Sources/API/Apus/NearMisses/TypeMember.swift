@@ -40,6 +40,25 @@ package struct TypeMember: Sendable {
         return stored + members
     }
 
+    /// Whether `all(of:)` lists every method of a value that is named `name`.
+    ///
+    /// An optimized build can inline a correct hook, and keep only its helper of the same name. The list also
+    /// omits the methods of constrained extensions.
+    package static func listsAllMethods(named name: String, of value: Any) -> Bool {
+        let type: String = String(reflecting: Swift.type(of: value))
+        let related: [String] = ([type] + protocols(of: type)).flatMap {
+            symbols(near: withoutGenericArguments($0))
+        }
+        let isInConstrainedExtension: Bool = related.contains {
+            $0.hasPrefix("(extension in ") && $0.contains(">.\(name)(")
+        }
+        #if DEBUG
+        return !isInConstrainedExtension
+        #else
+        return !isInConstrainedExtension && ProgramSymbols.isExported(Swift.type(of: value))
+        #endif
+    }
+
     /// Returns the names of the protocols that a type conforms to.
     static func protocols(of type: String) -> [String] {
         protocols(of: type, among: symbols(near: withoutGenericArguments(type)))

@@ -79,8 +79,25 @@ extension ChatAgent {
     /// Whether the kind declares anything that resembles `mayDecide`, correctly or not.
     var attemptsMayDecide: Bool { _DecideMiss.self != NoAuthorization.self || !mayDecideMembers.isEmpty }
 
-    /// A warning for each method about approvals that has a wrong signature.
-    public var _ignoredGuards: [String] { mayDecideWarnings + approvalHookWarnings }
+    /// An error for each method about approvals that certainly has a wrong signature.
+    public var _ignoredGuards: [String] { guardWarnings(certain: true) }
+
+    /// A warning for each such method that may be a helper of a correct one.
+    public var _suspectedGuards: [String] { guardWarnings(certain: false) }
+
+    private func guardWarnings(certain: Bool) -> [String] {
+        var found: [String] = []
+        if !mayDecideWarnings.isEmpty {
+            let isIntended: Bool = mayDecideMembers.contains { $0.mentions(["ToolUse", "ToolCall"]) }
+            let isCertain: Bool = isIntended && TypeMember.listsAllMethods(named: "mayDecide", of: self)
+            if isCertain == certain { found += mayDecideWarnings }
+        }
+        if !approvalHookWarnings.isEmpty {
+            let isCertain: Bool = TypeMember.listsAllMethods(named: "onApprovalRequest", of: self)
+            if isCertain == certain { found += approvalHookWarnings }
+        }
+        return found
+    }
 
     private var approvalHookWarnings: [String] {
         let similar = TypeMember.all(of: self).filter {

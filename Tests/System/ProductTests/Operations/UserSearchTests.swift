@@ -14,7 +14,6 @@ private struct SharedActor: DurableActor {
 private struct GuardedActor: DurableActor {
     func authorize(_ caller: Caller, _ request: AccessRequest) -> Bool { true }
 }
-private struct WrongSignatureActor: DurableActor { func authorizeSearch(_ caller: Caller) -> Bool { true } }
 private struct Plain: DurableActor {
     struct State: DurableState { var level: Int = 1 }
     struct SearchAttributes: Declarations {
@@ -25,7 +24,6 @@ private struct Plain: DurableActor {
 private struct Tenants: Registry {
     let shared: SharedActor = SharedActor()
     let guarded: GuardedActor = GuardedActor()
-    let mistaken: WrongSignatureActor = WrongSignatureActor()
     let plain: Plain = Plain()
     let notepad: Notepad = Notepad()
 }
@@ -45,7 +43,7 @@ struct UserSearchTests {
         (#""may":["operate"]"#, "kind=shared", ["a", "a,1", "a,2", "ab,1"]),
         (#""may":["call"]"#, "kind=shared", nil), (#""may":["follow"]"#, "kind=shared&error=x", nil),
         (#""may":["follow"]"#, "kind=plain", nil), (#""may":["follow"]"#, "limit=9", nil),
-        (#""may":["read"]"#, "kind=guarded", nil), (#""may":["read"]"#, "kind=mistaken", nil),
+        (#""may":["read"]"#, "kind=guarded", nil),
         (#""may":["read"]"#, "kind=shared&kind=plain", nil), (#""may":["read"]"#, "limit=9", ["p", "p,1"]),
         (#""may":["read"],"keys":["p/%"]"#, "kind=plain", ["p", "p,1"]),
         (#""may":["read"],"keys":["p/*","p/**"]"#, "kind=plain", ["p,1"]),
@@ -90,7 +88,7 @@ struct UserSearchTests {
 
     private func checkOmittedKinds(_ world: World) async throws {
         let cases: [(grant: String, query: String, omitted: [String]?)] = [
-            (#""may":["read"]"#, "", ["guarded", "mistaken", "shared"]),
+            (#""may":["read"]"#, "", ["guarded", "shared"]),
             (#""may":["read"]"#, "kind=plain", nil),
             (#""may":["read"]"#, "attr.level=1", ["shared"]), (#""may":["read"]"#, "attr.rank=1", nil),
             (#""may":["read"],"kinds":["plain","guarded"]"#, "", ["guarded"]),

@@ -2,15 +2,17 @@ import Apus
 import ApusRuntime
 import Logging
 
-/// The problems of a program that a node logs when it starts.
-enum ProgramWarnings {
-    static func log(
+/// The checks of a program before a node serves it.
+enum StartupChecks {
+    /// Throws if the node would certainly ignore a declaration, and logs the other problems.
+    static func perform(
         for registry: some Registry, kinds: [any ActorKindDefinition], settings: HostSettings,
-        to logger: Logger
-    ) async {
+        logger: Logger
+    ) async throws {
+        let nearMisses: [String] = try NearMisses.check(registry, kinds: kinds)
         let trapWarnings: [String] = settings.handlesTraps ? await TrapChecks.warnings() : []
         for warning in ReflectionChecks.warnings + trapWarnings { logger.warning("\(warning)") }
-        for warning in NearMisses.warnings(in: registry, kinds: kinds) { logger.warning("\(warning)") }
+        for warning in nearMisses { logger.warning("\(warning)") }
         guard linksUnsafeURLSession else { return }
         logger.warning(
             """
