@@ -226,9 +226,9 @@ let package = Package(
         module(
             "ApusRuntime", in: "Actors",
             [
-                "Apus", "ApusActorCore", "ApusActorData", "ApusBase", "ApusExecutor", "ApusProtocol",
-                "ApusStorage", "ApusTracing", "ApusWorkflowCore", "CApusSupport", "CApusTraps", deque, heap,
-                logging,
+                "Apus", "ApusActorCore", "ApusActorData", "ApusBase", "ApusCrypto", "ApusExecutor",
+                "ApusProtocol", "ApusStorage", "ApusTracing", "ApusWorkflowCore", "CApusSupport",
+                "CApusTraps", deque, heap, logging,
             ], engine),
         module("ApusWorkflowCore", in: "Actors", ["ApusBase"], engine),
         .target(name: "CApusTraps", path: "Sources/Actors/CApusTraps"),

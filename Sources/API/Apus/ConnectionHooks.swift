@@ -5,6 +5,8 @@ import ApusProtocol
 /// Provides an actor's connections as of its last turn.
 package protocol ConnectionSource: Sendable {
     var table: ConnectionTable { get }
+    /// Returns the caller's session, if it has an open connection that the caller's claims may use.
+    func usableSession(of caller: RequestContext) -> ConnectionID?
 }
 
 /// The declarations of a kind that accepts connections.
@@ -74,8 +76,9 @@ extension TypedInstance: ConnectionHooks {
     }
 
     func connectionDraft(for caller: RequestContext?) -> ConnectionDraft {
-        ConnectionDraft(
-            connections?.table ?? ConnectionTable(), session: caller?.connection, claims: caller?.claims)
+        let session: ConnectionID? = caller.flatMap { connections?.usableSession(of: $0) }
+        return ConnectionDraft(
+            connections?.table ?? ConnectionTable(), session: session, subject: caller?.subject)
     }
 }
 

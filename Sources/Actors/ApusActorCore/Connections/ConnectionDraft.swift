@@ -39,20 +39,14 @@ package struct ConnectionDraft: Sendable {
     private let senderID: ConnectionID?
     package private(set) var count: Int
 
-    /// Creates a draft without changes. `session` and `claims` are those of the request that started the
-    /// turn. They determine `sender`.
-    package init(_ table: ConnectionTable, session: ConnectionID? = nil, claims: Claims? = nil) {
+    /// Creates a draft without changes. `session` and `subject` are the client session and authenticated
+    /// subject of the request that started the turn. They determine `sender`.
+    package init(_ table: ConnectionTable, session: ConnectionID? = nil, subject: String? = nil) {
         self.table = table
         lastEvent = table.lastEvent
         lastPresenceRevision = table.lastPresenceRevision
         count = table.openRecords.count
-        if let session, let record = table.openRecords[session],
-            record.key.subject?.exact == claims?.subject.exact, record.isUsable(with: claims)
-        {
-            senderID = session
-        } else {
-            senderID = nil
-        }
+        senderID = session.flatMap { table.openRecords[$0]?.key.subject?.exact == subject?.exact ? $0 : nil }
     }
 
     // MARK: Reading

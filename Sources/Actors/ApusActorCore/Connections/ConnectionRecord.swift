@@ -55,12 +55,6 @@ package struct ConnectionRecord: Hashable, Sendable {
 
     package var id: ConnectionID { key.id }
 
-    /// Whether a request of the connection's session may act as this connection. An open connection without
-    /// a digest stays usable until its client must resume it.
-    package func isUsable(with claims: Claims?) -> Bool {
-        claimsDigest == nil || claimsDigest == claims?.digest
-    }
-
     /// Throws if the state, presence, user or tags exceed `ConnectionLimits`.
     func checkLimits() throws(ActorError) {
         func check(_ count: Int, _ limit: Int, _ what: String) throws(ActorError) {

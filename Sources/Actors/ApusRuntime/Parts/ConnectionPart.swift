@@ -92,6 +92,11 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
         } catch { host.replyToRead(request, with: .failure(host.turns.publicError(error, of: "onConnect"))) }
     }
 
+    func usableSession(of caller: RequestContext) -> ConnectionID? {
+        guard let session = caller.connection, let record = table.openRecords[session] else { return nil }
+        return record.isUsable(with: caller.claims) ? session : nil
+    }
+
     private func connect(_ call: ConnectionCall, _ host: any ConnectionHost) throws {
         let attach = { host.connectionHub.attach(call) }
         if call.resumableRecord(in: table) != nil { return host.whenCommitted(attach) }

@@ -36,7 +36,7 @@ extension Caller {
         let fields: [[String]] = [
             [grant.name, String(grant.scopes.rawValue)], grant.kinds.sorted(),
             grant.keys.map(\.description).sorted(), grant.tasks.sorted(),
-            [claims?.digest.hex ?? ""],
+            [claims?.lastingBytes.hex ?? "none"],
         ]
         return fields.map { $0.map(\.exact) }
     }

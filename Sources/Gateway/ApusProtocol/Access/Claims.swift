@@ -11,8 +11,8 @@ public struct Claims: Hashable, Sendable {
     private final class Storage: Sendable {
         let subject: String
         let json: [UInt8]
-        /// Caches `Claims.digest`, which every signal and most turns of a connection need.
-        let digest: Mutex<[UInt8]?> = Mutex(nil)
+        /// Caches `Claims.lastingBytes`, which every signal and most turns of a connection need.
+        let lastingBytes: Mutex<[UInt8]?> = Mutex(nil)
 
         init(subject: String, json: [UInt8]) {
             self.subject = subject
@@ -38,11 +38,11 @@ public struct Claims: Hashable, Sendable {
     /// The caller's name: `jwt:` followed by the subject.
     package var callerName: String { Self.namePrefix + subject }
 
-    /// The SHA-256 hash of the claims that a renewed token keeps, regardless of their order.
+    /// An encoding of the claims that a renewed token keeps, regardless of their order.
     ///
-    /// Connections store it, so a change to its input makes every connection run `onConnect` again.
-    package var digest: [UInt8] {
-        if let known = storage.digest.withLock({ $0 }) { return known }
+    /// Connections store its hash, so a change to it makes every connection run `onConnect` again.
+    package var lastingBytes: [UInt8] {
+        if let known = storage.lastingBytes.withLock({ $0 }) { return known }
         let members: [String: Payload] = (try? Payload(json).allMembers()) ?? [:]
         let lasting = members.filter { !Self.changingNames.contains($0.key) }
         var writer = ByteWriter(capacity: json.count)
@@ -50,9 +50,8 @@ public struct Claims: Hashable, Sendable {
             writer.string(name)
             writer.blob(value.bytes)
         }
-        let digest: [UInt8] = PortableSHA256.hash(writer.bytes)
-        storage.digest.withLock { $0 = digest }
-        return digest
+        storage.lastingBytes.withLock { $0 = writer.bytes }
+        return writer.bytes
     }
 
     /// Creates claims, for example to test an `authorize` function.

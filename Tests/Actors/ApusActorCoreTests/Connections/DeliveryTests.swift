@@ -144,7 +144,7 @@ struct DeliveryTests {
         var room = Room()
         let record = try room.join("a")
         #expect(ConnectionDraft(room.table, session: record.id).sender?.user == "a")
-        #expect(ConnectionDraft(room.table, session: record.id, claims: Claims(subject: "eve")).sender == nil)
+        #expect(ConnectionDraft(room.table, session: record.id, subject: "eve").sender == nil)
         #expect(room.table[ConnectionKey(id: record.id, number: 1, subject: "eve")] == nil)
     }
 

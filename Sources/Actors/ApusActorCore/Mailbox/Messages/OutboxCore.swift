@@ -65,7 +65,6 @@ package struct OutboxCore: Sendable {
     /// The number of unacknowledged messages.
     package var count: Int { pendingStreams.reduce(0) { $0 + (streams[$1]?.count ?? 0) } }
 
-    /// Returns the number of unacknowledged messages in a stream.
     /// The number of the last message of each stream that has stored messages, acknowledged or not.
     package var lastStoredNumbers: [Stream: UInt64] {
         pendingStreams.union(untrimmedStreams).reduce(into: [:]) { $0[$1] = streams[$1]?.lastNumber }
