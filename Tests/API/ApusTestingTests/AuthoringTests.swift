@@ -50,7 +50,7 @@ private struct Appointment: DurableActor {
 
 private struct Practice: Registry { let appointment = Appointment() }
 
-/// Kinds with misnamed or mistyped declarations, which cause startup warnings. They are not private, because
+/// Kinds with misnamed or mistyped declarations, which prevent a start. They are not private, because
 /// the check finds their methods by symbol lookup.
 enum IgnoredDeclarations {
     struct Misnamed: DurableActor {

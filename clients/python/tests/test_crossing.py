@@ -236,8 +236,8 @@ def test_generated_types_reject_what_a_node_would_misread(
 @pytest.mark.parametrize(
     ("sample", "problem"),
     [
-        ({"date": 1_798_761_600_000}, '"date".*Unix time'),
-        ({"createdAt": 1_798_761_600_000_000}, '"createdAt".*Unix time'),
+        ({"date": 1_798_761_600}, '"date".*bare number'),
+        ({"createdAt": 1_798_761_600_000_000}, '"createdAt".*bare number'),
         ({"single": 1e-60}, '"single".*too small'),
         ({"amount": 1e300}, '"amount".*too large'),
         ({"integer": 2**63}, '"integer"'),

@@ -1,13 +1,20 @@
 import Apus
 import ApusBase
 import ApusProtocol
+import ApusRuntime
 import Foundation
+import Synchronization
+import TestSupport
 import Testing
+import WorkflowTrials
 
 /// With `Double`, it writes the unmarked dates of earlier releases.
 private struct DatedDiary<Day: Codable & Sendable>: DurableActor {
     struct State: DurableState { var days: [Day] = [] }
-    struct Queues: Declarations { let days = Queue<Day>() }
+    struct Queues: Declarations {
+        let days = Queue<Day>(deadLetter: "failed")
+        let failed = Queue<Day>()
+    }
     struct Actions: Declarations {
         let add = Action<Day, NoOutput> { turn, day in turn.state.days.append(day) }
         let addSlowly = AsyncAction<Day, NoOutput> { context, day in
@@ -91,10 +98,50 @@ struct BareDateTests {
             }
         }
         let restart = ActorRequest.Operation.steer(Steering(.restart(input: Self.bare), by: "ada"))
-        for operation in Self.operations(with: Self.bare) + [restart] {
+        let redelivery = ActorRequest.Operation.steer(
+            .redeliver(queue: "failed", message: 1, json: Self.bare))
+        for operation in Self.operations(with: Self.bare) + [restart, redelivery] {
             expectRejection(of: operation, on: node)
         }
         #expect(try count(of: "diary/a", on: node) == 4)
+    }
+
+    @Test("Such a date is rejected in the parameters of a connection", arguments: [false, true])
+    func connectionIsRejected(exists: Bool) throws {
+        let node = try SteppedNode(DiaryShelf<Date>())
+        if exists { try node.perform(.create(input: nil), on: "diary/a") }
+        let input = Payload(#"{"number":0,"parameters":\#(Self.bare.text)}"#)
+        var request = ActorRequest(
+            target: try #require(ActorAddress(path: "diary/a")),
+            operation: .connection(ConnectionRequest(.connect, input)))
+        request.context = RequestContext(connection: ConnectionID(rawValue: 1))
+        request.stream = ReplyChannel(StreamStart(credit: 1 << 30, position: nil)) { _ in }
+        let errors = Mutex<[String]>([])
+        node.host.submit(request) { result in
+            if case .failure(let error) = result { errors.withLock { $0.append(error.message) } }
+        }
+        try node.run()
+        #expect(errors.withLock { $0.joined() }.contains("a bare number is ambiguous"))
+    }
+
+    @Test("Such a date is rejected in the values of a worker, and in an operator's result of a step")
+    func resultsAreRejected() async throws {
+        _ = try await runLive { workflow, _ in
+            try await workflow.step(
+                "date", on: RemoteTask<String, Date>("render"), input: "a",
+                progress: DurableStream<Date>("progress"), retry: .never)
+        } _: { node in
+            try await node.create()
+            let (_, job, _) = try await node.take(as: "w")
+            let progress = try await node.send("beat", job, #""values":[5],"offset":0"#)
+            #expect(progress.text == "actor.validation_error")
+            let code = try await node.errorCode("lab", "a", .steer(.completeStep("date", json: Self.bare)))
+            #expect(code == "actor.validation_error")
+            try await node.send("finish", job, #""output":5"#)
+            try await node.expect("a", "failed")
+            #expect(try await node.history("lab", "a").contains("a bare number is ambiguous"))
+            return true
+        }
     }
 
     @Test("Stored state, messages and inputs of schedules still decode")
