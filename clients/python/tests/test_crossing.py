@@ -7,7 +7,6 @@ import json
 import random
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
@@ -192,7 +191,9 @@ def test_a_workers_websocket_returns_the_same_values_as_http(
     for _ in range(400):
         number = generator.uniform(-6, 25) * 10 ** generator.randint(-6, 10)
         seconds.append(round(number, generator.choice([0, 3, 6, 12])))
-    sample = {"children": EXTREMES + [{"date": each} for each in seconds]}
+    sample = {
+        "children": EXTREMES + [{"date": parse(f"{Decimal(repr(each)):f}E+000".encode())} for each in seconds]
+    }
 
     async def echo() -> Any:
         pipeline = _Pipeline(values_node.url, TOKEN, PooledTransport(None))
@@ -278,11 +279,16 @@ def model_with(**values: Any) -> Any:
     return pydantic.create_model("Fields", **fields)(**values)
 
 
-@pytest.mark.filterwarnings("ignore:Fields.text")
 @seeded(40)
-@given(text=st.sampled_from([b"test", b"dGVzdA=="]) | TEXTS.map(str.encode) | DECIMALS | st.datetimes())
-def test_a_string_receives_the_text_of_pydantic(values_client: apus.Client, text: object) -> None:
-    model = model_with(text=text, data=b"test", amount=Decimal("1.5"))
+@given(
+    field=st.tuples(st.just(apus.Utf8Bytes), st.sampled_from([b"test", b"dGVzdA=="]) | TEXTS.map(str.encode))
+    | st.tuples(st.just(Decimal), DECIMALS)
+    | st.tuples(st.just(pydantic.NaiveDatetime), st.datetimes())
+)
+def test_a_string_receives_the_text_of_pydantic(values_client: apus.Client, field: tuple[Any, Any]) -> None:
+    model = pydantic.create_model(
+        "Fields", text=field, data=(bytes, b"test"), amount=(Decimal, Decimal("1.5"))
+    )()
     actor = values_client.actor("echo", "text")
     expected = {"text": model.model_dump(mode="json")["text"], "data": list(b"test"), "amount": 1.5}
     assert json.loads(actor.call("show", model)) == expected
@@ -298,20 +304,10 @@ def test_a_string_receives_the_base64_that_a_model_has_chosen(values_client: apu
     assert echoed == {"text": "-_8=", "data": "+/8="}
 
 
-def test_untyped_bytes_follow_the_swift_type(values_client: apus.Client) -> None:
+def test_untyped_bytes_are_base64_for_every_swift_type(values_client: apus.Client) -> None:
     model = pydantic.create_model("Untyped", text=(Any, b"page"), data=(Any, b"page"))
-    with pytest.warns(FutureWarning, match=r"Untyped\.text"):
-        echoed = values_client.actor("echo", "text").call("echo", model())
-    assert echoed == {"text": "page", "data": "cGFnZQ=="}
-
-
-def test_bytes_for_a_string_are_deprecated(values_client: apus.Client) -> None:
-    actor = values_client.actor("echo", "text")
-    with (
-        pytest.warns(FutureWarning, match=r"Fields\.text.*Utf8Bytes"),
-        pytest.raises(ValueError, match="utf-8"),
-    ):
-        actor.call("echo", model_with(text=b"\xff"))
+    echoed = values_client.actor("echo", "text").call("echo", model())
+    assert echoed == {"text": "cGFnZQ==", "data": "cGFnZQ=="}
 
 
 def test_the_decimal_of_a_model_reaches_every_numeric_type(values_client: apus.Client) -> None:
@@ -323,22 +319,8 @@ def test_the_decimal_of_a_model_reaches_every_numeric_type(values_client: apus.C
     }
 
 
-@pytest.mark.parametrize("zone", ["UTC0", "JST-9"])
-def test_a_naive_time_is_utc_on_every_machine(values_client: apus.Client, zone: str) -> None:
-    actor = values_client.actor("echo", "text")
-    try:
-        with pytest.MonkeyPatch.context() as patch, pytest.warns(UserWarning, match=r"Fields\.date"):
-            patch.setenv("TZ", zone)
-            time.tzset()
-            assert actor.call("echo", model_with(date=datetime(2026, 7, 1, 9))) == {
-                "date": "2026-07-01T09:00:00Z"
-            }
-    finally:
-        time.tzset()
-
-
 class Page(pydantic.BaseModel):
-    text: bytes
+    text: apus.Utf8Bytes
     data: bytes
 
 
@@ -347,7 +329,6 @@ def repeat_page(job: apus.Job, page: Page) -> Page:
     return Page(text=page.text + page.data, data=page.text)
 
 
-@pytest.mark.filterwarnings("ignore:Page.text")
 @pytest.mark.parametrize("process", [False, True])
 def test_a_job_tells_strings_from_data(values_node: Node, values_client: apus.Client, process: bool) -> None:
     worker = apus.Worker(values_node.url, token=TOKEN)

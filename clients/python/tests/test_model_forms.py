@@ -1,24 +1,27 @@
-"""Pydantic models that gave a right result with release 0.5 keep their JSON."""
+"""The settings, serializers and validators of a Pydantic model decide its JSON."""
 
 import base64
 import dataclasses
 import json
-import random
 import zlib
+from collections import OrderedDict, defaultdict, deque
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from decimal import Decimal
 from enum import Enum
 from types import MappingProxyType
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Literal, Self, TypeAlias
 
 import pydantic
 import pydantic_core
 import pytest
+from servers import FakeNode
 
 import apus
 from apus._codec import check_type, decode, decode_checkpoint, encode, encode_checkpoint, parse
 
 CONTENT: bytes = b"\xfb\xff\0\1"
+Shortened: TypeAlias = Annotated[bytes, pydantic.AfterValidator(lambda value: value[:2])]
 
 
 class Magic(Enum):
@@ -65,8 +68,16 @@ def test_a_model_sends_its_own_form(model: Any, value: object, text: object) -> 
     [
         (model_of(Annotated[bytes, pydantic.BeforeValidator(from_base64)]), "+/8AAQ==", CONTENT),
         (model_of(Annotated[bytes, pydantic.BeforeValidator(bytes.fromhex)]), "fbff0001", CONTENT),
-        (model_of(Annotated[bytes, pydantic.AfterValidator(lambda value: value)]), "+/8AAQ==", CONTENT),
-        (model_of(Annotated[bytes, pydantic.AfterValidator(lambda value: value[:2])]), "YWJj", b"ab"),
+        (model_of(Shortened, val_json_bytes="base64"), "YWJj", b"ab"),
+        (model_of(Annotated[apus.Utf8Bytes, pydantic.AfterValidator(from_base64)]), "+/8AAQ==", CONTENT),
+        (model_of(pydantic.Base64Bytes), "+/8AAQ==", CONTENT),
+        (model_of(pydantic.Base64UrlBytes | None), "-_8AAQ==", CONTENT),
+        (model_of(pydantic.SecretBytes), "+/8AAQ==", pydantic.SecretBytes(CONTENT)),
+        (model_of(Annotated[bytes | int, pydantic.Field(max_length=4)]), "+/8AAQ==", CONTENT),
+        (model_of(deque[bytes]), ["+/8AAQ=="], deque([CONTENT])),
+        (model_of(Sequence[bytes]), ["+/8AAQ=="], [CONTENT]),
+        (model_of(OrderedDict[str, bytes]), {"a": "+/8AAQ=="}, {"a": CONTENT}),
+        (model_of(defaultdict[str, list[bytes]]), {"a": ["+/8AAQ=="]}, {"a": [CONTENT]}),
         (model_of(bytes, val_json_bytes="base64"), "-_8AAQ==", CONTENT),
         (model_of(bytes, val_json_bytes="utf8"), "test", b"test"),
     ],
@@ -120,14 +131,17 @@ def test_the_content_never_selects_the_encoding() -> None:
         ],
     ],
 )
-def test_every_content_is_decoded_once(target: Any, config: dict[str, str]) -> None:
+def test_a_validator_of_bytes_needs_an_encoding(target: Any, config: dict[str, str], fake: FakeNode) -> None:
     model = model_of(target, **config)
-    contents = [random.Random(size).randbytes(size) for size in range(20)]
-    for content in [*contents, *map(to_base64, contents)]:
-        assert decode({"item": [to_base64(content).decode()]}, model).item == [content]
+    holder = dataclasses.make_dataclass("Holder", [("model", model | None, None)])
+    with apus.Client(fake.url, routing=False) as client:
+        for returns in (model, dict[str, int] | model, holder):
+            with pytest.raises(TypeError, match=r"Model\.item.*val_json_bytes"):
+                client.actor("box", "a").call("get", returns=returns)
+    assert fake.requests == []
 
 
-def test_a_validator_that_may_decode_twice_causes_a_warning() -> None:
+def test_the_validator_of_a_model_receives_the_content() -> None:
     class File(pydantic.BaseModel):
         item: bytes
 
@@ -136,12 +150,23 @@ def test_a_validator_that_may_decode_twice_causes_a_warning() -> None:
             self.item = zlib.decompress(self.item)
             return self
 
-    packed = Annotated[bytes, pydantic.AfterValidator(lambda value: zlib.decompress(value))]
-    members = {"item": to_base64(zlib.compress(CONTENT)).decode()}
-    for model in (File, model_of(packed)):
-        with pytest.warns(UserWarning, match=rf"{model.__name__}.*val_json_bytes"):
-            assert decode(members, model).item == CONTENT
-    assert decode(members, model_of(packed, val_json_bytes="base64")).item == CONTENT
+    assert decode({"item": to_base64(zlib.compress(CONTENT)).decode()}, File).item == CONTENT
+
+
+def test_the_validator_of_a_stored_checkpoint_receives_the_content_without_an_encoding() -> None:
+    assert decode_checkpoint({"item": "page"}, model_of(Shortened)).item == b"pa"
+    assert decode_checkpoint({"apus:exact": {"item": "+/8AAQ=="}}, model_of(Shortened)).item == CONTENT[:2]
+
+
+def test_the_validator_of_a_checkpoint_reverses_a_serializer_only_if_no_bytes_are_decoded() -> None:
+    encoded = Annotated[bytes, pydantic.PlainSerializer(to_base64)]
+    after = model_of(Annotated[encoded, pydantic.AfterValidator(from_base64)])
+    before = model_of(Annotated[encoded, pydantic.BeforeValidator(from_base64)])
+    members: dict[str, str] = {"item": "+/8AAQ=="}
+    assert decode_checkpoint(members, after).item == CONTENT
+    with pytest.raises(TypeError, match='mode="before"'):
+        decode_checkpoint({"apus:exact": members}, after)
+    assert decode_checkpoint({"apus:exact": members}, before).item == CONTENT
 
 
 @pytest.mark.parametrize("result", [Any, list[bytes]])

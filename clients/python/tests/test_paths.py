@@ -36,7 +36,6 @@ KEYS: list[list[str]] = [
     ["~", "escaped"],
     ["/" * 128] * 8,
 ]
-NOT_FOUND: str = '{"error":{"group":"request","code":"not_found","message":"","metadata":{}}}'
 
 
 def generated_keys(seed: str, count: int) -> list[list[str]]:
@@ -50,18 +49,15 @@ def generated_keys(seed: str, count: int) -> list[list[str]]:
 
 @pytest.fixture(scope="module")
 def proxies(folder: Path, services: Process) -> Iterator[dict[str, str]]:
-    """Proxies for one node. Those named `older` hide the escaped form, which release 0.5 lacks."""
+    """Proxies for one node."""
     with Node("example-node", folder / "proxied", services) as node:
         node.wait_until_listening()
-        older = f"location ~ /~/escaped/ {{ return 404 '{NOT_FOUND}'; }}"
         # Rewriting makes nginx decode the path even without a prefix.
         decoding = f"location / {{ rewrite ^(/apus)?(?s)(/.*) $2 break; proxy_pass {node.url}; }}"
         locations = {
             "prefix": f"location /apus/ {{ proxy_pass {node.url}/; }}",
             "capture": f"location ~ ^/apus(/.*) {{ proxy_pass {node.url}$1$is_args$args; }}",
             "rewrite": decoding,
-            "older, decoding": f"{older} {decoding}",
-            "older, unchanged": f"{older} location / {{ proxy_pass {node.url}; }}",
         }
         addresses: set[str] = set()
         while len(addresses) < len(locations):
@@ -119,34 +115,15 @@ def test_a_job_reports_to_its_actor(proxies: dict[str, str]) -> None:
         assert begin(client, "proxied", key="x/../globex,7").result(timeout=120) == 1
 
 
-def test_an_older_node_receives_only_unchanged_keys(proxies: dict[str, str]) -> None:
-    with connect(proxies["older, unchanged"]) as unchanged, connect(proxies["older, decoding"]) as decoding:
-        for key in KEYS:
-            assert list(unchanged.actor("counter", key).create().key) == key
-        assert decoding.actor("counter", "50% a+b@c?").create().key == ("50% a+b@c?",)
-        for key in KEYS[:5]:
-            with pytest.raises(apus.UnexpectedResponseError, match="would change the path"):
-                decoding.actor("counter", key).create()
-        for key in generated_keys("older", 40):
-            with suppress(apus.UnexpectedResponseError):
-                assert list(decoding.actor("counter", key).create().key) == key
-
-
-@pytest.mark.parametrize("proxy", ["rewrite", "older, unchanged"])
-def test_the_command_reaches_the_right_actor(proxies: dict[str, str], proxy: str) -> None:
-    with connect(proxies[proxy]) as client:
-        for key in generated_keys("command", 8 if proxy == "rewrite" else 0):
+def test_the_command_reaches_the_right_actor(proxies: dict[str, str]) -> None:
+    with connect(proxies["rewrite"]) as client:
+        for key in generated_keys("command", 8):
             # A program's argument cannot contain a null character.
             parts = [part.replace("\0", "") for part in key]
             client.actor("counter", parts).create()
-            shown = command(proxies[proxy], "actors", "show", "--json", "counter", *parts)
+            shown = command(proxies["rewrite"], "actors", "show", "--json", "counter", *parts)
             assert shown.returncode == 0, shown.stderr
             assert json.loads(shown.stdout)["key"] == parts
-
-
-def test_the_command_rejects_a_path_that_would_change(proxies: dict[str, str]) -> None:
-    shown = command(proxies["older, decoding"], "actors", "show", "counter", "acme", "x/../globex,7")
-    assert shown.returncode == 1 and "would change the path" in shown.stderr
 
 
 def test_the_command_reaches_the_right_limit(proxies: dict[str, str]) -> None:

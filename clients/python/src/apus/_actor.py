@@ -6,8 +6,7 @@ from typing import Any, Literal, TypeAlias
 
 from ._address import Address, path_segment
 from ._blobs import AsyncBlobs
-from ._codec import Encoded, Result, decode
-from ._conversion import Reader, with_body
+from ._codec import Result, check_type, decode, encode
 from ._documents import ActorInfo, CommandResult, Event, StreamEvent
 from ._session import POLL_MILLISECONDS, Request, Session
 from ._session import idempotency_key as valid_key
@@ -45,7 +44,7 @@ class AsyncActor:
         """
         request = self._change("PUT", "", timeout, idempotency_key)
         if input is not None:
-            request = with_body(self._session, request, input)
+            request = replace(request, body=encode(input))
         document = await self._session.fetch(request)
         return decode(document, ActorInfo) if document else ActorInfo(self.kind, self.key)
 
@@ -67,20 +66,18 @@ class AsyncActor:
         idempotency_key: str | None = None,
     ) -> Result:
         """Calls an action or a query, and returns its output."""
-        path = f"/actions/{path_segment(action)}"
-        reader = Reader(self._session, self._post(path, input, timeout, idempotency_key), returns)
-        document = await self._session.fetch(reader.request)
-        return reader.member(document["output"], "output")
+        check_type(returns)
+        request = self._post(f"/actions/{path_segment(action)}", input, timeout, idempotency_key)
+        document = await self._session.fetch(request)
+        return decode(document["output"], returns)
 
     def call_stream(
         self, action: str, input: object = None, *, returns: type[Result] | None = None
     ) -> AsyncStream[Result]:
         """Calls a streaming action, and iterates over its values."""
+        check_type(returns)
         request = self._post(f"/actions/{path_segment(action)}", input, None, None)
-        reader = Reader(self._session, request, returns)
-        return AsyncStream(
-            follow(self._session, reader.request, lambda event: reader.member(event.data, "output"))
-        )
+        return AsyncStream(follow(self._session, request, lambda event: decode(event.data, returns)))
 
     async def send(
         self,
@@ -111,24 +108,24 @@ class AsyncActor:
         idempotency_key: str | None = None,
     ) -> Result:
         """Sends a message to a completable queue, and returns the reply. A timeout leaves it queued."""
+        check_type(returns)
         message = _message(
             body, wait=True, timeoutMs=POLL_MILLISECONDS, priority=priority, dedupKey=dedup_key
         )
         request = self._post(f"/queues/{path_segment(queue)}", message, timeout, idempotency_key)
-        reader = Reader(self._session, replace(request, is_poll=True), returns)
-        document = await self._session.fetch(reader.request)
-        return reader.member(document.get("response"), "response")
+        document = await self._session.fetch(replace(request, is_poll=True))
+        return decode(document.get("response"), returns)
 
     async def result(self, *, returns: type[Result] | None = None, timeout: float | None = None) -> Result:
         """Waits for the run's output, by default without a time limit.
 
         Raises `RunFailedError` or `RunCancelledError` if the run ends without one.
         """
+        check_type(returns)
         path = f"/await?timeoutMs={POLL_MILLISECONDS}"
         request = self._read("POST", path, math.inf if timeout is None else timeout)
-        reader = Reader(self._session, replace(request, is_poll=True), returns)
-        document = await self._session.fetch(reader.request)
-        return reader.member(document.get("output"), "output")
+        document = await self._session.fetch(replace(request, is_poll=True))
+        return decode(document.get("output"), returns)
 
     async def cancel(self, *, rollback: bool = False, timeout: float | None = None) -> CommandResult:
         """Cancels the run. With `rollback`, its completed steps are compensated."""
@@ -141,11 +138,11 @@ class AsyncActor:
         """Subscribes to an event. Only retained events are delivered after a lost connection."""
 
         def convert(event: ServerEvent) -> Event[Result]:
-            return Event(reader.member(event.data, "data"), event.id)
+            return Event(decode(event.data, returns), event.id)
 
         request = replace(self._read("GET", f"/events/{path_segment(name)}", None), last_event_id=after)
-        reader = Reader(self._session, request, returns)
-        return AsyncStream(follow(self._session, reader.request, convert, allows_gaps=True))
+        check_type(returns)
+        return AsyncStream(follow(self._session, request, convert, allows_gaps=True))
 
     def stream(
         self,
@@ -163,15 +160,12 @@ class AsyncActor:
 
         def convert(event: ServerEvent) -> StreamEvent[Result]:
             item: StreamEvent[Any] = decode(event.data, StreamEvent)
-            location = ("x-streams", f"{self.kind}/{name}")
-            return (
-                replace(item, value=reader.value_at(item.value, location)) if item.type == "value" else item
-            )
+            return replace(item, value=decode(item.value, returns)) if item.type == "value" else item
 
         path = f"/streams/{path_segment(name)}?from={path_segment(start)}&wait={'true' if wait else 'false'}"
         request = replace(self._read("GET", path, None), last_event_id=after)
-        reader = Reader(self._session, request, returns)
-        return AsyncStream(follow(self._session, reader.request, convert))
+        check_type(returns)
+        return AsyncStream(follow(self._session, request, convert))
 
     def _read(self, method: str, path: str, timeout: float | None) -> Request:
         return Request(method, self._address.path + path, self._address, timeout=timeout)
@@ -180,9 +174,9 @@ class AsyncActor:
         return replace(self._read(method, path, timeout), idempotency_key=valid_key(key))
 
     def _post(self, path: str, body: object, timeout: float | None, key: str | None) -> Request:
-        return with_body(self._session, self._change("POST", path, timeout, key), body)
+        return replace(self._change("POST", path, timeout, key), body=encode(body))
 
 
 def _message(body: object, **options: object) -> object:
     present = {name: value for name, value in options.items() if value is not None}
-    return body.as_member("body", present) if isinstance(body, Encoded) else {"body": body} | present
+    return {"body": body} | present

@@ -14,7 +14,6 @@ from ._codec import decode, encode
 from ._cursor import Opened
 from ._documents import ActorInfo
 from ._environment import router_for, tls_or_default, token_or_default
-from ._errors import error_from
 from ._pool import PooledTransport
 from ._session import Headers, Request, Session
 from ._streams import AsyncStream
@@ -82,10 +81,6 @@ class AsyncClient:
         async def actors() -> AsyncGenerator[ActorInfo | Opened, None]:
             page = await self._session.fetch(Request("GET", path))
             _warn_about_omitted_kinds(page)
-            # Releases before 0.3 ignore the conditions that they do not know.
-            if "key" in filter and not page.get("indexed"):
-                message = "the node runs an older release that cannot filter by key"
-                raise error_from({"group": "request", "code": "malformed", "message": message})
             yield Opened()
             while True:
                 for document in page["actors"]:

@@ -7,8 +7,8 @@ import math
 import os
 import threading
 import traceback
-from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from dataclasses import dataclass
 from types import NoneType
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
@@ -16,19 +16,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
 from ._address import Address
 from ._blobs import AsyncBlobTransfers
 from ._blocking import BlobTransfers, complete
-from ._codec import (
-    Encoded,
-    Result,
-    check_type,
-    checked,
-    decode_checkpoint,
-    decode_input,
-    encode,
-    encode_checkpoint,
-    prepare,
-    reads_model_bytes,
-)
-from ._codec.schema import UNKNOWN, Location, Schema
+from ._codec import Result, check_type, checked, decode_checkpoint, decode_input, encode, encode_checkpoint
 from ._errors import ApusError
 from ._hosting import flush_output
 
@@ -48,7 +36,7 @@ MESSAGE_LENGTH_MAX: int = 4000
 
 logger: logging.Logger = logging.getLogger("apus.worker")
 
-# Performs "report", "blob" or "schema" for a job. It raises `lease.lost` after the job was cancelled.
+# Performs "report" or "blob" for a job. It raises `lease.lost` after the job was cancelled.
 # "progress" is a report that an upload sends, instead of the handler.
 Call: TypeAlias = Callable[[str, dict[str, Any]], Coroutine[Any, Any, Any]]
 # The JSON member of `apus:job-finish` that states how the job ended, such as `"output":1`.
@@ -114,13 +102,11 @@ class AsyncJob(_JobFacts, Generic[Progress]):
     def __init__(self, assignment: Assignment, call: Call) -> None:
         super().__init__(assignment)
         self._call: Call = call
-        self._stream: Location = ("x-streams", f"{self.kind}/{assignment.document.get('stream')}")
         self.blobs: AsyncBlobTransfers = _JobBlobs(call)
 
     async def emit(self, value: Progress, *, checkpoint: object = None) -> None:
         """Appends a value to the step's progress stream. With a checkpoint, waits until both are stored."""
-        content = await self._as_declared(prepare(value), self._stream)
-        await self._report(_within(content, VALUE_BYTES_MAX, "value"), checkpoint)
+        await self._report(_within(encode(value), VALUE_BYTES_MAX, "value"), checkpoint)
 
     async def heartbeat(self, *, checkpoint: object = None) -> None:
         """Restarts the step's timeout. With a checkpoint, waits until the checkpoint is stored."""
@@ -131,13 +117,6 @@ class AsyncJob(_JobFacts, Generic[Progress]):
         if checkpoint is not None:
             saved = _within(encode_checkpoint(checkpoint), CHECKPOINT_BYTES_MAX, "checkpoint")
         await _perform(self._call, "report", {"value": value, "checkpoint": saved})
-
-    async def _as_declared(self, value: Encoded, location: Location) -> bytes:
-        return value.as_declared(await self._schema(location)) if value.has_model_bytes else value.content
-
-    async def _schema(self, location: Location) -> Schema:
-        schema: Schema = await _perform(self._call, "schema", {"location": location})
-        return schema
 
 
 class Job(_JobFacts, Generic[Progress]):
@@ -215,30 +194,19 @@ class Handler:
         self._declared_input: Any = declared_input
         self._declared_output: Any = declared_output
         check_type(self._input_type, "the input")
-        self._needs_input_schema: bool = reads_model_bytes(self._input_type)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Lets a child process read the annotation again, because not every annotation can be pickled."""
         return Handler, (self.function, self._declared_input, self._declared_output)
 
-    def call(self, job: Job | AsyncJob, assignment: Assignment, schema: Schema = UNKNOWN) -> Any:
-        return self.function(job, decode_input(assignment.document.get("input"), self._input_type, schema))
-
-    async def _input_schema(self, job: AsyncJob) -> Schema:
-        return await job._schema(("x-tasks", job.task, "input")) if self._needs_input_schema else UNKNOWN
-
-    async def _outcome(self, output: object, job: AsyncJob) -> Outcome:
-        with _unretryable():
-            output = checked(output, self._declared_output, "the output")
-            content = await job._as_declared(prepare(output, "the output"), ("x-tasks", job.task, "output"))
-            return _output_member(content)
+    def call(self, job: Job | AsyncJob, assignment: Assignment) -> Any:
+        return self.function(job, decode_input(assignment.document.get("input"), self._input_type))
 
     def run(self, job: Job, assignment: Assignment) -> Outcome:
         process = os.getpid()
         status = 0
         try:
-            output = self.call(job, assignment, complete(self._input_schema(job._inner)))
-            return complete(self._outcome(output, job._inner))
+            return success(self.call(job, assignment), self._declared_output)
         except BaseException as error:
             status = _exit_status(error)
             return failure(error, job)
@@ -250,26 +218,15 @@ class Handler:
 
     async def run_async(self, job: AsyncJob, assignment: Assignment) -> Outcome:
         try:
-            output = await self.call(job, assignment, await self._input_schema(job))
-            return await self._outcome(output, job)
+            return success(await self.call(job, assignment), self._declared_output)
         except BaseException as error:
             return failure(error, job)
 
 
 def success(output: object, declared: Any = Any) -> Outcome:
-    with _unretryable():
-        output = checked(output, declared, "the output")
-        return _output_member(encode(output, "the output"))
-
-
-def _output_member(content: bytes) -> Outcome:
-    return b'"output":' + _within(content, OUTPUT_BYTES_MAX, "output")
-
-
-@contextmanager
-def _unretryable() -> Iterator[None]:
     try:
-        yield
+        content: bytes = encode(checked(output, declared, "the output"), "the output")
+        return b'"output":' + _within(content, OUTPUT_BYTES_MAX, "output")
     except (TypeError, ValueError) as error:
         raise Unretryable(str(error)) from error
 

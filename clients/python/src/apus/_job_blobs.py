@@ -1,7 +1,7 @@
 """Transfers the content of a job's blobs over the HTTP routes. This code runs on the worker's own event loop.
 
 A part that fails for any reason is repeated with `apus:job-blob`. That action needs base64, but it waits
-through outages, reports the node's errors, and works with older nodes.
+through outages and reports the node's errors.
 """
 
 import asyncio

@@ -10,7 +10,6 @@ from typing import Any
 
 from ._address import Address
 from ._codec import encode_with_bytes
-from ._codec.schema import Location, Schema, schema_at
 from ._errors import AccessError, ApusError, RequestTimeoutError, UnexpectedResponseError, UnreachableError
 from ._job import Assignment, Outcome, failure, is_lease_lost, lease_lost, logger
 from ._job_blobs import BlobRoutes
@@ -162,8 +161,6 @@ class Lease:
 
     async def _call(self, operation: str, members: dict[str, Any]) -> Any:
         self._check_running()
-        if operation == "schema":
-            return await self._schema(members["location"])
         if operation == "blob":
             self._blobs = self._blobs or BlobRoutes(self._session, self._actor, self._name, self._send_blob)
             try:
@@ -186,19 +183,6 @@ class Lease:
         if members["checkpoint"]:
             await batch.settled.wait()
             self._check_running()
-
-    async def _schema(self, location: Location) -> Schema:
-        """Waits through any outage, which must not decide the encoding, until the job ends."""
-        has_node_responded = False
-        while True:
-            with suppress(RequestTimeoutError, UnreachableError):
-                await self._session.load_types(self._actor)
-                # A proxy can refuse the document during an outage, so only a second refusal is final.
-                if self._session.types.document or has_node_responded:
-                    return schema_at(self._session.types.document, location)
-            self._check_running()
-            await self._send("beat")
-            has_node_responded = True
 
     async def _send_blob(self, members: dict[str, Any]) -> Any:
         return await self._send("blob", encode_with_bytes(members)[1:-1], may_pipeline=False)

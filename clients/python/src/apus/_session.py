@@ -8,7 +8,7 @@ import time
 import uuid
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from email.utils import mktime_tz, parsedate_tz
 from typing import Any, TypeAlias
 
@@ -16,9 +16,7 @@ import httpx
 
 from ._address import Address
 from ._codec import parse
-from ._declared_types import DeclaredTypes
 from ._errors import (
-    AccessError,
     ApusError,
     RequestTimeoutError,
     UnexpectedResponseError,
@@ -29,7 +27,7 @@ from ._errors import (
     unexpected_response,
 )
 from ._outgoing import Outgoing
-from ._paths import escaped_path, probe_paths
+from ._paths import escaped_path
 from ._proxies import Proxies
 from ._routing import PartitionMap, Router
 from ._token_retry import TokenFunctionError, TokenRetry, is_undecided, needs_token
@@ -51,7 +49,7 @@ POLL_MILLISECONDS: int = 3_000
 KEEP_ALIVE_MILLISECONDS: int = 2_000
 SINGLE_NODE_KEEP_ALIVE_MILLISECONDS: int = 5_000
 MISSED_KEEP_ALIVES_MAX: int = 3
-# Older nodes ignore the request, and send a comment every 20 seconds.
+# Behind a proxy that drops the request's header, a node sends a comment every 20 seconds.
 STREAM_SILENCE_SECONDS: float = 45
 # While a larger body arrives, the node sends interim responses, which show that the link works.
 SMALL_BODY_BYTES: int = 4 << 10
@@ -59,7 +57,6 @@ CUT_OFF_CHECK_SECONDS: float = 3
 # The node receives no deadline for a timeout of at least this length, which could overflow its integer.
 UNLIMITED_SECONDS: float = 1e9
 LONGEST_RETRY_AFTER_SECONDS: float = 3_600
-_TYPES_PATH: str = "/api/openapi.json"
 # A fixed value of these headers would give a request the body, the reply or the position of another.
 _RESERVED_HEADERS: frozenset[str] = frozenset(
     {"content-length", "idempotency-key", "last-event-id", "range", "transfer-encoding"}
@@ -84,10 +81,6 @@ class Request:
     last_event_id: str | None = None
     # The bytes of a blob to download. The reply's document is then their content.
     byte_range: range | None = None
-    # Whether the body or the reply needs `Session.types`.
-    needs_types: bool = False
-    # Creates the body after the types are loaded.
-    make_body: Callable[[], bytes] | None = None
     # Whether the request belongs to a job. Its URL has worked, so a response of a proxy means an outage.
     is_job: bool = False
     # Whether the body or the response is a part of a job's blob.
@@ -147,7 +140,6 @@ class Session:
         # For each node, the time of the next health check and the result of the last one.
         self._check_at: dict[str, float] = {}
         self._is_cut_off: dict[str, bool] = {}
-        self.types: DeclaredTypes = DeclaredTypes(transport.sleep)
 
     async def close(self) -> None:
         self._is_closed = True
@@ -171,51 +163,12 @@ class Session:
             self.router.node_failed(url, time.monotonic())
         return is_cut_off
 
-    async def load_types(self, address: Address | None, deadline: float | None = None) -> None:
-        """Raises an error unless the types, or a refusal to send them, are known by the deadline.
-
-        A timeout or an outage must never decide how bytes are encoded.
-        """
-        limit = time.monotonic() + self._timeout if deadline is None else deadline
-
-        async def download() -> Any:
-            try:
-                return await self.fetch(
-                    Request("GET", _TYPES_PATH, address, timeout=limit - time.monotonic())
-                )
-            except ApusError as error:
-                if isinstance(error, AccessError | UnexpectedResponseError) or error.code == "not_found":
-                    return None
-                raise
-
-        async def download_once(end: float) -> Any:
-            with suppress(ApusError, httpx.RequestError, _ProxyError):
-                url = await self.route(address, end)
-                return (await self._exchange(url, Request("GET", _TYPES_PATH), end)).document
-            return None
-
-        # Half of the time remains for the request itself.
-        await self.types.refresh(download_once, (time.monotonic() + limit) / 2)
-        if not await self.types.require(download, limit):
-            raise RequestTimeoutError("client", "timed_out", f"GET {_TYPES_PATH} did not complete")
-
-    async def _load_types_of(self, request: Request, deadline: float, timeout: float, was_sent: bool) -> None:
-        """Reports a timeout as the error of `request`, which has the idempotency key for a retry."""
-        try:
-            await self.load_types(request.address, deadline)
-        except (RequestTimeoutError, UnreachableError) as error:
-            if isinstance(error, UnreachableError) and not was_sent:
-                raise
-            server = self.transport.proxies.describe(self.router.choose(request.address, time.monotonic()))
-            problem = TimeoutError(f"the bytes of a model need the Swift types from {_TYPES_PATH}")
-            raise _final_error(request, server, problem, True, timeout) from error
-
     async def send_once(self, request: Request) -> Reply | None:
         """Makes one attempt, and returns `None` after any failure."""
         deadline = time.monotonic() + self._timeout
         with suppress(ApusError, httpx.RequestError, httpx.InvalidURL, _ProxyError):
             url = await self.route(request.address, deadline)
-            return await self._attempt(url, request, deadline, FIRST_ATTEMPT_SECONDS)
+            return await self._exchange(url, request, deadline, FIRST_ATTEMPT_SECONDS)
         return None
 
     async def send(self, request: Request, tokens: TokenRetry | None = None) -> Reply:
@@ -230,17 +183,12 @@ class Session:
             deadline = started + (
                 self._timeout if timeout == math.inf and not self._has_connected else timeout
             )
-            if request.needs_types:
-                await self._load_types_of(request, deadline, timeout, was_sent)
-            # One idempotency key has one body, even if the types arrive or change later.
-            if request.make_body and not was_sent:
-                request = replace(request, body=request.make_body())
             url = await self.route(request.address, deadline)
             delay = random.uniform(pause, 2 * pause)
             try:
                 if attempt_seconds > LINK_SILENCE_SECONDS:
                     await self._check_link(url, deadline)
-                reply = await self._attempt(
+                reply = await self._exchange(
                     url, request, started + timeout, min(deadline - time.monotonic(), attempt_seconds)
                 )
                 if not request.is_poll or reply.document.get("status") != "timedOut":
@@ -253,7 +201,6 @@ class Session:
                 # A node can interrupt a wait during its first poll.
                 tokens.was_accepted |= is_undecided(error) and request.is_poll and was_sent
                 if needs_token(error) or is_undecided(error):
-                    self.types.request_failed()
                     await self._pause(tokens.delay_after(error, deadline))
                     continue
                 problem = error
@@ -261,7 +208,6 @@ class Session:
                 if needs_backoff(error):
                     delay += max(1, self._seconds_until_retry(url))
                 elif needs_failover(error):
-                    self.types.request_failed()
                     self.router.node_failed(url, time.monotonic())
                 else:
                     if (error.group, error.code) == ("actor", "action_timed_out") and request.idempotency_key:
@@ -269,7 +215,6 @@ class Session:
                     raise
             except (httpx.RequestError, _ProxyError) as error:
                 problem = error
-                self.types.request_failed()
                 was_sent |= not isinstance(
                     error, httpx.ConnectError | httpx.ConnectTimeout | httpx.ProxyError
                 )
@@ -335,34 +280,6 @@ class Session:
         if self._is_closed:
             raise ApusError("client", "closed", "the client is closed")
 
-    async def _attempt(self, url: str, request: Request, deadline: float, seconds: float) -> Reply:
-        """Sends a request in a form that no proxy can redirect to another actor."""
-        escaped = escaped_path(request.path)
-        if escaped is None:
-            return await self._exchange(url, request, deadline, seconds)
-        try:
-            return await self._exchange(url, replace(request, path=escaped), deadline, seconds)
-        except ApusError as error:
-            if (error.group, error.code) != ("request", "not_found"):
-                raise
-        # A node before release 0.6 lacks the escaped form.
-        for probe in probe_paths(request.path):
-            if not await self._arrives_unchanged(url, probe, deadline, seconds):
-                raise unexpected_response(
-                    f"a proxy at {url} would change the path {request.path}; "
-                    "upgrade the nodes, or configure the proxy to pass paths unchanged"
-                )
-        return await self._exchange(url, request, deadline, seconds)
-
-    async def _arrives_unchanged(self, url: str, probe: str, deadline: float, seconds: float) -> bool:
-        try:
-            await self._exchange(url, Request("GET", probe), deadline, seconds)
-        except ApusError as error:
-            if needs_backoff(error) or needs_failover(error):
-                raise
-            return error.code == "method_not_allowed"
-        return False
-
     async def _exchange(
         self, url: str, request: Request, deadline: float, silence: float = math.inf
     ) -> Reply:
@@ -373,7 +290,7 @@ class Session:
         outgoing = Outgoing(
             request.method,
             url,
-            request.path,
+            escaped_path(request.path),
             self._headers(request, left),
             request.body,
             seconds=max(min(left, silence), 0.001),

@@ -10,7 +10,6 @@ from ._address import Address
 from ._blobs import PART_BYTES
 from ._blocking import BlobTransfers
 from ._codec import encode, encode_checkpoint, parse
-from ._codec.schema import UNKNOWN
 from ._errors import NotFoundError
 from ._job import Assignment, AsyncJob, Handler, Job, lease_lost, success
 
@@ -73,8 +72,6 @@ class FakeStep:
     async def _call(self, operation: str, members: dict[str, Any]) -> Any:
         if self._cancelled.is_set():
             raise lease_lost()
-        if operation == "schema":
-            return UNKNOWN
         if operation in ("blob", "progress"):
             return await self._transfer(operation, members)
         if members["value"] is not None:

@@ -5,15 +5,13 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .._errors import unexpected_response
-from .checks import check_type, checked, reads_model_bytes
+from .checks import check_type, checked
 from .model_bytes import Utf8Bytes
 from .reading import is_reading_checkpoint, read
 from .scalars import parse
-from .schema import UNKNOWN, Schema
-from .writing import Encoded, encode, encode_checkpoint, prepare
+from .writing import encode, encode_checkpoint
 
 __all__ = [
-    "Encoded",
     "Result",
     "Utf8Bytes",
     "check_type",
@@ -25,8 +23,6 @@ __all__ = [
     "encode_checkpoint",
     "encode_with_bytes",
     "parse",
-    "prepare",
-    "reads_model_bytes",
 ]
 
 # The type of a result. It is `Any` if the caller passes no `returns`.
@@ -47,16 +43,16 @@ def encode_with_bytes(members: Mapping[str, object]) -> bytes:
     return b'%s,"bytes":"%s"}' % (others[:-1], base64.b64encode(content))
 
 
-def decode(value: Any, returns: type[Result] | None, schema: Schema = UNKNOWN) -> Result:
+def decode(value: Any, returns: type[Result] | None) -> Result:
     try:
-        return cast(Result, read(value, returns or Any, "the result", schema))
+        return cast(Result, read(value, returns or Any, "the result"))
     except (TypeError, ValueError) as error:
         raise unexpected_response(f"the request succeeded, but {error}") from error
 
 
-def decode_input(value: Any, target: Any, schema: Schema = UNKNOWN) -> Any:
+def decode_input(value: Any, target: Any) -> Any:
     """Converts a job's input. Raises `TypeError` or `ValueError` if it does not match the type."""
-    return read(value, target, "the input", schema)
+    return read(value, target, "the input")
 
 
 def decode_checkpoint(value: Any, target: type[Result]) -> Result | None:

@@ -22,7 +22,7 @@ from .hints import (
     resolve,
 )
 from .scalars import SCALARS, remote_date
-from .writing import prepare
+from .writing import encode
 
 _PLAIN_TYPES: tuple[Any, ...] = (Any, None, NoneType, bool, int, float, str)
 
@@ -31,6 +31,7 @@ def check_type(target: Any, place: str = "the result") -> None:
     """Raises `TypeError` if JSON cannot be converted to the type."""
     if target not in _PLAIN_TYPES:
         _check_type(target, place, [])
+        _check_models(target, [])
 
 
 def _check_type(target: Any, place: str, visited: list[Any]) -> None:
@@ -86,8 +87,7 @@ def _required_members(hint: Hint, place: str) -> dict[str, Any]:
 def checked(value: Any, declared: Any, place: str) -> object:
     """Returns the value to send. Raises `ValueError` for a misspelled member, or a Unix time for a date.
 
-    `declared` is a type that `apus types` has generated. A value with a model is returned as `Encoded`,
-    because the check serializes the model, which consumes its iterators.
+    `declared` is a type that `apus types` has generated.
     """
     for part in _parts(value, declared, place):
         match part.value:
@@ -96,26 +96,26 @@ def checked(value: Any, declared: Any, place: str) -> object:
             case Mapping() if part.hint.is_typed_dict:
                 _check_names(part.value, member_types(part.hint.whole), part.place)
             case _ if is_model(type(part.value)):
-                encoded = prepare(value, place)
-                checked(json.loads(encoded.content), declared, place)
-                return encoded
+                checked(json.loads(encode(value, place)), declared, place)
+                break
     return value
 
 
-def reads_model_bytes(target: Any, visited: list[Any] | None = None) -> bool:
-    """Whether a type contains a model with plain `bytes`, which can be a `String` in Swift."""
-    visited = visited or []
+def _check_models(target: Any, visited: list[Any]) -> None:
+    """Checks every model in a type, because a union would silently skip one that cannot be read."""
     if target is None or "pydantic" not in sys.modules or target in visited:
-        return False
+        return
     visited.append(target)
     hint = resolve(target)
     if is_model(hint.origin):
-        return None in schema_of(hint.whole).read_encodings.values()
+        schema_of(hint.whole).check_readable()
+        return
     parts = [] if hint.origin is Literal else list(hint.arguments)
     if hint.is_typed_dict or hint.is_named_tuple or dataclasses.is_dataclass(hint.origin):
         with suppress(NameError):
             parts += member_types(hint.whole).values()
-    return any(reads_model_bytes(part, visited) for part in parts)
+    for part in parts:
+        _check_models(part, visited)
 
 
 @dataclasses.dataclass(frozen=True)

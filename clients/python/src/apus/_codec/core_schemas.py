@@ -3,18 +3,19 @@
 import dataclasses
 import threading
 from collections.abc import Callable, Hashable, Iterable, Iterator
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Protocol, Self, TypeAlias, TypeVar
 
 from .hints import json_name
-from .model_bytes import ENCODERS, ENCODING_KEY, SAMPLE, validated_sample, warn_about_text_bytes
-from .schema import UNKNOWN, Schema
+from .model_bytes import ENCODING_KEY
 
 Node: TypeAlias = dict[str, Any]
 # Some `bytes` nodes of a model's schema, by their `id`.
 Leaves: TypeAlias = frozenset[int]
 NO_LEAVES: Leaves = frozenset()
 WRITTEN_ALIAS: str = "serialization_alias"
+# Pydantic serializes the values of these nodes according to their class.
+UNTYPED: tuple[str, ...] = ("any", "function-plain", "is-instance", "call")
 
 _FIELDS: tuple[str, ...] = ("fields", "computed_fields", "arguments_schema")
 _ITEMS: tuple[str, ...] = ("items_schema", "values_schema")
@@ -79,7 +80,7 @@ class Scope:
 
 
 class Position(Protocol):
-    """A part of a JSON value, or of its Swift type."""
+    """A part of a JSON value."""
 
     identity: Hashable
 
@@ -95,7 +96,7 @@ Change: TypeAlias = Callable[[Node, Scope, Node], Node]
 class ModelSchema:
     """The core schema of a Pydantic model or dataclass. The user's class and its schema stay unchanged."""
 
-    def __init__(self, target: Any, *, is_checkpoint: bool = False, shares_nodes: bool = True) -> None:
+    def __init__(self, target: Any, *, is_checkpoint: bool = False) -> None:
         from pydantic import TypeAdapter
 
         # A model that names a later class has unresolved fields until it is rebuilt.
@@ -103,16 +104,13 @@ class ModelSchema:
             target.model_rebuild(raise_errors=False)
         self.root: Node = dict(TypeAdapter(target).core_schema)
         self._definitions: dict[str, Node] = {each["ref"]: each for each in self.root.get("definitions", ())}
-        self._target: Any = target
-        self._shares_nodes: bool = shares_nodes
-        if not shares_nodes:
-            self.root = self._inlined(self.root, frozenset())
         top = self.root
         while "config" not in top and (inner := top.get("schema") or self._referent(top)):
             top = inner
         self._scope: Scope = Scope(top.get("config", {}), target.__name__, is_checkpoint)
         self._classes: set[Any] = set()
         self.has_unions: bool = False
+        self.may_hold_iterators: bool = False
         # The names of the dataclass fields that have `metadata={"json": ...}`, by the `id` of their node.
         self._json_names: dict[int, str] = {}
         # The names of the fields that validation accepts without their alias, by the `id` of their node.
@@ -123,26 +121,20 @@ class ModelSchema:
         self.plain_bytes: dict[int, Scope] = {}
         # The encoding of each `bytes` node that no validator decodes.
         self.read_encodings: dict[int, str | None] = {}
-        # The validators of bytes that may or may not decode: they need a whole model, or reject the sample.
-        self.unknown_validators: set[int] = set()
+        # The field of each `bytes` node whose validator could expect either the text or the decoded content.
+        self._ambiguous_bytes: dict[int, str] = {}
         self._rewritten(self.root, self._scope, self._record)
         for only_written in self.read_encodings.keys() - bytes_leaves(self.root):
             del self.read_encodings[only_written]
-        # All rows of a list have the same Swift type.
-        self.for_swift: Callable[[Schema, str], tuple[ModelSchema, Leaves]]
-        self.for_swift = lru_cache(maxsize=8)(self._for_swift)
 
-    def _inlined(self, original: Node, enclosing: frozenset[str]) -> Node:
-        """Gives each use of a nested type its own nodes. Recursive uses keep their reference."""
-        referent = self._referent(original)
-        if referent and referent["ref"] not in enclosing:
-            own = {key: original[key] for key in original.keys() & {"serialization"}}
-            return self._inlined(referent, enclosing | {referent["ref"]}) | own
-        node = {key: value for key, value in original.items() if key != "ref"}
-        for key in set(_CHILDREN) - {"definitions"}:
-            for index, child in children(original, key):
-                node[key] = _replacing(node[key], index, self._inlined(child, enclosing))
-        return node
+    def check_readable(self, texts: Leaves = NO_LEAVES) -> None:
+        """Raises `TypeError` if a field needs `val_json_bytes`. The `bytes` in `texts` are not decoded."""
+        for leaf, name in self._ambiguous_bytes.items():
+            if leaf in self.read_encodings and leaf not in texts:
+                raise TypeError(
+                    f'{name} has a validator for its bytes; set val_json_bytes="base64" if the validator '
+                    'expects the content, or use mode="before" if it decodes the text'
+                )
 
     def _record(self, node: Node, scope: Scope, original: Node) -> Node:
         if node.get("type") == "bytes":
@@ -153,6 +145,8 @@ class ModelSchema:
         if node.get("type") in ("function-after", "function-wrap") and "val_json_bytes" not in scope.config:
             self._record_validator(original, scope)
         self.has_unions |= "choices" in node
+        self.may_hold_iterators |= node.get("type") in (*UNTYPED, "generator")
+        self.may_hold_iterators |= scope.config.get("extra_fields_behavior") == "allow"
         ignores_aliases = scope.config.get("validate_by_alias") is False
         if ignores_aliases or scope.config.get("validate_by_name") or scope.config.get("populate_by_name"):
             for index, field in children(original, "fields"):
@@ -169,16 +163,18 @@ class ModelSchema:
         return node
 
     def _record_validator(self, node: Node, scope: Scope) -> None:
-        """Leaves the text to a validator that decodes the sample, or that reverses a serializer."""
-        leaves = bytes_leaves(node, (*_ITEMS, *_INNER)) & self.read_encodings.keys()
-        encoding = "hex" if scope.write_encoding == "hex" else scope.read_encoding
-        result = validated_sample(node, encoding) if leaves else []
-        only_checks = result == [ENCODERS[encoding](SAMPLE).encode()]
-        if result == [SAMPLE] or (scope.has_serializer and not only_checks):
-            for leaf in leaves:
+        from pydantic import EncodedBytes
+
+        function: Any = node["function"]["function"]
+        leaves: set[int] = bytes_leaves(node, (*_ITEMS, *_INNER)) & self.read_encodings.keys()
+        for leaf in leaves:
+            # The client has chosen the form of a checkpoint's plain bytes, so it is the one to decode them.
+            plain: Scope | None = self.plain_bytes.get(leaf)
+            has_known_form: bool = scope.is_checkpoint and plain is not None and not plain.has_serializer
+            if isinstance(getattr(function, "__self__", None), EncodedBytes):
                 del self.read_encodings[leaf]
-        elif not result and bytes_leaves(node) & self.plain_bytes.keys():
-            self.unknown_validators.add(id(node))
+            elif not (has_known_form or _is_built_in(function) or self.read_encodings[leaf] == "utf8"):
+                self._ambiguous_bytes[leaf] = scope.name
 
     def build(self, builder: Callable[[Any, Any], Any], change: Change) -> Any:
         """Builds a serializer or a validator from a changed copy. Returns `None` if nothing has changed."""
@@ -272,31 +268,6 @@ class ModelSchema:
                     case declared:
                         yield field, alias_paths(declared)
 
-    def _for_swift(self, swift: Schema, alias: str) -> tuple["ModelSchema", Leaves]:
-        """Returns a schema and its `bytes` nodes that are a `String` in Swift, and warns about each."""
-        if swift is UNKNOWN or not self.plain_bytes:
-            return self, NO_LEAVES
-        setting = "val_json_bytes" if alias == "validation_alias" else "ser_json_bytes"
-        plain = {leaf: scope for leaf, scope in self.plain_bytes.items() if setting not in scope.config}
-        parts = list(self.walk(swift, alias))
-        parts += [(node["keys_schema"], part.key()) for node, part in parts if "keys_schema" in node]
-        pairs = [(id(node), part) for node, part in parts if id(node) in plain]
-        texts = frozenset(leaf for leaf, part in pairs if part.is_string)
-        is_mixed = any(leaf in texts and part.is_data for leaf, part in pairs)
-        if is_mixed and self._shares_nodes:
-            return ModelSchema(self._target, shares_nodes=False).for_swift(swift, alias)
-        for leaf, part in pairs:
-            scope = plain[leaf]
-            if leaf not in texts or scope.has_serializer:
-                continue
-            name = scope.name
-            if part.is_data:
-                raise TypeError(
-                    f"{name} is both a String and Data in Swift; use apus.Utf8Bytes for the String"
-                )
-            warn_about_text_bytes(name)
-        return self, texts
-
 
 _cached_schema: Callable[..., ModelSchema] = lru_cache(maxsize=1024)(ModelSchema)
 
@@ -304,6 +275,13 @@ _cached_schema: Callable[..., ModelSchema] = lru_cache(maxsize=1024)(ModelSchema
 def schema_of(target: Any, *, is_checkpoint: bool = False) -> ModelSchema:
     # `lru_cache` would keep separate entries for an omitted argument and its default.
     return _cached_schema(target, is_checkpoint=is_checkpoint)
+
+
+def _is_built_in(validator: Any) -> bool:
+    """Whether Pydantic has added a validator itself, as for a secret, a constraint or a `deque`."""
+    function: Any = validator.func if isinstance(validator, partial) else validator
+    module: str = getattr(function, "__module__", None) or ""
+    return module.partition(".")[0] in ("pydantic", "collections")
 
 
 def children(node: Node, key: str) -> list[tuple[Any, Node]]:

@@ -5,16 +5,12 @@ and they also encode the result of a serializer that has already produced base64
 """
 
 import base64
-import json
-import warnings
 from collections import deque
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Annotated, Any, TypeAlias
 
 from .scalars import base64_text
 
-SAMPLE: bytes = b"apus"
 # The metadata of a core schema node that overrides the model's encoding.
 ENCODING_KEY: str = "apus_encoding"
 
@@ -51,11 +47,6 @@ class _Utf8:
 Utf8Bytes: TypeAlias = Annotated[bytes, _Utf8()]
 
 
-def warn_about_text_bytes(field: str) -> None:
-    advice = f"{field} is a String in Swift, for which bytes is deprecated; use apus.Utf8Bytes or str"
-    warnings.warn(advice, FutureWarning, stacklevel=1)
-
-
 def bytes_in(value: object, depth: int = 6) -> list[bytes]:
     """Lists the bytes in collections and attributes. The depth is limited, because objects can be cyclic."""
     if isinstance(value, bytes):
@@ -65,15 +56,3 @@ def bytes_in(value: object, depth: int = 6) -> list[bytes]:
     if not isinstance(value, list | tuple | set | frozenset | deque):
         value = list((value if isinstance(value, dict) else getattr(value, "__dict__", {})).values())
     return [each for item in value for each in bytes_in(item, depth - 1)]
-
-
-def validated_sample(node: Any, encoding: str | None) -> list[bytes]:
-    """Returns the bytes that a field's validators make of the encoded `SAMPLE`, or none if they reject it."""
-    from pydantic_core import SchemaValidator
-
-    text = ENCODERS[encoding](SAMPLE)
-    for shape in (text, [text], {"0": text}):
-        # A validator that expects other content can fail in any way.
-        with suppress(Exception):
-            return bytes_in(SchemaValidator(node).validate_json(json.dumps(shape)))
-    return []

@@ -2,7 +2,6 @@
 
 import copy
 import json
-import warnings
 from collections.abc import Callable, Hashable
 from contextlib import suppress
 from contextvars import ContextVar
@@ -11,7 +10,7 @@ from typing import Any
 
 from .core_schemas import Leaves, ModelSchema, Node, Scope, children, is_required
 from .fit import ModelFit
-from .model_bytes import DECODERS, bytes_in
+from .model_bytes import DECODERS
 from .scalars import ExactNumber, RemoteDate, disguised_values, parse, remote_date
 
 ALIAS: str = "validation_alias"
@@ -69,6 +68,7 @@ class ModelReader:
     _alias: str = ALIAS
 
     def __init__(self, schema: ModelSchema, target: Any, texts: Leaves) -> None:
+        schema.check_readable(texts)
         self._schema: ModelSchema = schema
         self._target: Any = target
         self._encodings: dict[int, str | None] = {
@@ -160,9 +160,6 @@ class ModelReader:
                 return validating("before", lambda value: self._decoded(id(original), value)) | {
                     "schema": node
                 }
-            case "function-after" if self._encodings and id(original) in self._schema.unknown_validators:
-                watched = partial(_watched, node["function"]["function"], scope)
-                return node | {"function": node["function"] | {"function": watched}}
             case "union" if any(choice["type"] == "str" for _, choice in children(original, "choices")):
                 members = children(original, "choices")
                 if "val_json_bytes" in scope.config:
@@ -211,20 +208,6 @@ def _keep_digits(node: Node, slot: Slot) -> None:
         slot.replace(slot.value.digits)
     elif node.get("type") == "datetime" and remote_date(slot.value):
         slot.replace(getattr(slot.value, "digits", str(slot.value)))
-
-
-def _watched(validator: Callable[..., Any], scope: Scope, value: object, *info: object) -> object:
-    """Warns about a validator that may decode base64 a second time."""
-    before = set(bytes_in(value))
-    result = validator(value, *info)
-    after = set(bytes_in(result))
-    if before - after and after - before:
-        warnings.warn(
-            f"a validator changes the bytes of {scope.name} after their base64 was decoded; set "
-            'val_json_bytes="base64" if it expects the content, or use mode="before" if it expects the text',
-            stacklevel=1,
-        )
-    return result
 
 
 def _remote_date(value: object) -> RemoteDate:

@@ -5,17 +5,27 @@ import dataclasses
 import json
 import math
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Set, ValuesView
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set, ValuesView
 from contextvars import ContextVar
 from datetime import UTC, datetime
 from enum import Enum
 from functools import lru_cache, partial
+from itertools import repeat
 from typing import Any, TypeAlias
 
-from .core_schemas import NO_LEAVES, Leaves, ModelSchema, Node, Scope, bytes_leaves, is_model, schema_of
+from .core_schemas import (
+    NO_LEAVES,
+    UNTYPED,
+    Leaves,
+    ModelSchema,
+    Node,
+    Scope,
+    bytes_leaves,
+    is_model,
+    schema_of,
+)
 from .hints import dataclass_members
 from .model_bytes import ENCODERS, bytes_in
-from .replay import Replay
 from .scalars import (
     NUMBER_PREFIX,
     REJECTION_PREFIX,
@@ -30,34 +40,13 @@ from .scalars import (
 Function: TypeAlias = Callable[..., Any]
 
 SECRET_ADVICE: str = "would arrive as asterisks; send its get_secret_value(), or exclude it"
-# Pydantic serializes the values of these nodes according to their class.
-_UNTYPED: tuple[str, ...] = ("any", "function-plain", "is-instance", "call")
+_ITERATOR_ADVICE: str = "is an iterator, which can be read only once; use a list"
 _UNCHANGED: frozenset[type] = frozenset({str, int, bool, type(None)})
+_SCALARS: frozenset[type] = _UNCHANGED | {float}
 
-
-@dataclasses.dataclass(frozen=True)
-class WrittenBytes:
-    """Bytes without a configured encoding that were written as base64."""
-
-    field: str
-    content: bytes
-    text: str
-
-
-@dataclasses.dataclass
-class Findings:
-    """Facts about the models of one value."""
-
-    # The key is the `id` of the text, because an equal text can be an ordinary `str`.
-    written_bytes: dict[int, WrittenBytes] = dataclasses.field(default_factory=dict)
-    replay: Replay = dataclasses.field(default_factory=Replay)
-    # Whether Swift declares the current model. The keys of its objects cannot be `Data`.
-    is_declared: bool = False
-    text_key_fields: set[str] = dataclasses.field(default_factory=set)
-    naive_fields: set[str] = dataclasses.field(default_factory=set)
-
-
-current_findings: ContextVar[Findings | None] = ContextVar("current_findings", default=None)
+# Collects the fields whose `datetime` has no time zone. A wrap serializer could cut up a placeholder.
+# A checkpoint collects none, because only Python reads it.
+naive_fields: ContextVar[list[str] | None] = ContextVar("naive_fields", default=None)
 
 
 def dump_model(model: Any, schema: ModelSchema, texts: Leaves = NO_LEAVES) -> Any:
@@ -67,6 +56,47 @@ def dump_model(model: Any, schema: ModelSchema, texts: Leaves = NO_LEAVES) -> An
 @lru_cache(maxsize=1024)
 def dumper(schema: ModelSchema, model_type: Any, texts: Leaves) -> Function:
     """Returns the function that converts a model to a JSON value. The `bytes` in `texts` stay UTF-8."""
+    dump: Function = _adapted_dumper(schema, model_type, texts)
+    if not schema.may_hold_iterators:
+        return dump
+
+    def dump_without_iterators(model: Any) -> Any:
+        # A serializer or a computed field could consume the iterator, and leave it empty for a second dump.
+        if field := _iterator_field(model):
+            return rejection_placeholder(f"has the field {field}, whose value {_ITERATOR_ADVICE}", TypeError)
+        return dump(model)
+
+    return dump_without_iterators
+
+
+def _iterator_field(model: object) -> str | None:
+    """Returns the name of a field that holds an iterator, at any depth."""
+    pending: list[tuple[str, Any]] = [("", model)]
+    visited: set[int] = set()
+    while pending:
+        field, value = pending.pop()
+        if id(value) in visited:
+            continue
+        visited.add(id(value))
+        parts: Iterable[tuple[str, Any]] = ()
+        if is_model(type(value)) or dataclasses.is_dataclass(type(value)):
+            parts = [(f"{type(value).__name__}.{name}", item) for name, item in _fields(value).items()]
+        elif isinstance(value, dict | list | tuple | set | frozenset | deque):
+            parts = zip(repeat(field), value.values() if isinstance(value, dict) else value)
+        elif isinstance(value, Iterator):
+            return field
+        pending += [part for part in parts if type(part[1]) not in _SCALARS]
+    return None
+
+
+def _fields(value: Any) -> dict[str, Any]:
+    if dataclasses.is_dataclass(value):
+        return {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
+    extras: dict[str, Any] = getattr(value, "__pydantic_extra__", None) or {}
+    return {**vars(value), **extras}
+
+
+def _adapted_dumper(schema: ModelSchema, model_type: Any, texts: Leaves) -> Function:
     from pydantic import BaseModel
     from pydantic_core import SchemaSerializer
 
@@ -116,8 +146,6 @@ def _adapted(texts: Leaves, node: Node, scope: Scope, original: Node) -> Node:
         case {"function": function}:
             if own["type"] == "function-wrap":
                 own.setdefault("schema", leaf.adapted(node))
-            if node["type"] in ("model", "dataclass") and not own.get("is_field_serializer"):
-                function = partial(_serialize_rewound, function)
             is_typed = own.get("return_schema", {}).get("type", "any") != "any"
             own["function"] = leaf.around(function, is_typed=is_typed)
     return node | {"serialization": own}
@@ -165,13 +193,14 @@ class _Leaf:
                 serializer = _plain(self.date)
             case "json" if self.scope.is_checkpoint:
                 serializer = {"type": "function-wrap", "function": _quoted_if_text, "info_arg": True}
-            case "set" | "frozenset" | "generator":
+            case "generator":
+                serializer = _plain(_reject_iterator)
+            case "set" | "frozenset":
                 items = {
                     "type": "list",
                     "items_schema": node.get("items_schema") or self.adapted({"type": "any"}),
                 }
-                to_list = _listed if node["type"] == "generator" else _sorted
-                serializer = _plain(to_list) | {"return_schema": items}
+                serializer = _plain(_sorted) | {"return_schema": items}
             case "model" | "dataclass" if config.get("polymorphic_serialization"):
                 # Pydantic would use the subclass's own serializer.
                 node = node | {"config": config | {"polymorphic_serialization": False}}
@@ -182,7 +211,7 @@ class _Leaf:
                 return node | {"items_schema": self.adapted({"type": "any"})}
             case "dict" if "values_schema" not in node:
                 return node | {"values_schema": self.adapted({"type": "any"})}
-            case kind if kind in _UNTYPED:
+            case kind if kind in UNTYPED:
                 serializer = _plain(self.untyped)
             case _:
                 return node
@@ -192,7 +221,7 @@ class _Leaf:
         """Keeps a serializer's result, except a mask. Bytes that it only passes on follow the usual rules."""
 
         def serialize(*arguments: Any) -> Any:
-            result = _replay().call(function, arguments)
+            result = function(*arguments)
             if type(result) in _UNCHANGED:
                 is_mask = type(result) is str and _is_mask(result, arguments)
                 return rejection_placeholder(SECRET_ADVICE, TypeError) if is_mask else result
@@ -213,11 +242,7 @@ class _Leaf:
             return value.decode()
         if not isinstance(value, bytes | bytearray | memoryview):
             raise _mismatch(value)
-        content = bytes(value)
-        text = ENCODERS[self.scope.write_encoding](content)
-        if content and not self.scope.write_encoding and (findings := current_findings.get()):
-            findings.written_bytes[id(text)] = WrittenBytes(self.scope.name, content, text)
-        return text
+        return ENCODERS[self.scope.write_encoding](bytes(value))
 
     def constant(self, constants: list[Any], value: object) -> object:
         if value not in constants:
@@ -233,8 +258,8 @@ class _Leaf:
             return self.untyped(value.original)
         if value.utcoffset() is not None:
             return value if value.utcoffset() in USUAL_OFFSETS else value.astimezone(UTC)
-        if findings := current_findings.get():
-            findings.naive_fields.add(self.scope.name)
+        if (fields := naive_fields.get()) is not None:
+            fields.append(self.scope.name)
         return value
 
     def untyped(self, value: Any) -> object:
@@ -264,7 +289,7 @@ class _Leaf:
             case _ if dataclasses.is_dataclass(type(value)):
                 return self.untyped(dataclass_members(value))
             case Iterator():
-                return self.untyped(_listed(value))
+                return _reject_iterator(value)
             case Mapping():
                 return self.untyped(dict(value))
             case _ if hasattr(value, "get_secret_value"):
@@ -281,10 +306,6 @@ class _Leaf:
         return dump_model(value, schema_of(type(value), is_checkpoint=self.scope.is_checkpoint))
 
     def _key(self, key: object) -> object:
-        findings = current_findings.get() if isinstance(key, bytes) and self.encodes_bytes else None
-        if findings and findings.is_declared:
-            findings.text_key_fields.add(self.scope.name)
-            return key
         return key if isinstance(key, str | tuple) else self.untyped(key)
 
 
@@ -310,18 +331,10 @@ def _is_mask(text: str, arguments: tuple[Any, ...]) -> bool:
     return False
 
 
-def _listed(items: object) -> list[Any]:
+def _reject_iterator(items: object) -> str:
     if not isinstance(items, Iterator):
         raise _mismatch(items)
-    return _replay().listed(items)
-
-
-def _replay() -> Replay:
-    return (current_findings.get() or Findings()).replay
-
-
-def _serialize_rewound(function: Function, model: object, *others: object) -> Any:
-    return function(_replay().rewound_model(model), *others)
+    return rejection_placeholder(_ITERATOR_ADVICE, TypeError)
 
 
 def _sorted(items: object) -> list[Any]:

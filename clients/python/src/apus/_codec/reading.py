@@ -10,18 +10,17 @@ from typing import Any, Literal
 from uuid import UUID
 
 from .checkpoint_reading import checkpoint_reader_of
-from .core_schemas import WRITTEN_ALIAS, is_model, schema_of
+from .core_schemas import NO_LEAVES, WRITTEN_ALIAS, Leaves, is_model, schema_of
 from .fit import fit_of, is_certain
 from .hints import COLLECTIONS, MAPPINGS, Hint, has_default, json_name, member_types, resolve
 from .model_reading import ALIAS, reader_of, reads_text_pairs
 from .scalars import EXACT_FORM, SCALARS, Pairs, mismatch, parse, read_scalar
-from .schema import UNKNOWN, Schema
 from .writing import encode_checkpoint
 
 is_reading_checkpoint: ContextVar[bool] = ContextVar("is_reading_checkpoint", default=False)
 
 
-def read(value: Any, target: Any, place: str, swift: Schema = UNKNOWN) -> Any:
+def read(value: Any, target: Any, place: str) -> Any:
     """Raises a `TypeError` or a `ValueError` that names the place of a mismatch."""
     if target is Any or type(value) is target:
         return value
@@ -29,9 +28,9 @@ def read(value: Any, target: Any, place: str, swift: Schema = UNKNOWN) -> Any:
     if hint.origin is Any:
         return value
     if hint.is_union:
-        return _read_union(value, hint, place, swift)
+        return _read_union(value, hint, place)
     if is_model(hint.origin):
-        return _read_model(value, hint.whole, swift)
+        return _read_model(value, hint.whole)
     if hasattr(hint.origin, "model_validate_json"):
         return hint.origin.model_validate_json(json.dumps(value))
     if hint.origin in SCALARS:
@@ -47,20 +46,17 @@ def read(value: Any, target: Any, place: str, swift: Schema = UNKNOWN) -> Any:
             except ValueError:
                 raise ValueError(mismatch(value, target, place)) from None
         case dict() if dataclasses.is_dataclass(hint.origin):
-            return _read_dataclass(value, hint, place, swift)
+            return _read_dataclass(value, hint, place)
         case dict() | list() if hint.origin in MAPPINGS:
-            return _read_mapping(value, hint, place, swift)
+            return _read_mapping(value, hint, place)
         case dict() if hint.is_typed_dict:
             # Members may be missing or extra, as in a state from an earlier release.
             types = member_types(hint.whole)
-            return {
-                name: read(item, types.get(name, Any), f"{place}.{name}", swift.member(name))
-                for name, item in value.items()
-            }
+            return {name: read(item, types.get(name, Any), f"{place}.{name}") for name, item in value.items()}
         case dict() if hint.is_subclass(dict):
             return value
         case list() if hint.origin in COLLECTIONS or hint.is_named_tuple:
-            return _read_items(value, hint, place, swift)
+            return _read_items(value, hint, place)
         case float() if hint.origin is float:
             return value
         case _ if type(value) is int and hint.origin is float:
@@ -70,9 +66,10 @@ def read(value: Any, target: Any, place: str, swift: Schema = UNKNOWN) -> Any:
     raise TypeError(mismatch(value, target, place))
 
 
-def _read_model(value: Any, target: Any, swift: Schema) -> Any:
+def _read_model(value: Any, target: Any) -> Any:
     is_checkpoint = is_reading_checkpoint.get()
-    schema, texts = schema_of(target, is_checkpoint=is_checkpoint).for_swift(swift, ALIAS)
+    schema = schema_of(target, is_checkpoint=is_checkpoint)
+    texts: Leaves = NO_LEAVES
     if is_checkpoint:
         if isinstance(value, dict) and EXACT_FORM in value:
             value = value[EXACT_FORM]
@@ -82,7 +79,7 @@ def _read_model(value: Any, target: Any, swift: Schema) -> Any:
     return reader_of(schema, target, texts).read(value)
 
 
-def _read_union(value: Any, hint: Hint, place: str, swift: Schema) -> Any:
+def _read_union(value: Any, hint: Hint, place: str) -> Any:
     if not isinstance(value, str | dict | list) and type(value) in hint.arguments:
         return value
     alternatives = hint.alternatives
@@ -96,23 +93,23 @@ def _read_union(value: Any, hint: Hint, place: str, swift: Schema) -> Any:
         token = reads_text_pairs.set(False)
         try:
             with suppress(TypeError):
-                return _read_best(value, alternatives, place, swift)
+                return _read_best(value, alternatives, place)
         finally:
             reads_text_pairs.reset(token)
-    return _read_best(value, alternatives, place, swift)
+    return _read_best(value, alternatives, place)
 
 
-def _read_best(value: Any, alternatives: list[Any], place: str, swift: Schema) -> Any:
+def _read_best(value: Any, alternatives: list[Any], place: str) -> Any:
     problems: list[str] = []
     for index, alternative in enumerate(alternatives):
         try:
-            result = read(value, alternative, place, swift)
+            result = read(value, alternative, place)
         except (TypeError, ValueError) as error:
             problems.append(str(error))
             continue
         for better in _better_alternatives(value, alternative, alternatives[index + 1 :]):
             with suppress(TypeError, ValueError):
-                return read(value, better, place, swift)
+                return read(value, better, place)
         return result
     raise TypeError(", and ".join(problems))
 
@@ -138,16 +135,15 @@ def _is_case_of(members: dict[str, Any], hint: Hint) -> bool:
     return hint.is_typed_dict and hint.origin.__required_keys__ <= members.keys()
 
 
-def _read_items(values: list[Any], hint: Hint, place: str, swift: Schema) -> Any:
+def _read_items(values: list[Any], hint: Hint, place: str) -> Any:
     types = hint.item_types(len(values))
     if len(types) != len(values):
         raise TypeError(f"{place} has {len(values)} items, not {len(types)}")
-    declared = swift.member(0)
-    items = [read(item, types[index], f"{place}[{index}]", declared) for index, item in enumerate(values)]
+    items = [read(item, types[index], f"{place}[{index}]") for index, item in enumerate(values)]
     return hint.origin(*items) if hint.is_named_tuple else COLLECTIONS[hint.origin](items)
 
 
-def _read_mapping(value: dict[str, Any] | list[Any], hint: Hint, place: str, swift: Schema) -> dict[Any, Any]:
+def _read_mapping(value: dict[str, Any] | list[Any], hint: Hint, place: str) -> dict[Any, Any]:
     key_type, item_type = hint.arguments or (str, Any)
     result: dict[Any, Any]
     if isinstance(value, dict):
@@ -162,7 +158,7 @@ def _read_mapping(value: dict[str, Any] | list[Any], hint: Hint, place: str, swi
     for key, item in entries:
         if key in result:
             raise ValueError(f"{place} has the key {key!r} twice")
-        result[key] = read(item, item_type, f"{place}.{key}", swift.member(str(key)))
+        result[key] = read(item, item_type, f"{place}.{key}")
     return result
 
 
@@ -176,7 +172,7 @@ def _read_key(name: str, target: Any, place: str) -> Any:
         raise
 
 
-def _read_dataclass(members: dict[str, Any], hint: Hint, place: str, swift: Schema) -> Any:
+def _read_dataclass(members: dict[str, Any], hint: Hint, place: str) -> Any:
     """Ignores unknown members, so that the actor's type can gain properties."""
     types = member_types(hint.whole)
     values: dict[str, Any] = {}
@@ -187,7 +183,7 @@ def _read_dataclass(members: dict[str, Any], hint: Hint, place: str, swift: Sche
         # Swift omits a property that is nil.
         if name not in members and not resolve(types[field.name]).is_optional:
             raise TypeError(f"{place} has no member {name!r}")
-        values[field.name] = read(members.get(name), types[field.name], f"{place}.{name}", swift.member(name))
+        values[field.name] = read(members.get(name), types[field.name], f"{place}.{name}")
     result = hint.origin(**values)
     if is_reading_checkpoint.get():
         _restore_assigned_fields(result, members, types, place)

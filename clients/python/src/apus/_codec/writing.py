@@ -4,10 +4,9 @@ import dataclasses
 import json
 import math
 import re
-import warnings
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Set, ValuesView
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Mapping, Set, ValuesView
+from contextlib import suppress
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from enum import Enum
@@ -15,10 +14,9 @@ from functools import lru_cache
 from typing import Any
 from uuid import UUID
 
-from .core_schemas import NO_LEAVES, WRITTEN_ALIAS, is_model, schema_of
+from .core_schemas import NO_LEAVES, is_model, schema_of
 from .hints import dataclass_members
-from .model_bytes import warn_about_text_bytes
-from .model_writing import SECRET_ADVICE, Findings, WrittenBytes, current_findings, dump_model, dumper
+from .model_writing import SECRET_ADVICE, dump_model, dumper, naive_fields
 from .scalars import (
     EXACT_FORM,
     NUMBER_PREFIX,
@@ -34,98 +32,36 @@ from .scalars import (
     number_placeholder,
     rejection_placeholder,
 )
-from .schema import UNKNOWN, Schema
 
 # Swift's `Decimal` is a 128-bit integer times a power of ten.
 SIGNIFICAND_LIMIT: int = 1 << 128
 EXPONENTS: range = range(-128, 128)
+_ZONE_ADVICE: str = "set tzinfo, or call astimezone()"
 _NUMBER: re.Pattern[str] = re.compile(f'"{NUMBER_PREFIX}([^"]*)"')
-
-
-@dataclasses.dataclass(frozen=True)
-class Encoded:
-    """The JSON of a value according to its Python types."""
-
-    content: bytes
-    value: object
-    place: str
-    findings: Findings
-
-    @property
-    def has_model_bytes(self) -> bool:
-        """Whether it has bytes of a model, which are text if Swift declares a `String`."""
-        return bool(self.findings.written_bytes)
-
-    def as_member(self, name: str, others: Mapping[str, object]) -> "Encoded":
-        """Nests the value in an object without serializing it again."""
-        members = {name: self, **others}
-        parts = [encode(key) + b":" + encode(item, key) for key, item in members.items()]
-        return Encoded(b"{%s}" % b",".join(parts), {name: self.value, **others}, self.place, self.findings)
-
-    def as_declared(self, schema: Schema) -> bytes:
-        if schema is UNKNOWN:
-            return self.content
-        findings = dataclasses.replace(
-            self.findings, written_bytes=dict(self.findings.written_bytes), text_key_fields=set()
-        )
-        walker = _Walker(findings=findings)
-        with _recording(walker.findings):
-            content = walker.encode(self.value, self.place, schema)
-        for name in findings.text_key_fields:
-            warn_about_text_bytes(name)
-        return content if walker.has_text_bytes or findings.text_key_fields else self.content
 
 
 def encode(value: object, place: str = "the value") -> bytes:
     """Raises a `TypeError` or a `ValueError` that names the field."""
-    return prepare(value, place).content
-
-
-def prepare(value: object, place: str = "the value") -> Encoded:
-    if isinstance(value, Encoded):
-        return value
-    walker = _Walker()
-    with _recording(walker.findings):
-        try:
-            direct = _encode_directly(value)
-        except ValueError:
-            # The walker names the place. It finds no problem if the failing iterator is already consumed.
-            walker.encode(value, place, UNKNOWN)
-            raise
-        content = direct or walker.encode(value, place, UNKNOWN)
-    for name in walker.findings.naive_fields:
-        advice = f"{name} has no time zone, so a Swift Date reads it as UTC; set tzinfo, or use NaiveDatetime"
-        warnings.warn(advice, stacklevel=1)
-    return Encoded(content, value, place, walker.findings)
-
-
-@contextmanager
-def _recording(findings: Findings) -> Iterator[None]:
-    token = current_findings.set(findings)
-    errors = findings.replay.unhandled_errors
+    fields: list[str] = []
+    token = naive_fields.set(fields)
     try:
-        yield
-    except ValueError:
-        # An iterator's other errors keep their type, so that a worker can retry.
-        if not errors or isinstance(errors[0], TypeError | ValueError):
-            raise
+        content: bytes = _encode_directly(value) or _Walker().encode(value, place)
     finally:
-        current_findings.reset(token)
-    if errors:
-        raise errors[0]
+        naive_fields.reset(token)
+    if fields:
+        raise ValueError(f"{fields[0]} in {place} has no time zone; {_ZONE_ADVICE}")
+    return content
 
 
 def encode_checkpoint(value: object) -> bytes:
-    walker = _Walker(is_checkpoint=True)
-    with _recording(walker.findings):
-        return walker.encode(value, "the checkpoint", UNKNOWN)
+    return _Walker(is_checkpoint=True).encode(value, "the checkpoint")
 
 
 def _encode_directly(value: object) -> bytes | None:
     """Returns `None` if the value needs the slower `_Walker`, if only to name the place of a problem."""
     if disguised_values:
         return None
-    with suppress(TypeError, RecursionError):
+    with suppress(TypeError, ValueError, RecursionError):
         text = _ENCODER.encode(value)
         if REJECTION_PREFIX not in text:
             return _with_numbers(text)
@@ -164,23 +100,18 @@ def _refuse(value: object) -> object:
 
 @dataclasses.dataclass
 class _Walker:
-    """Converts a value part by part, so that it knows the place and the Swift type of each part."""
+    """Converts a value part by part, so that it knows the place of each part."""
 
     is_checkpoint: bool = False
-    has_text_bytes: bool = False
-    findings: Findings = dataclasses.field(default_factory=Findings)
 
-    def encode(self, value: object, place: str, schema: Schema) -> bytes:
-        self.findings.replay.call_counts.clear()
+    def encode(self, value: object, place: str) -> bytes:
         try:
-            return _with_numbers(_ENCODER.encode(self._plain(value, place, schema)))
+            return _with_numbers(_ENCODER.encode(self._plain(value, place)))
         except RecursionError:
             raise ValueError(f"{place} contains itself, or is nested too deeply") from None
 
-    def _plain(self, value: Any, place: str, schema: Schema) -> object:
+    def _plain(self, value: Any, place: str) -> object:
         match value:
-            case str() if id(value) in self.findings.written_bytes and schema.is_string:
-                return self._text(self.findings.written_bytes[id(value)], place)
             case str():
                 check_text(value, place)
                 return value
@@ -191,50 +122,35 @@ class _Walker:
             case None | int() | float():
                 return value
             case Pairs():
-                return self._plain([part for entry in value.items() for part in entry], place, schema)
+                return self._plain([part for entry in value.items() for part in entry], place)
             case dict():
-                return self._members(value, place, schema)
+                return self._members(value, place)
             case list() | tuple():
-                items = schema.member(0)
-                return [self._plain(item, f"{place}[{index}]", items) for index, item in enumerate(value)]
+                return [self._plain(item, f"{place}[{index}]") for index, item in enumerate(value)]
             case _ if is_model(type(value)):
-                return self._plain(self._dumped(value, place, schema), place, schema)
-        return self._plain(_simplified(value), place, schema)
+                return self._plain(self._dumped(value, place), place)
+        return self._plain(_simplified(value), place)
 
-    def _text(self, written: WrittenBytes, place: str) -> str:
-        """Converts bytes that the model's own schema does not show, such as those of an `Any` field."""
-        warn_about_text_bytes(written.field)
-        self.has_text_bytes = True
-        try:
-            return written.content.decode()
-        except UnicodeDecodeError:
-            raise ValueError(f"{place} is a String in Swift, but its bytes are not UTF-8") from None
-
-    def _members(self, members: dict[Any, Any], place: str, schema: Schema) -> dict[str, object]:
+    def _members(self, members: dict[Any, Any], place: str) -> dict[str, object]:
         result: dict[str, object] = {}
         for key, item in members.items():
-            plain = self._plain(key, f"a key of {place}", UNKNOWN)
+            plain = self._plain(key, f"a key of {place}")
             if isinstance(plain, dict | list):
                 raise TypeError(f"{place} has the key {key!r}; send a list of alternating keys and values")
             name = plain.removeprefix(NUMBER_PREFIX) if isinstance(plain, str) else _ENCODER.encode(plain)
             if name in result:
                 raise ValueError(f"{place} has two keys that are both {name!r} in JSON")
-            result[name] = self._plain(item, f"{place}.{key}", schema.member(name))
+            result[name] = self._plain(item, f"{place}.{key}")
         return result
 
-    def _dumped(self, model: Any, place: str, schema: Schema) -> object:
+    def _dumped(self, model: Any, place: str) -> object:
         declared = schema_of(type(model), is_checkpoint=self.is_checkpoint)
         try:
             if self.is_checkpoint and declared.plain_bytes and hasattr(model, "model_dump"):
-                call_counts = self.findings.replay.call_counts.copy()
                 with suppress(ValueError):
                     return dump_model(model, declared, frozenset(declared.plain_bytes))
-                self.findings.replay.call_counts = call_counts
                 return {EXACT_FORM: dump_model(model, declared)}
-            declared, texts = declared.for_swift(schema, WRITTEN_ALIAS)
-            self.has_text_bytes |= bool(texts)
-            self.findings.is_declared = schema.is_declared
-            return dump_model(model, declared, texts)
+            return dump_model(model, declared)
         except ValueError as error:
             raise ValueError(
                 f"Pydantic cannot serialize {place}, a {type(model).__name__}: {error}"
@@ -262,9 +178,7 @@ def _date(value: datetime) -> object:
         return value.original
     offset = value.utcoffset() if value.tzinfo else None
     if offset is None:
-        return rejection_placeholder(
-            f"is {value!r}, which has no time zone; set tzinfo, or call astimezone()"
-        )
+        return rejection_placeholder(f"is {value!r}, which has no time zone; {_ZONE_ADVICE}")
     return (value if offset in USUAL_OFFSETS else value.astimezone(UTC)).isoformat()
 
 
