@@ -291,11 +291,10 @@ export class Actor {
    * Follows the actor's state and its run: calls `listener` with what is known, and again when that changes.
    * Neither wakes nor creates the actor.
    * @param {(sight: import("../types/index.js").Sight) => void} listener
-   * @param {{ history?: boolean }} [options] `history`: what the run has done is told, too, as `entries`
    * @returns {() => void} ends that
    */
-  observe(listener, options) {
-    return this.#client.observe(this.#address, this, listener, options)
+  observe(listener) {
+    return this.#client.observe(this.#address, listener)
   }
 }
 

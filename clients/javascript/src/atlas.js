@@ -1,5 +1,4 @@
 import { ApusError, report } from "./errors.js"
-import { versionOfMaps } from "./link.js"
 import { Routes, readMap } from "./routes.js"
 
 /** @typedef {import("./link.js").Link} Link */
@@ -52,18 +51,12 @@ export class Atlas {
 
   // Getting to know a node
 
-  /** @param {Link} link @param {number} version */
-  greeted(link, version) {
-    const { isSeed } = link.place
-    const tellsMap = version >= versionOfMaps
-    if (tellsMap) {
-      this.#tellers.add(link)
-      this.#question(link, 0)
-    }
-    // The first node is taken at its word, and one that cannot say which cluster it belongs to, if the user
-    // has named it.
-    if (isSeed && (!this.routes || !tellsMap || !this.#isDirect)) this.#connections.trust(link)
-    else if (!tellsMap) this.#leave(link)
+  /** @param {Link} link */
+  greeted(link) {
+    this.#tellers.add(link)
+    this.#question(link, 0)
+    // A node that the user has named is trusted at once, unless it must first match a known map.
+    if (link.place.isSeed && (!this.routes || !this.#isDirect)) this.#connections.trust(link)
   }
 
   /** @param {Link} link */

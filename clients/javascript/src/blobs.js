@@ -1,6 +1,5 @@
-import { clientError } from "./errors.js"
 import { typeTag } from "./json.js"
-import { escapedPath, probePaths } from "./node-urls.js"
+import { escapedPath } from "./node-urls.js"
 
 /** @typedef {import("../types/index.js").BlobReference} BlobReference */
 /** @typedef {import("../types/index.js").StoredBlob} StoredBlob */
@@ -120,26 +119,8 @@ export class Blobs {
    */
   async url({ kind, key, id }, { download } = {}) {
     const escape = encodeURIComponent
-    const root = `/v2/actors/${escape(kind)}`
-    const path = await this.#safePath(root, `${root}/${key.map(escape).join(",")}/blobs/${escape(id)}`)
+    const path = escapedPath(`/v2/actors/${escape(kind)}/${key.map(escape).join(",")}/blobs/${escape(id)}`)
     return this.#client.authorizedURL(path + (download ? "?download=true" : ""))
-  }
-
-  /**
-   * Returns a form of the path that the node knows, and that no proxy redirects to another actor.
-   * @param {string} root the path of the kind
-   * @param {string} path
-   * @returns {Promise<string>}
-   */
-  async #safePath(root, path) {
-    const escaped = escapedPath(path)
-    if (escaped === path) return path
-    // A node before release 0.6 lacks the escaped form.
-    const isOlderNode = await this.#client.statusOf(`${root}/~/escaped/a/actions/a`) === 404
-    if (!isOlderNode) return escaped
-    const statuses = await Promise.all(probePaths(path).map(probe => this.#client.statusOf(probe)))
-    if (statuses.every(status => status === 405)) return path
-    throw clientError("unreachable", `the path ${path} would not reach the node unchanged; upgrade the nodes`)
   }
 
   /** @param {Limits} [limits] @returns {Promise<StoredBlob[]>} */

@@ -69,15 +69,3 @@ function within(ranges) {
     return place < sorted.length && sorted[place][0] <= number
   }
 }
-
-/** The sequences of a whole history. @param {readonly Entry[]} entries @returns {[number, number][]} */
-export function rangesOf(entries) {
-  /** @type {[number, number][]} */
-  const ranges = []
-  for (const { sequence } of entries) {
-    const last = ranges[ranges.length - 1]
-    if (last && sequence === last[1] + 1) last[1] = sequence
-    else ranges.push([sequence, sequence])
-  }
-  return ranges
-}

@@ -215,27 +215,6 @@ export class Client {
     return url.href
   }
 
-  /**
-   * For `Blobs`: returns the status of a GET request for a path, or undefined if there is no response.
-   * @param {string} path
-   * @returns {Promise<number | undefined>}
-   */
-  async statusOf(path) {
-    const { fetch, clock, settings } = this.#world
-    const url = await this.authorizedURL(path)
-    const controller = new AbortController()
-    const cancelTimeout = clock.after(settings.connect, () => controller.abort())
-    try {
-      const response = await fetch(url, { signal: controller.signal, cache: "no-store" })
-      await response.text()
-      return response.status
-    } catch {
-      return undefined
-    } finally {
-      cancelTimeout()
-    }
-  }
-
   /** The HTTP URLs of the connected nodes, and then of the configured ones. @returns {string[]} */
   #baseURLs() {
     const nodes = [...this.#connections.usable.map(link => link.place.url), ...this.#seeds]
@@ -265,19 +244,17 @@ export class Client {
   /**
    * For `Actor`: the one place that knows how to follow an actor.
    * @param {Address} address
-   * @param {Actor} actor
    * @param {(sight: import("../types/index.js").Sight) => void} listener
-   * @param {{ history?: boolean }} options
    */
-  observe(address, actor, listener, { history } = {}) {
+  observe(address, listener) {
     let observation = this.#observations.get(address.json)
     if (!observation) {
-      observation = new Observation(actor, this.#world.clock, (listener, after) =>
+      observation = new Observation(this.#world.clock, (listener, after) =>
         this.subscribe(address, "@changes", listener, after))
       this.#observations.set(address.json, observation)
     }
     const known = observation
-    const stop = known.add(listener, history)
+    const stop = known.add(listener)
     return () => {
       stop()
       if (known.isWanted || this.#observations.get(address.json) !== known) return

@@ -240,10 +240,10 @@ export class Connections {
 
   // What connections tell
 
-  /** @param {Link} link @param {number} version */
-  greeted(link, version) {
+  /** @param {Link} link */
+  greeted(link) {
     link.place.wasReached = true
-    this.atlas.greeted(link, version)
+    this.atlas.greeted(link)
   }
 
   /** It may get requests. @param {Link} link */
@@ -319,7 +319,7 @@ export class Connections {
   silence(link) {
     const { heartbeat, impatience, probe, progress } = this.world.settings
     if (link.requests > 0 && this.places.hasChoice) return probe
-    if (link.requests > 0) return link.showsProgress ? progress : impatience
+    if (link.requests > 0) return progress
     return this.places.hasChoice ? impatience : heartbeat
   }
 

@@ -13,7 +13,7 @@ const pauseMs = 30_000
  * Transfers the content of a job's blobs over the HTTP routes, which need no base64.
  *
  * A part that fails for any reason is repeated with `apus:job-blob`. That action waits through outages,
- * reports the node's errors, and works with older nodes and with proxies that pass only WebSockets.
+ * reports the node's errors, and works with proxies that pass only WebSockets.
  */
 export class JobBlobs extends Blobs {
   /** The largest multiple of the chunk size that fits a WebSocket message as base64. @protected */

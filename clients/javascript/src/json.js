@@ -34,8 +34,11 @@ export function parse(text) {
   const marked = text.replace(tokens, token => {
     if (token.startsWith('"')) return token
     // A node writes a date as seconds since 2001, with this exponent.
-    if (token.endsWith("E+000")) return date(token)
-    if (isPlainNumber(token)) return token
+    if (token.endsWith("E+000")) {
+      const text = dateText(token)
+      // A remote date becomes a `Decimal`, which keeps the marker. A node rejects a date without it.
+      if (text !== undefined) return text
+    } else if (isPlainNumber(token)) return token
     hasMarks = true
     return `"${mark}${token}"`
   })
@@ -88,13 +91,13 @@ function fitsSwiftDecimal(digits) {
 /**
  * Returns the same JSON as a node's HTTP response has for the date.
  * @param {string} token seconds since 2001
- * @returns {string}
+ * @returns {string | undefined} undefined if the date is outside the years 0 to 9999
  */
-function date(token) {
+function dateText(token) {
   const seconds = Number(token)
   const instant = new Date((Math.floor(seconds) + unixSecondsOf2001) * 1000)
   const hasText = instant.getUTCFullYear() >= 0 && instant.getUTCFullYear() <= 9999
-  if (!hasText) return token
+  if (!hasText) return undefined
   const digits = String(microsWithinSecond(seconds)).padStart(6, "0").replace(/(000)+$/, "")
   return `"${instant.toISOString().slice(0, 19)}${digits ? "." : ""}${digits}Z"`
 }

@@ -18,7 +18,7 @@ const killUnlessAnswered = delayMs => {
   }, Math.min(delayMs, 2 ** 31 - 1))
   thread.parentPort.postMessage("ping")
 }
-const startRenewal = ({ lease, urls, paths, token, periodMs, progressAgeMs, killAfterMs }) => {
+const startRenewal = ({ lease, urls, path, token, periodMs, progressAgeMs, killAfterMs }) => {
   const headers = { "Content-Type": "application/json", ...token && { Authorization: "Bearer " + token } }
   const statusOf = async (url, request) => {
     const signal = AbortSignal.timeout(Math.ceil(Math.max(periodMs / 3, 500)))
@@ -26,17 +26,10 @@ const startRenewal = ({ lease, urls, paths, token, periodMs, progressAgeMs, kill
     response?.body?.cancel().catch(() => {})
     return response?.status
   }
-  const renewAt = async (url, beat) => {
-    const status = await statusOf(url + paths.escaped, beat)
-    if (status !== 404 || paths.escaped === paths.plain) return status
-    // A node before release 0.6 lacks the escaped form.
-    const probed = await Promise.all(paths.probes.map(probe => statusOf(url + probe)))
-    return probed.every(status => status === 405) ? statusOf(url + paths.plain, beat) : undefined
-  }
   const renew = async progress => {
     const beat = { method: "POST", body: JSON.stringify({ lease, progress }) }
     for (const url of urls) {
-      const status = await renewAt(url, beat)
+      const status = await statusOf(url + path, beat)
       if (status === 409 && killAfterMs) killUnlessAnswered(killAfterMs)
       if (status === 200 || status === 409) return
     }
@@ -78,8 +71,8 @@ let thread
  * Renews a lease over HTTP from another thread while a handler blocks the event loop. Each call postpones the
  * next renewal by `periodMs`, and a call without `renewal` ends the renewals.
  * @param {string} lease
- * @param {{ urls: string[], paths: { plain: string, escaped: string, probes: string[] },
- *   token: string | undefined, periodMs: number, progressAgeMs: number, killAfterMs?: number }} [renewal]
+ * @param {{ urls: string[], path: string, token: string | undefined, periodMs: number,
+ *   progressAgeMs: number, killAfterMs?: number }} [renewal]
  *   `progressAgeMs` is the time since the event loop last sent progress.
  */
 export function renewWhileBlocked(lease, renewal) {

@@ -3,7 +3,7 @@ import { ApusError } from "./errors.js"
 import { JobBlobs } from "./job-blobs.js"
 import { format } from "./json.js"
 import { renewWhileBlocked, reportProgressWhileBlocked } from "./lease-thread.js"
-import { escapedPath, probePaths } from "./node-urls.js"
+import { escapedPath } from "./node-urls.js"
 
 /** @typedef {import("../types/index.js").Job} Job */
 /**
@@ -273,8 +273,7 @@ export class Lease {
   }
 
   async #postponeThread() {
-    const path = `${this.#actorPath}/job/beat`
-    const paths = { plain: path, escaped: escapedPath(path), probes: probePaths(path) }
+    const path = escapedPath(`${this.#actorPath}/job/beat`)
     const { killAfterMs } = this.#host
     const urls = this.#host.urls()
     let token
@@ -282,7 +281,7 @@ export class Lease {
     // The period is longer than that of the regular beats, but too short for the node to count a lost worker.
     const periodMs = Math.max(1.2 * this.#beatMs, threadPeriodMsMin)
     const progressAgeMs = this.#host.world.clock.now() - this.#progressSentAt
-    renewWhileBlocked(this.#name, { urls, paths, token, periodMs, progressAgeMs, killAfterMs })
+    renewWhileBlocked(this.#name, { urls, path, token, periodMs, progressAgeMs, killAfterMs })
     if (this.#isProgress) this.#notifyThread()
   }
 

@@ -1,10 +1,8 @@
 import { parse } from "./json.js"
 import { TokenRenewal } from "./token-renewal.js"
 
-/** The newest version of the protocol that this client speaks. */
+/** The version of the protocol that this client speaks. */
 const version = 2
-/** From this one on a node tells where actors live. */
-export const versionOfMaps = 2
 /** With this subprotocol, a node acknowledges a partial message, and sends a large frame in pieces. */
 const progressProtocol = "apus.v1.json.progress"
 /** Far above the largest frame of a node. */
@@ -15,7 +13,7 @@ const policyViolation = 1008
 /**
  * What a connection tells its owner.
  * @typedef {object} LinkOwner
- * @property {(link: Link, version: number) => void} greeted the node has said welcome
+ * @property {(link: Link) => void} greeted the node has said welcome
  * @property {(link: Link, frame: any) => void} heard
  * @property {(link: Link) => void} lost it has ended, or could not be made
  * @property {(link: Link) => void} drop closes it, and reconnects without a pause
@@ -147,11 +145,6 @@ export class Link {
     return this.phase === "open" && this.isTrusted && !this.isUnfit
   }
 
-  /** Whether a large transfer causes messages, so that silence means a dead link. @returns {boolean} */
-  get showsProgress() {
-    return this.#socket?.protocol === progressProtocol
-  }
-
   /** @param {string} frame */
   send(frame) {
     this.#socket.send(frame)
@@ -199,7 +192,7 @@ export class Link {
     if (frame.type !== "welcome") return this.#end()
     this.phase = "open"
     this.watch()
-    this.#owner.greeted(this, frame.version)
+    this.#owner.greeted(this)
   }
 
   /** Looks after the connection: at once if it has been silent for too long, else when that may be. */

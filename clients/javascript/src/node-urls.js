@@ -42,7 +42,6 @@ export function nodeURLs(nodes) {
 const actorPath = /^(\/?v2\/actors\/[^/]+)\/([^?#]*)(.*)$/
 /** The escapes of control characters, of the space, and of `#%+,/;?\`. */
 const atRisk = /%([01].|2[035BCF]|3[BF]|5C|7F)/
-const delimiters = ["%2C", "%2F", "%5C", "%25", "%3F", "%23"]
 
 /** Whether normalizing a path removes the segment. @param {string} segment @returns {boolean} */
 const isRemovable = segment => ["", ".", ".."].includes(segment)
@@ -62,17 +61,4 @@ export function escapedPath(path) {
   const encoded = segments.map(segment => segment.replaceAll("~", "%7E").replaceAll(".", "%2E"))
   const escaped = encoded.map(segment => segment.replaceAll("%", "~") || "~")
   return `${root}/~/escaped/${escaped.join("/")}${query}`
-}
-
-/**
- * Returns a path for each risk in an actor's path, to test the way to a node without the escaped form. A GET
- * request returns status 405 if its path arrives unchanged, and otherwise has too many key parts or another
- * route.
- * @param {string} path
- * @returns {string[]}
- */
-export function probePaths(path) {
-  const [, root, rest] = /** @type {RegExpExecArray} */ (actorPath.exec(path))
-  const delimited = delimiters.filter(escape => rest.includes(escape)).map(escape => `a${escape.repeat(8)}a`)
-  return [...rest.split("/").filter(isRemovable), ...delimited].map(key => `${root}/${key}/actions/a`)
 }

@@ -19,14 +19,6 @@ const outages = new WeakSet()
 /** The errors that a token function has thrown. @type {WeakSet<object>} */
 const tokenErrors = new WeakSet()
 
-/**
- * Whether an actor did not meet a command's conditions. Nodes up to release 0.6 state that only in `detail`.
- * @param {{ changed?: boolean, detail?: string, skipped?: boolean }} outcome
- * @returns {boolean}
- */
-export const isSkipped = ({ changed, detail = "", skipped }) =>
-  skipped ?? (!changed && detail.startsWith("skipped: "))
-
 /** Finds, counts and manages many actors through the HTTP API. */
 export class Search {
   #nodes
@@ -51,18 +43,9 @@ export class Search {
    * @param {import("../types/index.js").ListOptions} options
    */
   async list(filter = {}, { sort, limit, after, fields, ...limits } = {}) {
-    const pairs = parameters(filter)
-    const query = [...pairs, ...present({ sort, limit, after, fields })]
+    const query = [...parameters(filter), ...present({ sort, limit, after, fields })]
     const page = await this.#send("GET", "/actors", query, limits)
-    const isBasic = (sort ?? "key") === "key" && pairs.filter(([name]) => name === "kind").length <= 1
-      && pairs.every(([name]) => ["kind", "status", "older"].includes(name))
-    // Earlier releases ignore the parameters that they do not know.
-    if (!isBasic && !page.indexed || filter.older !== undefined && page.olderSeconds === undefined) {
-      throw new ApusError("request", "malformed", "the node runs an older release without this search")
-    }
-    const last = page.actors.at(-1)
-    const next = page.next ?? (last && [last.kind, ...last.key].map(encodeURIComponent).join("/"))
-    const { actors, unindexed = 0, omittedKinds } = page
+    const { actors, next, unindexed = 0, omittedKinds } = page
     return { actors, next: page.more ? next : undefined, unindexed, ...omittedKinds && { omittedKinds } }
   }
 
@@ -161,7 +144,7 @@ export class Search {
         if (error) report.rejected.push({ kind, key: parts, error: ApusError.from(error) })
         else if (outcome.changed) report.changed++
         else report.unchanged++
-        if (isSkipped(outcome)) (report.skipped ??= []).push({ kind, key: parts })
+        if (outcome.skipped) (report.skipped ??= []).push({ kind, key: parts })
       }
       after = page.more ? page.next : undefined
     } while (after !== undefined)

@@ -4,7 +4,7 @@ export const settings = {
   timeout: 60_000,
   /** Requests that wait for their replies. */
   requestsMax: 10_000,
-  /** Messages whose completion is waited for at nodes; more wait here. Nodes of 0.1 stop reading at 1024. */
+  /** Messages whose completion is waited for at nodes; more wait here. */
   waitsMax: 900,
   /** The most values of one stream that the client buffers. */
   streamWindow: 64,
@@ -21,9 +21,9 @@ export const settings = {
    * quiet ones after 60 s.
    */
   heartbeat: 25_000,
-  /** The same while somebody waits for a reply. */
+  /** The same if the client has another node to go to. */
   impatience: 10_000,
-  /** Replaces `impatience` for a request, if the node shows the progress of large transfers. */
+  /** The same while a request waits for its reply. A node shows the progress of large transfers. */
   progress: 4_000,
   /** The same if there is another node to go to, and after the machine may have slept. */
   probe: 2_000,

@@ -156,7 +156,6 @@ export class Worker {
       } catch (error) {
         this.#wasAccepted ||= events.wasOpened
         if (signal.aborted) continue
-        // A node of an earlier release knows neither the kind nor the action.
         const isRejection = !(error instanceof ApusError) || ["access", "client"].includes(error.group)
           || error.is("request", "malformed") || error.is("actor", "validation_error")
         const isDenied = client.status === "denied" || error.code === "no_websocket"

@@ -497,7 +497,7 @@ export interface SteeringOutcome {
   changed: boolean
   /** A human-readable description of the outcome. */
   detail: string
-  /** True if the actor did not meet the command's conditions. Nodes up to release 0.6 omit it. */
+  /** True if the actor did not meet the command's conditions. */
   skipped?: boolean
 }
 
@@ -620,13 +620,11 @@ export interface Actor<Type = any> {
     event: Name, handler: (payload: Payload<Part<Type, "events">, Name>) => void, options?: ListenerOptions,
   ): () => void
   /**
-   * Calls the listener with the actor's current state and run, and again after each change. With `history`,
-   * includes the run's history entries. Does not wake or create the actor. Returns a function that
+   * Calls the listener with the actor's current state and run, and again after each change. With the `read`
+   * scope, includes the run's history entries. Does not wake or create the actor. Returns a function that
    * unsubscribes.
    */
-  observe(
-    listener: (sight: Sight<Part<Type, "state">>) => void, options?: { history?: boolean },
-  ): () => void
+  observe(listener: (sight: Sight<Part<Type, "state">>) => void): () => void
 }
 
 /** A snapshot of an actor. */
@@ -680,7 +678,7 @@ export interface Run {
   startedAt: string
   /** A human-readable description of the current wait. */
   waitingFor?: string
-  /** The step or wait that `waitingFor` describes. Nodes up to release 0.6 omit it. */
+  /** The step or wait that `waitingFor` describes. */
   activity?: Activity
   /** One sentence that explains the run's status. */
   explanation?: string
@@ -881,7 +879,7 @@ export class RetryAfter extends Error {
 
 /** The options of a command that repeats work. */
 export interface RepeatOptions extends SteeringOptions {
-  /** First reverses the work that will be repeated. Nodes before release 0.8 ignore this option. */
+  /** First reverses the work that will be repeated. */
   rollback?: boolean
   /** Repeats work even if its rollback is owed. */
   abandon?: boolean

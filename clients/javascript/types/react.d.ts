@@ -32,8 +32,6 @@ export interface ActorOptions<Registry = any, Name extends KindName<Registry> = 
   create?: boolean
   /** The input with which the actor is created. */
   input?: InputOf<KindOf<Registry, Name>>
-  /** An alias for `input`. */
-  createWithInput?: InputOf<KindOf<Registry, Name>>
 }
 
 /** An actor reference whose subscriptions end when the component unmounts. */
@@ -48,8 +46,6 @@ export interface ActorUse<Kind = any> {
   /** A reference to the same actor. Its subscriptions stay active until you unsubscribe. */
   handle: (Actor<Kind> & Actions<Kind>) | null
   connStatus: Status
-  /** An alias for `connStatus`. */
-  status: Status
   isConnected: boolean
   error: Error | ApusError | undefined
   /** Passes each event of this name to the latest render's handler. Call this hook in every render. */

@@ -59,7 +59,7 @@ export class ActorPage extends View {
 
   begin() {
     this.actor = client.actor(this.kind, this.key)
-    this.tie(this.actor.observe(sight => this.#changed(sight), { history: true }))
+    this.tie(this.actor.observe(sight => this.#changed(sight)))
     this.tick()
     askTypes().then(document => {
       const actions = typesOf(document, this.kind)?.actions

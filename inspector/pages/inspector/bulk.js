@@ -1,4 +1,3 @@
-import { isSkipped } from "./apus/search.js"
 import { commands, required, statusesFor } from "./commands.js"
 import { confirmButton, failureOf, offlineNotice } from "./confirmation.js"
 import { openDialog, person } from "./dialog.js"
@@ -55,8 +54,8 @@ export function openBulk(name, selected) {
     for await (const results of apply(name, targets, filter, typed)) {
       progress.failed.push(...results.filter(({ error }) => error))
       progress.changed += results.filter(({ changed }) => changed).length
-      progress.skipped.push(...results.filter(isSkipped))
-      progress.same += results.filter(result => result.changed === false && !isSkipped(result)).length
+      progress.skipped.push(...results.filter(result => result.skipped))
+      progress.same += results.filter(result => result.changed === false && !result.skipped).length
       dialog.draw()
       if (phase !== "working") break
     }
@@ -155,7 +154,6 @@ async function needsRestart(actor) {
  */
 async function* apply(name, targets, filter, body) {
   const anyStatus = new URLSearchParams([...filter].filter(([part]) => part !== "status"))
-  // An owner that runs an earlier release checks only the status.
   const usual = name === "restart" ? ["failed"] : statusesFor(name, anyStatus)
   const closes = name === "cancel" && filter.getAll("status").includes("failed")
   const ifStatus = closes ? [...usual, "failed"] : usual

@@ -35,7 +35,7 @@ export class ChildRuns {
         child.sight = sight
         child.tree = undefined
         this.#invalidate()
-      }, { history: true })
+      })
     }
     this.#invalidate()
   }

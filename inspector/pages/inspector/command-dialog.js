@@ -81,7 +81,7 @@ export async function openCommand(actor, name, values, known) {
         announce(summary(name, value))
       }
     } catch (error) {
-      outcome = { error: complaint(name, error) }
+      outcome = { error: failureOf(error) }
       if (!dialog.isOpen()) keepNotice(`${label} failed: ${outcome.error}`)
     }
     dialog.draw()
@@ -205,12 +205,6 @@ function draftFor(name, typed, types, known) {
   // The next message has the form of the last one. Fields show that without its content.
   const like = begin(schema, known.bodies[typed.queue])
   return like.isJSON ? like : begin(schema)
-}
-
-/** Why a command was not performed. */
-function complaint(name, error) {
-  const isUnknown = name !== "call" && error.is?.("actor", "action_not_found")
-  return isUnknown ? "This node does not support the command. Upgrade the node." : failureOf(error)
 }
 
 /** Describes the outcome of a command in one sentence. */

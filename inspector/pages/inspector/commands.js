@@ -263,10 +263,7 @@ export const commands = {
       + "If the actor is parked or quarantined, its onDestroy hook is not called.",
     fields: ["confirm"], isGrave: true, hasPlan: true,
     perform: (actor, { ifRun, preview }) => preview ? deletionPlan(actor)
-      : actor.call("apus:delete", { ifRun, includeKept: true }).catch(error => {
-        if (!error.is?.("cluster", "upgrade_pending")) throw error
-        return actor.destroy()
-      }),
+      : actor.call("apus:delete", { ifRun, includeKept: true }),
   },
 }
 

@@ -23,7 +23,7 @@ export const rollbackStates = {
 }
 
 /**
- * The state of the operation that a rollback reverses. A node of an earlier release reports none.
+ * The state of the operation that a rollback reverses.
  * @param {{ rollbackState?: string }} entry of a rollback
  * @returns {string | undefined} undefined if the operation is in progress, or has had no effect
  */

@@ -1,7 +1,6 @@
 // Derives when each operation started and ended. Only steps record their start. Any other operation starts
 // when the previous operation of its scope has ended, or when an operator rewinds the run to it.
 
-import { rewindTarget } from "./run-fields.js"
 import { hasEnded, isOpen } from "./statuses.js"
 import { isFork } from "./tree-statuses.js"
 import { instant } from "./words.js"
@@ -35,11 +34,9 @@ export function resolveTimes(root, run) {
   /** When the run was last rewound to each path. @type {Map<string, number | undefined>} */
   const rewinds = new Map()
   let cancelledAt
-  for (const record of run.steering ?? []) {
-    const { at, command } = record
+  for (const { at, command, rewoundTo } of run.steering ?? []) {
     if ((instant(at) ?? 0) < (startedAt ?? 0)) continue
-    const path = rewindTarget(record)
-    if (path !== undefined) rewinds.set(path, instant(at))
+    if (rewoundTo !== undefined) rewinds.set(rewoundTo, instant(at))
     if (command === "cancel") cancelledAt ??= instant(at)
     // After a cancellation, `recover` only continues the rollback.
     else if (command === "rewind") cancelledAt = undefined

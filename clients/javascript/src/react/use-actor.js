@@ -2,6 +2,7 @@ import { useEffect, useLayoutEffect, useMemo, useRef, useSyncExternalStore } fro
 import { Address } from "../address.js"
 import { Actor, complaint } from "../actor.js"
 import { format } from "../json.js"
+import { checkOptions } from "../settings.js"
 import { withActions } from "./actions.js"
 import { ActorConnection } from "./connection.js"
 import { idle } from "./shared-actors.js"
@@ -61,13 +62,15 @@ function seat(actors, { name, key }) {
  * @returns {import("../../types/react.js").ActorUse}
  */
 export function useActor(actors, options) {
-  const { name, key, enabled = true, create = true, input, createWithInput = input } = options
+  // The option of another library. Ignoring it would create the actor without its input.
+  checkOptions(options, { createWithInput: "input" })
+  const { name, key, enabled = true, create = true, input } = options
   const { address, plain, connection, handle, join, standing } = useMemo(
     () => (enabled ? seat(actors, options) : nothing()), [actors, name, valueIdentity(key), enabled])
   const { connStatus, error } = useSyncExternalStore(join, standing, () => idle)
   useEffect(() => {
-    if (address && create) actors.create(address, createWithInput)
-  }, [address, create, valueIdentity(createWithInput)])
+    if (address && create) actors.create(address, input)
+  }, [address, create, valueIdentity(input)])
 
   // No event of the former actor arrives once the page shows the new one.
   useCommitEffect(() => {
@@ -92,5 +95,5 @@ export function useActor(actors, options) {
   }
 
   const isConnected = connStatus === "connected"
-  return { connection, handle, connStatus, status: connStatus, isConnected, error, useEvent }
+  return { connection, handle, connStatus, isConnected, error, useEvent }
 }

@@ -10,7 +10,7 @@ const unknown = Object.freeze({ actor: undefined, isKnown: false, error: undefin
  * @param {import("../client.js").Client} client
  * @param {WorkflowOptions} options
  */
-function view(client, { name, key, enabled = true, history = false }) {
+function view(client, { name, key, enabled = true }) {
   let sight = unknown
   let actor
   try { actor = client.actor(name, key) } catch (error) { sight = { ...unknown, error } }
@@ -26,7 +26,7 @@ function view(client, { name, key, enabled = true, history = false }) {
     follow: changed => !known || !enabled ? () => {} : known.observe(next => {
       sight = next
       changed()
-    }, { history }),
+    }),
     commands: {
       create: command("create"),
       send: command("send"),
@@ -52,9 +52,9 @@ function view(client, { name, key, enabled = true, history = false }) {
  * @returns {import("../../types/react.js").WorkflowUse}
  */
 export function useWorkflow(client, options) {
-  const { name, key, enabled = true, history = false } = options
+  const { name, key, enabled = true } = options
   const { see, follow, commands } = useMemo(
-    () => view(client, options), [client, name, valueIdentity(key), enabled, history])
+    () => view(client, options), [client, name, valueIdentity(key), enabled])
   const { actor, entries, isKnown, isCurrent = false, error } =
     useSyncExternalStore(follow, see, () => unknown)
   const { run, state } = actor ?? {}

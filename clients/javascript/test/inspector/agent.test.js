@@ -11,8 +11,8 @@ const { busyPeriodsOf } = await import(`${pages}/work-periods.js`)
 
 const begin = Date.parse("2026-03-01T12:00:00Z")
 const time = seconds => new Date(begin + 1_000 * seconds).toISOString()
-const waiting =
-  { status: "waiting", startedAt: time(0), since: time(1), waitingFor: 'a message in "chat-signals"' }
+const waiting = { status: "waiting", startedAt: time(0), since: time(1),
+  waitingFor: 'a message in "chat-signals"', activity: { type: "message", queues: ["chat-signals"] } }
 
 /** A history in which each `[path, kind, value, more]` takes one second. */
 const history = (...lines) => lines.map(([path, kind, value, more], index) =>
@@ -69,7 +69,8 @@ test("a chat that waits for a retry says why, and asks for no approval", () => {
   const { text, end, detail } = explain({ run: waiting }, entries, begin)
   assert.match(text, /The next attempt starts at/)
   assert.equal(detail, "rateLimited: daily limit")
-  assert.match(glance({ ...waiting, waits: [`a timer at "${steps}/#0/backoff"`], open: [] }), /retry/)
+  const activities = [{ type: "timer", path: `${steps}/#0/backoff` }]
+  assert.match(glance({ ...waiting, activities, open: [] }), /retry/)
   assert.doesNotMatch(text + end + explain({ run: waiting }, [], begin).text, /approv/i)
 })
 

@@ -10,7 +10,7 @@ async function observe() {
   const world = new TestWorld()
   const client = world.client()
   const sights = []
-  const stop = client.actor("order", "a").observe(sight => sights.push(sight), { history: true })
+  const stop = client.actor("order", "a").observe(sight => sights.push(sight))
   world.last.welcome()
   await settle()
   const [{ id, ...frame }] = world.last.hear()
@@ -42,22 +42,5 @@ test("a node tells what changes, and goes on from there after a lost connection"
   assert.deepEqual(told(), ["undefined "])
   stop()
   assert.deepEqual(world.last.hear().map(({ type }) => type), ["unsubscribe"])
-  client.close()
-})
-
-test("an older node is asked again and again", async () => {
-  const { world, client, stop, id, told } = await observe()
-  world.last.say({ type: "error", id, error: { group: "event", code: "unknown", message: "" } })
-  for (const state of [1, 2]) {
-    await settle()
-    for (const frame of world.last.hear()) {
-      const document = frame.type === "get" ? { state } : { entries: [entry(state)] }
-      world.last.say({ type: "reply", id: frame.id, document })
-    }
-    await settle()
-    assert.deepEqual(told(), [`${state} ${state}c`])
-    await world.clock.pass(1_100)
-  }
-  stop()
   client.close()
 })

@@ -75,7 +75,8 @@ test("what goes on and is in no history has a row", () => {
   const cases = [
     [run("waiting", { waitingFor: 'a message in "bids"' }), [load],
       ["load", 'Waits for a message in "bids"']],
-    [run("running", { waitingFor: 'step "pay/card", attempt 2' }), [load], ["load", "pay", "  card"]],
+    [run("running", { activity: { type: "step", path: "pay/card", attempt: 2 } }), [load],
+      ["load", "pay", "  card"]],
     [run("waiting", { waitingFor: 'a message in "jobs"' }), loop(0, 0), ["jobs", "  iteration #0", "    work",
       "  iteration #1", '    Waits for a message in "jobs"']],
     [run("sleeping"), history("nap sleeping sleep"), ["nap"]],

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { escapedPath } from "../../src/node-urls.js"
-import { merge, rangesOf } from "../../src/changes.js"
+import { merge } from "../../src/changes.js"
 
 const pages = "../../../../inspector/pages/inspector"
 const { explain } = await import(`${pages}/sentence.js`)
@@ -45,20 +45,24 @@ test("a node's URL keeps the scheme that the node advertises", () => {
 
 test("a sentence says what a run waits for, since when, and who can end that", () => {
   const cases = [
-    [{ status: "waiting", waitingFor: 'a message in "approval"' }, [],
+    [{ status: "waiting", waitingFor: 'a message in "approval"',
+      activity: { type: "message", queues: ["approval"] } }, [],
       "Waiting for a message in “approval” for 1 h.", "Send a message to continue the run.",
         "send:approval"],
-    [{ status: "waiting", waitingFor: 'a message in "a" or "b"' },
+    [{ status: "waiting", waitingFor: 'a message in "a" or "b"',
+      activity: { type: "message", queues: ["a", "b"] } },
       [{ status: "waiting", deadline: time(60) }],
       "Waiting for a message in “a” or “b” for 1 h.", /times out/, "send:a"],
-    [{ status: "waiting", waitingFor: "the answer of bank/main" }, [], /answer of bank\/main/, /that actor/,
-      "cancel"],
+    [{ status: "waiting", waitingFor: "the answer of bank/main",
+      activity: { type: "response", target: "bank/main" } },
+      [], /answer of bank\/main/, /that actor/, "cancel"],
     [{ status: "sleeping", waitingFor: "its time" }, [{ status: "sleeping", until: time(3 * 86_400) }],
       /^Sleeping until .*4 Mar/, "The run wakes in 3 d.", "cancel"],
     [{ status: "retrying", waitingFor: 'the next attempt of step "jobs/#4/pay"' },
       [{ status: "retrying", path: "jobs/#4/pay", attempts: 7, startedAt: time(-120), retryAt: time(30) }],
       "Step “pay” of iteration #4 has failed 7 times in 2 min.", /starts in 30 s/, undefined],
-    [{ status: "running", waitingFor: 'step "pay", attempt 3' }, [],
+    [{ status: "running", waitingFor: 'step "pay", attempt 3',
+      activity: { type: "step", path: "pay", attempt: 3 } }, [],
       "Running step “pay” (attempt 3) for 1 h.", /returns/, "pause"],
     [{ status: "paused", reason: "ada has paused it: prices" }, [],
       "Paused for 1 h; ada has paused it: prices.", /Resume/, "resume"],
@@ -123,8 +127,7 @@ test("changes are merged into what is known", () => {
   assert.equal(after.entries[1].status, "completed")
   assert.equal(after.entries[0], before.entries[0])
   const same = [entry(1), entry(2, "running"), entry(3)]
-  assert.equal(merge(before, { entries: same, retained: rangesOf(same) }).entries, before.entries)
-  assert.deepEqual(rangesOf([entry(1), entry(2), entry(5)]), [[1, 2], [5, 5]])
+  assert.equal(merge(before, { entries: same, retained: [[1, 3]] }).entries, before.entries)
 })
 
 test("a failover is told in words", () => {

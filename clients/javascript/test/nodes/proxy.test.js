@@ -27,7 +27,6 @@ before(async () => {
   const [port] = await freePorts(1)
   proxy = `http://127.0.0.1:${port}`
   const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(name => `${name}_temp_path .;`)
-  // Outside `/apus`, the proxy hides the escaped form, which release 0.5 lacks.
   await writeFile(join(nodes.folder, "nginx.conf"), `
     daemon off; master_process off; pid nginx.pid; error_log stderr; events {}
     http {
@@ -37,9 +36,6 @@ before(async () => {
       server {
         listen 127.0.0.1:${port};
         location ^~ /apus/ { proxy_pass ${nodes.urls[0]}/; }
-        location ~ /~/escaped/ { return 404; }
-        location /older/ { proxy_pass ${nodes.urls[0]}/; }
-        location / { proxy_pass ${nodes.urls[0]}; }
       }
     }`)
   nginx = begin("nginx", ["-p", nodes.folder, "-c", "nginx.conf", "-e", "stderr"],
@@ -77,12 +73,4 @@ test("keys survive a path prefix", async () => {
   const part = () => Array.from({ length: below(5) }, () => pieces[below(pieces.length)]).join("")
   const generated = Array.from({ length: 30 }, () => Array.from({ length: 1 + below(3) }, part))
   await transfer(`${proxy}/apus`, [...delimitedKeys, ["."], [".."], ["~"], ...generated])
-})
-
-test("an older node receives only unchanged keys", async () => {
-  await transfer(proxy, delimitedKeys)
-  await transfer(`${proxy}/older`, [["50% a+b@c?"]])
-  for (const key of [...delimitedKeys, [".."]]) {
-    await assert.rejects(transfer(`${proxy}/older`, [key]), /would not reach the node unchanged/)
-  }
 })

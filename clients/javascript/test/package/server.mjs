@@ -1,4 +1,5 @@
 // A page that is rendered on a server, where there is neither a document nor a connection.
+import assert from "node:assert/strict"
 import { createApus } from "apus/react"
 import { createElement } from "react"
 import { renderToString } from "react-dom/server"
@@ -16,6 +17,9 @@ globalThis.WebSocket = class { constructor() { throw new Error("a server has con
 globalThis.fetch = () => { throw new Error("a server has asked") }
 console.error = complaint => { throw new Error(complaint) }
 console.log(renderToString(createElement(Page)), client.status)
+
+const Mistaken = () => useActor({ name: "counter", key: "a", createWithInput: 1 }).connStatus
+assert.throws(() => renderToString(createElement(Mistaken)), /did you mean input/)
 
 const parameters = new WeakRef({ user: "ada" })
 const Room = () => useConnection({ name: "room", key: "a", parameters: parameters.deref() }).status

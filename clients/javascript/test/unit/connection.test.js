@@ -18,7 +18,7 @@ test("a lost connection is made again after growing pauses, and requests are rep
   world.last.say({ type: "reply", id: sent[1].id, output: 3 })
   assert.equal(await second, 3)
 
-  await world.clock.pass(10_000)
+  await world.clock.pass(3_000)
   world.last.lose()
   // It opens and does not last, again and again: the node must not be asked four times a second for ever.
   const pauses = []

@@ -42,9 +42,16 @@ test("a date of Swift arrives as text, and nothing else is taken for one", () =>
     ["820454399.9999999E+000", "2026-12-31T23:59:59.999999Z"],
     ["820454399.0001E+000", "2026-12-31T23:59:59.000100Z"],
     // The year 30000 has no such text.
-    ["915000000000E+000", 915000000000],
+    ["915000000000E+000", new Decimal("915000000000E+000")],
   ]
   for (const [text, value] of cases) assert.deepEqual(parse(text), value, text)
+})
+
+test("a date is never sent as a bare number", () => {
+  const remote = '{"past":-99000000000.5E+000,"future":915000000000E+000}'
+  assert.equal(format(parse(remote)), remote)
+  assert.equal(format(parse("804592800E+000")), '"2026-07-01T10:00:00Z"')
+  assert.equal(format(new Date(0)), '"1970-01-01T00:00:00.000Z"')
 })
 
 test("collections, bytes and large numbers are sent in the form that Swift reads", () => {

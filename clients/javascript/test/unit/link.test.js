@@ -15,7 +15,6 @@ async function connected(seed) {
   await world.clock.pass(count * world.settings.stagger)
   assert.equal(world.sockets.length, count)
   for (const socket of world.sockets) {
-    socket.protocol = "apus.v1.json.progress"
     socket.welcome()
   }
   await world.clock.pass(random() * 9_000)
@@ -63,7 +62,6 @@ test("a new subscription leaves a silent link within ten seconds, and then count
     const { world, client } = await connected(seed)
     let subscribed
     world.made = socket => world.clock.after(100, () => {
-      socket.protocol = "apus.v1.json.progress"
       socket.took = ({ type, id }) => {
         if (type !== "subscribe") return
         subscribed = socket

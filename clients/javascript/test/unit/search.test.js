@@ -18,7 +18,7 @@ function clientWith(...responses) {
 }
 
 test("a filter's text stays text in the query", async () => {
-  const { actors, requests } = clientWith([200, { actors: [], more: false, indexed: true }])
+  const { actors, requests } = clientWith([200, { actors: [], more: false }])
   await actors.list({
     error: "a+b&kind=x 100%", step: null,
     attributes: { due: { lt: new Date(0) }, customer: ["ü", 2n ** 60n] },
@@ -41,11 +41,6 @@ test("a condition that would be dropped is an error", async () => {
     await assert.rejects(actors.command("cancel", { kind: "a", ...filter }), TypeError)
   }
   assert.equal(requests.length, 0)
-})
-
-test("the page of a node that ignores the filter is rejected", async () => {
-  const { actors } = clientWith([200, { actors: [{ kind: "order", key: ["1"] }], more: false }])
-  await assert.rejects(actors.list({ attributes: { customer: "c" } }), /older release/)
 })
 
 test("a bulk command repeats a page at the next node with the same key", async () => {
