@@ -56,7 +56,7 @@ private struct Clerk: DurableActor {
         let archive = Action<[String], NoOutput> { turn, lines in turn.state.archived += lines }
         let archived = Query<[String]> { $0.state.archived }
         let relay = AsyncAction<Int, NoOutput> { context, number in
-            _ = try await context.call(\Firm.ledger, "acme", .init(number)) { $0.add("relayed") }
+            _ = try await context.call(\Firm.ledger, "acme", String(number)) { $0.add("relayed") }
         }
     }
 }
