@@ -96,7 +96,10 @@ func releasedPrograms() throws -> [Target] {
     #if !os(Linux)
     releases.removeAll { $0.isPortable != true }
     #endif
-    return try releases.map { release in
+    let cluster: Target = .executableTarget(
+        name: "Released_Cluster", dependencies: ["Apus", "ApusNode"], path: "Tests/Released/cluster",
+        exclude: ["0.1.0.tar.gz", "0.9.0.tar.gz"], packageAccess: false)
+    let programs: [Target] = try releases.map { release in
         let files = try FileManager.default.contentsOfDirectory(atPath: "\(folder.path)/\(release.version)")
         return .executableTarget(
             name: "Released_" + release.version.replacingOccurrences(of: ".", with: "_"),
@@ -105,6 +108,7 @@ func releasedPrograms() throws -> [Target] {
             exclude: ["client.py", "data.tar.gz"].filter(files.contains), packageAccess: false,
             swiftSettings: [.unsafeFlags(["-suppress-warnings"])])
     }
+    return programs + [cluster]
 }
 
 /// The tests of a module in `Sources/SUBJECT`, or of the whole system.

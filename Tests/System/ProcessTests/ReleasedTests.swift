@@ -50,7 +50,9 @@ extension ProcessTests {
         func releasedBackupIsRestored(release: ReleasedFixture) async throws {
             try await Self.concurrently(release.backups ?? []) { name in
                 try await release.withArchive { fixture in
-                    try await Self.restore("base-backups/\(name)", in: fixture)
+                    let key = ["--backup-key-file", fixture.directory + "/backup.key"]
+                    let options = name.hasPrefix("encrypted") ? key : []
+                    try await Self.restore("base-backups/\(name)", options, in: fixture)
                     try await fixture.startNode()
                     try await Self.check(release, in: fixture)
                 }

@@ -1,0 +1,94 @@
+import Apus
+
+/// Has an asynchronous action that only the last deploy can finish.
+struct Teller: DurableActor {
+    typealias State = Diary
+    let options = ActorOptions(actionTimeout: centuries)
+
+    struct Actions: Declarations {
+        let write = Action<String, NoOutput> { turn, line in
+            if !turn.state.lines.contains(line) { turn.state.lines.append(line) }
+        }
+        let fire = Action<String, NoOutput> { turn, work in
+            turn.schedule(after: .zero, named: "transfer") { $0.transfer(work) }
+        }
+        let post = Action<String, NoOutput> { turn, work in
+            turn.call(\Kinds.teller, turn.key) { $0.transfer(work) }
+        }
+        /// Its input selects the work before the payment.
+        let transfer = AsyncAction<String, NoOutput> { context, work in
+            switch work {
+            case "unchanged":
+                break
+            case "calling":
+                try await context.call(\Kinds.teller, context.key) { $0.write("called") }
+            case "waiting":
+                _ = try await context.wait(within: centuries) { $0.lines.contains("signed") }
+                try await context.turn { turn in turn.state.lines.append("debited") }
+            default:
+                try await context.turn("debit") { turn in turn.state.lines.append("debited") }
+            }
+            let behavior: Behavior = work == "failing" ? .isRejected : .hangs
+            try await context.key.account.charge("payout", key: context.idempotencyKey, behavior)
+            try await context.turn("book") { turn in turn.state.lines.append("booked") }
+        }
+    }
+
+    static var scenarios: [Scenario] {
+        let diaries = ["changed": ["debited"], "unchanged": [], "calling": ["called"]]
+        let interrupted = diaries.flatMap { work, diary -> [Scenario] in
+            let stored = Move.expect("completed | +payout | \(diary.joined())", kind: "teller")
+            let lines = (diary + ["booked"]).joined(separator: " ")
+            let finished = Move.expect("completed | +payout =+payout | \(lines)", kind: "teller")
+            return [
+                Scenario(
+                    "caller", work, fill: [.create, stored],
+                    check: [.expect("completed | +payout =+payout | "), finished]),
+                Scenario(
+                    "teller", "fired-\(work)", fill: [.action("fire", work), stored], check: [finished]),
+                Scenario(
+                    "teller", "posted-\(work)", fill: [.action("post", work), stored], check: [finished]),
+            ]
+        }
+        let requested = Move.expect("completed | +payout | debited")
+        let repeated = Move.expect("completed | +payout | debited debited booked", kind: "teller")
+        return interrupted + [
+            Scenario(
+                "caller", "waiting",
+                fill: [
+                    .create, .action("write", "signed", kind: "teller"),
+                    .expect("completed | +payout | signed debited", kind: "teller"),
+                ],
+                check: [
+                    .expect("completed | +payout =+payout | "),
+                    .expect("completed | +payout =+payout | signed debited booked", kind: "teller"),
+                ]),
+            // The check does not retry this request, because its key expires.
+            Scenario(
+                "teller", "requested", fill: [.custom(requestWithoutWaiting), requested], check: [requested]),
+            Scenario(
+                "caller", "failing", fill: [.create, .expect("failed |  | ")],
+                check: [.command("recover"), .expect("completed | +payout | "), repeated]),
+            Scenario(
+                "teller", "fired-failing",
+                fill: [.action("fire", "failing"), .expect("completed |  | debited | failed schedule")],
+                check: [.command("run-schedule", #"{"schedule":"transfer"}"#), repeated]),
+            Scenario(
+                "teller", "posted-failing",
+                fill: [.action("post", "failing"), .expect("completed |  | debited | 1 undelivered")],
+                check: [.command("resend-undelivered"), repeated]),
+        ]
+    }
+
+    @Sendable private static func requestWithoutWaiting(_ driver: Driver, _ key: String) {
+        Task { try? await driver.request("POST", "teller/\(key)/actions/transfer", #""changed""#) }
+    }
+}
+
+/// Calls the action of the teller with its key.
+struct Caller: DurableActor {
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        let work = workflow.key.scenario
+        try await workflow.call("transfer", \Kinds.teller, workflow.key) { $0.transfer(work) }
+    }
+}
