@@ -19,9 +19,10 @@ export function nodeURL(text) {
   let url
   try { url = new URL(full, place) } catch { url = undefined }
   const http = url?.protocol.replace(/^ws/, "http")
-  if (!url || (http !== "http:" && http !== "https:") || url.search || url.hash || url.username) {
-    throw new TypeError(
-      `${JSON.stringify(written)} is not a valid node URL; expected https://HOST or http://HOST:PORT`)
+  const isHTTP = http === "http:" || http === "https:"
+  if (!url || !isHTTP || url.search || url.hash || url.username || url.password) {
+    const shown = /[@?]/.test(written) ? "a URL with credentials or a query" : JSON.stringify(written)
+    throw new TypeError(`${shown} is not a valid node URL; expected https://HOST or http://HOST:PORT`)
   }
   const rest = `//${url.host}${url.pathname.replace(/\/+$/, "")}/connect`
   return { http: http + rest, socket: http.replace("http", "ws") + rest }

@@ -82,6 +82,13 @@ def test_invalid_node_urls_are_rejected(text):
         node_url(text)
 
 
+@pytest.mark.parametrize("text", ["http://u:secret@a", "http://:secret@a", "u:x/secret@a", "a?key=secret"])
+def test_rejected_node_url_does_not_reveal_its_secret(text):
+    with pytest.raises(ValueError, match="not a valid node URL") as rejection:
+        node_url(text)
+    assert "secret" not in str(rejection.value)
+
+
 @pytest.mark.parametrize(
     ("kind", "key"), [("a b", "k"), ("a", []), ("a", ["k"] * 9), ("a", "é" * 65), ("a", 7)]
 )

@@ -109,4 +109,7 @@ test("addresses of nodes are read as people write them", () => {
   for (const wrong of ["", "ftp://a", "http://", "http://a?b", "http://a#b", [], "http://u:p@a", "a b"]) {
     assert.throws(() => world.client(wrong), TypeError, JSON.stringify(wrong))
   }
+  for (const wrong of ["http://u:secret@a", "http://:secret@a", "u:x/secret@a", "a?key=secret"]) {
+    assert.throws(() => world.client(wrong), /^TypeError: a URL with credentials or a query is not [^@?]*$/)
+  }
 })

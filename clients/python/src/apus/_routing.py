@@ -25,8 +25,10 @@ def node_url(text: str) -> str:
         is_valid = url.scheme in ("http", "https") and url.hostname and url.port != 0
     except ValueError:
         is_valid = False
-    if not is_valid or url.query or url.fragment or url.username or " " in text:
-        raise ValueError(f"{text!r} is not a valid node URL; expected https://HOST or http://HOST:PORT")
+    if not is_valid or url.query or url.fragment or "@" in url.netloc or " " in text:
+        may_have_secret: bool = "@" in text or "?" in text
+        shown: str = "a URL with credentials or a query" if may_have_secret else repr(text)
+        raise ValueError(f"{shown} is not a valid node URL; expected https://HOST or http://HOST:PORT")
     return url.geturl().rstrip("/")
 
 
