@@ -329,11 +329,6 @@ let package = Package(
             name: "TemplateTests", dependencies: ["AppActors", "ApusTesting"],
             path: "Template/project/Tests/AppTests", packageAccess: false),
 
-        // Module names that released programs import
-        module("ApusIdentifiers", in: "Deprecated", ["ApusBase"]),
-        module("ClientProtocol", in: "Deprecated", ["ApusProtocol"]),
-        module("ScheduleCore", in: "Deprecated", ["ApusActorCore", "ApusBase"]),
-
         // Examples
         .target(
             name: "ApusExampleActors", dependencies: ["Apus", "ApusAgents", "ApusBase", "ApusHTTP"],

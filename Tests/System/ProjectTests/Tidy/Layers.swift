@@ -18,10 +18,10 @@ enum Layers {
 
     /// The modules in each layer. A subfolder is listed only if its layer differs from its module's layer.
     private static let folders: [Layer: [String]] = [
-        .values: ["ApusBase", "ApusIdentifiers", "ApusProtocol/Encoding"],
+        .values: ["ApusBase", "ApusProtocol/Encoding"],
         .core: [
             "ApusActorCore", "ApusClusterCore", "ApusProtocol", "ApusReplicationCore", "ApusWorkflowCore",
-            "ApusGateway/Session", "ApusTransport/Routing", "ClientProtocol", "ScheduleCore",
+            "ApusGateway/Session", "ApusTransport/Routing",
         ],
         .driver: [
             "ApusClientTLS", "ApusCrypto", "ApusMesh", "ApusStorage", "ApusTLS", "ApusTransport",
