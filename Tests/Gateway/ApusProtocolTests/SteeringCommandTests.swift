@@ -36,10 +36,10 @@ import Testing
         #expect(purge.name == "purge-queue" && !purge.isIdempotent)
         #expect(try Steering(name: "purge-queue", document: purge.document) == purge)
         let oneMessage: Payload = Payload(#"{"queue":"jobs","message":18446744073709551615}"#)
-        #expect(throws: ActorError.self) { try Steering(name: "purge-queue", document: oneMessage) }
-        let deletion: Steering = Steering(.cancelMessage(.max, queue: "jobs"))
-        #expect(deletion.name == "cancel-message")
-        #expect(try Steering(name: "cancel-message", document: oneMessage) == deletion)
+        for name in ["purge-queue", "cancel-message"] {
+            #expect(throws: ActorError.self) { try Steering(name: name, document: oneMessage) }
+        }
+        #expect(Steering(.cancelMessage(.max, queue: "jobs")).name == "cancel-message")
     }
 
     @Test("The commands for undelivered messages are separate operations")

@@ -62,6 +62,7 @@ struct CompilerMessageTests {
         .inRun(
             #"try await workflow.step("a") { print(workflow.key) }"#, "mutable capture of 'inout' parameter"
         ),
+        .inRun("workflow.state.count += 1", "'state' is a get-only property"),
         .inRun(
             #"try await workflow.call("a", \App.bad, "k") { $0.add(1) }"#, "no member 'bad'", isClear: true),
         .inRun(

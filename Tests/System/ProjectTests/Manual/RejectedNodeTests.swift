@@ -167,7 +167,7 @@ struct RejectedNodeTests {
                     try await workflow.step("shares") {
                         basket.items.append("lamp") // refused: non-Sendable type
                     }
-                    workflow.state.paid = true // refused: can change in a replay
+                    workflow.state.paid = true // refused: get-only property
                     let decision = try await workflow.next("wait", from: \.approvals)
                     try await decision.complete(true) // refused: declare it as CompletableQueue
                     _ = try await workflow.next("wait", from: \.approval) // refused: has no member 'approval'
