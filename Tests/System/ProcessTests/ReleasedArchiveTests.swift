@@ -44,6 +44,8 @@ extension ProcessTests {
             }
             #expect(differences(["list": [1, ["name": "a", "new": true]], "new": 1]).isEmpty)
             #expect(differences(["list": [2, ["name": "a"]]]) == ["file.list[0] is 2 instead of 1"])
+            let withNull: RawJSON = ["value": RawJSON.null]
+            #expect(ReleasedExport.differences(from: withNull, to: withNull, at: "file").isEmpty)
             #expect(differences(["list": [1]]) == ["file.list has 1 elements instead of 2"])
             #expect(
                 differences(["list": [1, ["new": 1]]]) == [#"file.list[1].name is missing instead of "a""#])

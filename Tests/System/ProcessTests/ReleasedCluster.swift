@@ -40,7 +40,7 @@ struct ReleasedCluster: Decodable {
             try await waitForOrder(key, creditedIn: deploy, at: url)
         }
         for key in waitingOrders {
-            let body = #"{"body": "later", "deduplicationKey": "recipient"}"#
+            let body = #"{"body": "later", "dedupKey": "recipient"}"#
             _ = try await Self.request("POST", "\(url)/v2/actors/order/\(key)/queues/recipients", body)
             try await waitForOrder(key, creditedIn: "new", at: url)
         }

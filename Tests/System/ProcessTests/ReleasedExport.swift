@@ -76,10 +76,14 @@ struct ReleasedExport: CustomTestStringConvertible {
 
     /// Describes each stored value that is missing or has changed.
     static func differences(from stored: RawJSON, to new: RawJSON?, at place: String) -> [String] {
-        if let members = stored.members, let new, new.isObject {
+        if let members = stored.members, let newMembers = new?.members {
             // A run's explanation is composed for people, and is not a stored value.
             let values = members.filter { $0.name != "explanation" || !place.hasSuffix(".run") }
-            return values.flatMap { differences(from: $0.value, to: new[$0.name], at: "\(place).\($0.name)") }
+            return values.flatMap { name, value in
+                // The subscript of `RawJSON` would not distinguish null from a missing member.
+                let newValue = newMembers.first { $0.name == name }?.value
+                return differences(from: value, to: newValue, at: "\(place).\(name)")
+            }
         }
         if let elements = stored.elements, let newElements = new?.elements {
             guard elements.count == newElements.count else {
