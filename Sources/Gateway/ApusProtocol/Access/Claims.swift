@@ -1,5 +1,4 @@
 import ApusBase
-import Synchronization
 
 /// The claims of the JSON Web Token with which a caller authenticated.
 ///
@@ -11,12 +10,12 @@ public struct Claims: Hashable, Sendable {
     private final class Storage: Sendable {
         let subject: String
         let json: [UInt8]
-        /// Caches `Claims.lastingBytes`, which every signal and most turns of a connection need.
-        let lastingBytes: Mutex<[UInt8]?> = Mutex(nil)
+        let lastingBytes: [UInt8]?
 
-        init(subject: String, json: [UInt8]) {
+        init(subject: String, json: [UInt8], lastingBytes: [UInt8]? = nil) {
             self.subject = subject
             self.json = json
+            self.lastingBytes = lastingBytes
         }
     }
 
@@ -29,7 +28,7 @@ public struct Claims: Hashable, Sendable {
         "exp", "iat", "nbf", "jti", "nonce", "at_hash", "c_hash", "auth_time", "fva", "aio", "rh", "uti",
     ]
 
-    private let storage: Storage
+    private var storage: Storage
 
     /// The `sub` claim, which identifies the user.
     public var subject: String { storage.subject }
@@ -42,7 +41,7 @@ public struct Claims: Hashable, Sendable {
     ///
     /// Connections store its hash, so a change to it makes every connection run `onConnect` again.
     package var lastingBytes: [UInt8] {
-        if let known = storage.lastingBytes.withLock({ $0 }) { return known }
+        if let known = storage.lastingBytes { return known }
         let members: [String: Payload] = (try? Payload(json).allMembers()) ?? [:]
         let lasting = members.filter { !Self.changingNames.contains($0.key) }
         var writer = ByteWriter(capacity: json.count)
@@ -50,8 +49,12 @@ public struct Claims: Hashable, Sendable {
             writer.string(name)
             writer.blob(value.bytes)
         }
-        storage.lastingBytes.withLock { $0 = writer.bytes }
         return writer.bytes
+    }
+
+    /// Computes `lastingBytes` once for all later requests of a token, because every signal needs it.
+    mutating func storeLastingBytes() {
+        storage = Storage(subject: subject, json: json, lastingBytes: lastingBytes)
     }
 
     /// Creates claims, for example to test an `authorize` function.

@@ -26,5 +26,6 @@ package struct VerifiedJWT: Sendable {
         self.claims = claims
         self.operations = operations
         self.keyID = key
+        self.claims.storeLastingBytes()
     }
 }
