@@ -20,9 +20,9 @@ private struct AlteringModel: ChatModel {
 private struct Assignment: Codable { var task: String }
 
 private struct Annex: Registry {
-    struct Helper: SubAgent {}
+    struct Clerk: SubAgent {}
 
-    let helper = Helper()
+    let clerk = Clerk()
 }
 
 @Suite("Chats recover without an operator", .systemTier, .timeLimit(.minutes(2)))
@@ -127,7 +127,7 @@ struct ChatRecoveryTests {
                 .workflow("look", "") { (_, _: Int) in "other" },
                 .step("hold", "") { (_: Assignment) in "other" },
             ],
-            [.agent("hold", "", model: ScriptedModel())], [.agent("hold", "", kind: \Annex.helper)],
+            [.agent("hold", "", model: ScriptedModel())], [.agent("hold", "", kind: \Annex.clerk)],
         ]
         let calls = ScriptedModel.Reply.call("look", ["value": 1]) + .call("hold", ["task": "Wait"])
         let model = ScriptedModel(calls + .call("refund", ["value": 100]), .text("Done."))
