@@ -56,7 +56,7 @@ enum CertainMisses {
 
 enum OwnDeclarations {
     struct Run: PlainKind { func run() {} }
-    struct TurnHelper: PlainKind { func run(_ turn: inout Turn<Self>, job: Int) {} }
+    struct RunWithTurn: PlainKind { func run(_ turn: inout Turn<Self>, job: Int) {} }
     struct Inherited: CountingJob { func run(_ workflow: inout Workflow<Self>, count: Int) async throws {} }
     struct Count: PlainKind { let migrations: Int = 3 }
     struct Shared: PlainKind { static let patient = ActorOptions(idle: .days(1)) }
@@ -73,7 +73,7 @@ enum OwnDeclarations {
     }
 
     static let all: [any PlainKind.Type] = [
-        Run.self, TurnHelper.self, Inherited.self, Count.self, Shared.self, Aliased.self, Conditional.self,
+        Run.self, RunWithTurn.self, Inherited.self, Count.self, Shared.self, Aliased.self, Conditional.self,
     ]
 }
 
