@@ -344,7 +344,8 @@ import Testing
         var origin = StagedBackup.Origin(cluster: ClusterID(high: 7, low: 8), ring: ring)
         origin.share = share
         try staged.stage(origin, [:])
-        try StoreFile.replace(staged.path(of: PartitionID(0)), with: [1, 2, 3])
+        let stateStore: [UInt8] = try StagedBackup.emptyStateStore(scratchDirectory: NSTemporaryDirectory())
+        try StoreFile.replace(staged.path(of: PartitionID(0)), with: stateStore)
         let file = testCluster.scratch.subpath("token")
         try Data(try await testCluster.token().text.utf8).write(to: URL(filePath: file))
         let joiningNode = try testCluster.joiningNode(2)
@@ -356,7 +357,7 @@ import Testing
         }
         #expect(joiningNode.directory.membership == nil && testCluster.control.map?.nodes.count == 1)
         #expect(try staged.origin() == origin)
-        #expect(try StoreFile.read(staged.path(of: PartitionID(0))) == [1, 2, 3])
+        #expect(try StoreFile.read(staged.path(of: PartitionID(0))) == stateStore)
     }
 
     @Test("An unattended join fails on a permanent error or at the attempt limit")
