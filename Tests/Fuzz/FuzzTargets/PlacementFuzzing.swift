@@ -98,7 +98,8 @@ extension FuzzTarget {
             let commands: [[Command]] = [
                 [
                     .initialize(
-                        constants, ClusterSettings(replicationFactor: 2), store: firstInstance.store, profile),
+                        constants, ClusterSettings(replicationFactor: 2), store: firstInstance.store,
+                        profile),
                     .confirm(firstInstance),
                 ],
                 [

@@ -78,11 +78,11 @@ extension ProcessTests {
             }
         }
 
-        @Test("D55: the exits of all nodes add up to at most three")
-        func exitsAddUpAcrossNodes() async throws {
+        @Test("D55: the exits of all nodes add up to at most one more than the replicas", arguments: 2...3)
+        func exitsAddUpAcrossNodes(replicaCount: Int) async throws {
             var setup = ClusterFixture.Setup()
             setup.program = "RogueNode"
-            setup.bootstrapBody = #"{"partitions": 8, "nodes": 3}"#
+            setup.bootstrapBody = #"{"partitions": 8, "nodes": 3, "replicationFactor": \#(replicaCount)}"#
             try await ClusterFixture.with(setup) { fixture in
                 try await fixture.waitUntilBalanced(HTTPClient())
                 let port = fixture.allMembers[0].port
@@ -95,7 +95,7 @@ extension ProcessTests {
                     }
                     try await Task.sleep(for: .milliseconds(50))
                 }
-                #expect((2...3).contains(exits))
+                #expect((2...replicaCount + 1).contains(exits))
             }
         }
 

@@ -291,9 +291,10 @@ package final class ClusterAdministrator: ClusterAdministration {
         } else if nodeCount < neededCount {
             throw .invalidCommand(
                 """
-                this cluster would keep \(settings.replicationFactor) replicas of each partition, but expects \
-                only \(nodeCount) \(nodeCount == 1 ? "node" : "nodes"); name the other nodes with --seed or count \
-                them with --nodes, or keep fewer replicas with --replication-factor \(nodeCount)
+                this cluster would keep \(settings.replicationFactor) replicas of each partition, but \
+                expects only \(nodeCount) \(nodeCount == 1 ? "node" : "nodes"); name the other nodes with \
+                --seed or count them with --nodes, or keep fewer replicas with --replication-factor \
+                \(nodeCount)
                 """)
         }
         return settings.applying(
