@@ -160,15 +160,20 @@ extension Node {
         }
     }
 
-    @Test("A connection from format version 10 can be resumed only until the version rises")
-    func connectionWithoutDigestIsNotResumed() async throws {
+    @Test("A connection from format version 10 belongs to the claims with which it is next resumed")
+    func connectionWithoutDigestTakesClaimsOfResume() async throws {
         var position: String?
         try await withNode(version: .v10) { position = try await $0.connect(as: "ann.admin.1") }
         try await withNode(version: .v10) { try await $0.connect(as: "ann.admin.2", after: position) }
         try await withNode { node in
             let tags = try await node.call("tags", as: "ann.admin.2")
             #expect(tags == #"["admin"]"#)
-            await expectNewConnection { try await node.connect(as: "ann.admin.2", after: position) }
+            try await node.connect(as: "ann.admin.2", after: position)
+        }
+        try await withNode { node in
+            await expectNewConnection { try await node.connect(as: "ann.guest.3", after: position) }
+            try await node.connect(as: "ann.admin.4", after: position)
+            #expect(try await node.call("log", as: "ann.admin.4") == #"["admin"]"#)
         }
     }
 }

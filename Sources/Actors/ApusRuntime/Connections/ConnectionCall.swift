@@ -28,8 +28,8 @@ struct ConnectionCall {
         position = stream?.attach { _ in }.position
     }
 
-    /// Returns the open connection if the caller has the claims that its `onConnect` received (A235).
+    /// Returns the open connection unless it belongs to other claims than the caller's (A235).
     func resumableRecord(in table: ConnectionTable) -> ConnectionRecord? {
-        table[key].flatMap { $0.claimsDigest == claimsDigest ? $0 : nil }
+        table[key].flatMap { $0.isUsable(with: claims) ? $0 : nil }
     }
 }

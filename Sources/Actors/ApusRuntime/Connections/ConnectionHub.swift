@@ -57,12 +57,14 @@ final class ConnectionHub {
         let call = try ConnectionCall(use, request, version: shard.store.formatVersion)
         let group = try group(at: address)
         let isOpen = group?.table[call.key] != nil
-        let isResumable: Bool = group.flatMap { call.resumableRecord(in: $0.table) } != nil
+        let resumable: ConnectionRecord? = group.flatMap { call.resumableRecord(in: $0.table) }
         switch use.command {
         case .signal:
             guard let group else { throw DisconnectReason.timedOut.error }
             try group.relay(call)
-        case .connect where isResumable:
+        case .connect where resumable != nil:
+            // Only the actor can add the digest to a connection from an older format version.
+            guard resumable?.claimsDigest == call.claimsDigest else { return false }
             resume(call)
             return true
         case .connect where call.position == nil: return false

@@ -9,7 +9,7 @@ extension Claims {
 
 extension ConnectionRecord {
     /// Whether a request of the connection's session may act as this connection. An open connection without
-    /// a digest stays usable until its client must resume it.
+    /// a digest accepts any claims of its subject, until a resume stores their digest.
     func isUsable(with claims: Claims?) -> Bool {
         claimsDigest == nil || claimsDigest == claims?.digest
     }

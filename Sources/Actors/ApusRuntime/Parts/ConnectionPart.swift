@@ -99,7 +99,16 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
 
     private func connect(_ call: ConnectionCall, _ host: any ConnectionHost) throws {
         let attach = { host.connectionHub.attach(call) }
-        if call.resumableRecord(in: table) != nil { return host.whenCommitted(attach) }
+        if var resumed = call.resumableRecord(in: table) {
+            guard resumed.claimsDigest != call.claimsDigest else { return host.whenCommitted(attach) }
+            resumed.claimsDigest = call.claimsDigest
+            var draft = ConnectionDraft(table)
+            try draft.update(resumed)
+            var turn = RecordableTurn()
+            store(draft.changes, in: &turn, host)
+            host.record(turn, also: []) { attach() }
+            return
+        }
         if let earlier = table.openRecords[call.key.id], earlier.key != call.key {
             guard earlier.key.number < call.key.number else { throw DisconnectReason.replaced.error }
         }
