@@ -33,10 +33,10 @@ struct ShorthandTests {
     }
 
     @Test(
-        "A date can be given as text or as its stored numeric value",
+        "A date can be given as text or as a number with the marker",
         arguments: [
             "\"2026-07-01T09:00:00Z\"", "\"2026-07-01T11:00:00.000+02:00\"", "\"2026-07-01 09:00\"",
-            "804589200", "804589200.0",
+            "804589200E+000", "804589200.0E+000",
         ])
     func datesAcceptTextAndNumbers(text: String) throws {
         let date = try PayloadCoding.decodeInput(Date.self, from: Array(text.utf8))
