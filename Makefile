@@ -122,9 +122,9 @@ test-product: build ## Test random combinations of all features for MINUTES=10, 
 	$(if $(SEED),APUS_PRODUCT_SEED=$(SEED),APUS_PRODUCT_MINUTES=$(MINUTES)) APUS_PRODUCT_NODES=$(NODES) \
 		APUS_PRODUCT_FEATURES=$(FEATURES) $(TEST) --no-parallel --filter '^ProductTests\.'
 
-test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEASES: prebuilt programs)
+test-upgrade: deps ## Upgrade a cluster from the previous release under load (APUS_RELEASES: prebuilt programs)
 	@./Scripts/install-missing git python3
-	@$(call build_products,example-node mock-services apus $$(./Scripts/test-upgrade --fixtures))
+	@$(call build_products,example-node mock-services apus $$(./Scripts/test-upgrade --fixture))
 	./Scripts/test-upgrade $(TEST_FOLDER)/debug
 
 test-sanitized: deps ## Run a node and a cluster under Thread Sanitizer

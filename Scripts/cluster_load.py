@@ -56,11 +56,8 @@ def free_port() -> int:
 class Node:
     """One data directory and the process that serves it."""
 
-    def __init__(
-        self, directory: Path, environment: dict[str, str], new: Path, is_member: bool = True
-    ) -> None:
+    def __init__(self, directory: Path, environment: dict[str, str], is_member: bool = True) -> None:
         self.directory, self.environment = directory, environment
-        self.new: Path = new
         self.is_member: bool = is_member
         self.fixture: str | None = None
         self.port, self.mesh_port = free_port(), free_port()
@@ -69,9 +66,7 @@ class Node:
         self.process: subprocess.Popen[bytes] | None = None
 
     def launch(self, programs: Path, *flags: str) -> subprocess.Popen[bytes]:
-        # Every release has `announced`, the former name of `example-node`.
-        packaged = "example-node" if programs == self.new else "announced"
-        command = [f"{programs}/{self.fixture or packaged}", "--data", str(self.directory)]
+        command = [f"{programs}/{self.fixture or 'example-node'}", "--data", str(self.directory)]
         command += ["--listen", f"127.0.0.1:{self.port}", *flags]
         if self.is_member:
             command += ["--mesh", f"127.0.0.1:{self.mesh_port}"]
@@ -137,10 +132,6 @@ class Workload:
     request: Callable[[int, int], tuple[str, object]]
     # Returns whether an actor shows the effects of exactly this many requests.
     has_effects: Callable[[Node, int, int], bool]
-    # The format version that the feature requires.
-    version: int = 1
-    # Whether the workload waits for that version, because older programs would ignore a part of its requests.
-    waits_for_version: bool = False
     method: str = "POST"
     issued: int = 0
     acknowledged: int = 0
@@ -197,13 +188,11 @@ def workloads() -> list[Workload]:
             "SQL in actions",
             lambda a, n: (f"verifyAccount/d/{a}/actions/deposit", {"transfer": n, "amount": 1}),
             lambda node, a, count: has_entries(node, f"verifyAccount/d/{a}", count),
-            version=2,
         ),
         Workload(
             "SQL in workflows and large states",
             lambda a, n: (f"agent/g{a}/queues/prompts", {"body": {"content": f"{n} " + "x" * 200}}),
             lambda node, a, count: len(output(node, f"agent/g{a}", "history") or []) == 2 * count,
-            version=2,
         ),
         Workload(
             "messages between actors",
@@ -212,13 +201,11 @@ def workloads() -> list[Workload]:
                 {"transfer": n, "to": 0, "amount": 1},
             ),
             lambda node, a, count: has_entries(node, f"verifyAccount/m{a}/0", count),
-            version=2,
         ),
         Workload(
             "run management",
             lambda a, n: (f"counter/a{a}/{'resume' if n // ACTORS % 2 else 'pause'}", {}),
             lambda node, a, count: bool(node.get(f"/actors/counter/a{a}/history").get("steering")),
-            version=2,
         ),
         Workload(
             "schedules and child runs",
@@ -227,22 +214,17 @@ def workloads() -> list[Workload]:
                 state(node, f"verifyReminder/r{a}").get("hasChildEnded") is True
                 and sorted(state(node, f"verifyReminder/r{a}").get("fired", [])) == list(each(a, count))
             ),
-            version=3,
         ),
         Workload(
             "search attributes",
             lambda a, n: (f"order/s{n}", {"customer": f"c{a}"}),
             is_indexed,
-            version=3,
-            waits_for_version=True,
             method="PUT",
         ),
         Workload(
             "retention",
             lambda a, n: (f"soakRun/e{n}", {"outcome": "completed", "isKept": n % 2 == 0}),
             lambda node, a, count: all(follows_retention(node, n) for n in each(a, count)),
-            version=3,
-            waits_for_version=True,
             method="PUT",
         ),
     ]
@@ -251,8 +233,8 @@ def workloads() -> list[Workload]:
 class Load:
     """Sends each workload's requests to changing nodes, and repeats each until it is acknowledged."""
 
-    def __init__(self, nodes: list[Node], version: int) -> None:
-        self.nodes, self.version = nodes, version
+    def __init__(self, nodes: list[Node]) -> None:
+        self.nodes: list[Node] = nodes
         self.workloads = workloads()
         self.errors: list[str] = []
         self.rejections: collections.Counter[str] = collections.Counter()
@@ -273,8 +255,6 @@ class Load:
         self.is_running = False
 
     def run(self, workload: Workload) -> None:
-        while self.is_running and workload.waits_for_version and self.version < workload.version:
-            time.sleep(0.25)
         attempt = 0
         while self.is_running and (self.is_issuing or workload.pending or workload.issued < ACTORS):
             if len(workload.pending) < 2 * ACTORS and (self.is_issuing or workload.issued < ACTORS):
@@ -296,15 +276,13 @@ class Load:
             return status != 0
         code = response["error"]["code"]
         self.rejections[code] += 1
-        # An older node does not know newer routes and kinds; a newer node postpones newer features.
-        is_too_new = workload.version > self.version and (status in (404, 405) or code == "upgrade_pending")
-        if not is_too_new and not (status == 503 and response["error"]["group"] == "node"):
+        if not (status == 503 and response["error"]["group"] == "node"):
             self.errors.append(f"{workload.name}: {path} returned {status} {response}")
         return False
 
     def require_progress(self) -> None:
-        """Waits until every feature that the cluster had before the upgrade has served more requests."""
-        targets = [(w, w.acknowledged + ACTORS) for w in self.workloads if w.version <= self.version]
+        """Waits until every workload has served more requests."""
+        targets = [(w, w.acknowledged + ACTORS) for w in self.workloads]
         wait_for("requests to succeed", lambda: self.errors or all(w.acknowledged >= n for w, n in targets))
         require(not self.errors, f"unexpected errors: {self.errors[:3]}")
 
@@ -343,10 +321,9 @@ def await_replication(nodes: list[Node]) -> None:
     wait_for("all replicas", lambda: all([is_healthy(node) for node in nodes]))
 
 
-def form_cluster(nodes: list[Node], programs: Path, partitions: int = PARTITIONS) -> None:
+def form_cluster(nodes: list[Node], programs: Path) -> None:
     first = nodes[0]
-    # Old releases have no --nodes, and began with two replicas.
-    first.apus(programs, "cluster", "init", "--partitions", partitions, "--replication-factor", 2)
+    first.apus(programs, "cluster", "init", "--partitions", PARTITIONS, "--nodes", len(nodes))
     for node in nodes[1:]:
         token = node.directory.with_suffix(".token")
         first.apus(programs, "cluster", "token", "--file", token)

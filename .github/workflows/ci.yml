@@ -22,8 +22,7 @@ jobs:
       image: swift:6.3-bookworm
       # Thread Sanitizer turns off address randomization, which Docker's default profile forbids.
       options: --security-opt seccomp=unconfined
-    # `make test-upgrade` compiles every release, and a private repository's runner has two cores.
-    timeout-minutes: ${{ matrix.goal == 'test-upgrade' && 360 || 120 }}
+    timeout-minutes: 120
     # The cross compiler comes from Debian unstable, which can change or remove it at any time.
     continue-on-error: ${{ matrix.goal == 'check-arm64' }}
     strategy:
@@ -43,7 +42,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # `make guide` resolves a package from this clone, and `make test-upgrade` builds its releases.
+          # `make guide` resolves a package from this clone, and `make test-upgrade` builds the previous release.
           fetch-depth: 0
           persist-credentials: false
       - name: Prepare the container

@@ -211,7 +211,8 @@ struct RecoveryRepairTests {
         }
         let first = try await start("1")
         let second = try await start("2")
-        _ = try await first.administrator.perform(.initialize, Payload(#"{"partitions":2,"nodes":2}"#))
+        let settings = Payload(#"{"partitions":2,"nodes":2,"replicationFactor":2}"#)
+        _ = try await first.administrator.perform(.initialize, settings)
         let token = try #require(
             try await first.administrator.perform(.createToken, Payload("{}"))["token"]?.string)
         _ = try await second.administrator.join("127.0.0.1:\(first.port)", with: JoinToken(text: token))
