@@ -15,7 +15,7 @@ extension ActorReference {
     @discardableResult
     public func awaitRun() async throws -> Definition.RunOutput
     where Definition.RunOutput: Codable & Sendable {
-        try PayloadCoding.decode(Definition.RunOutput.self, from: await waitForOutput().bytes)
+        try ReceivedJSON.decode(Definition.RunOutput.self, from: await waitForOutput().bytes)
     }
 
     /// Waits until the actor's run completes. Use this overload if the run returns nothing.

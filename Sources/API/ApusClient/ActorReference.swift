@@ -136,7 +136,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         let answer = try await withUnwrappedErrors {
             try await connection.request(address, name, payload, options: options, within: timeout)
         }
-        return try answer.map { try PayloadCoding.decode(Reply.self, from: $0.bytes) }
+        return try answer.map { try ReceivedJSON.decode(Reply.self, from: $0.bytes) }
     }
 
     /// Subscribes to an event. The subscription is renewed after a lost connection.
@@ -147,7 +147,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         _ event: KeyPath<Definition.Events, Event<Value>>
     ) -> some AsyncSequence<Value, any Error> & Sendable {
         deliveries { () throws(ActorError) in try DeclarationTable<Definition.Events>.shared.name(event) }
-            .map { delivery in try PayloadCoding.decode(Value.self, from: delivery.payload.bytes) }
+            .map { delivery in try ReceivedJSON.decode(Value.self, from: delivery.payload.bytes) }
     }
 
     private func deliveries(
@@ -286,7 +286,7 @@ extension ActorSnapshot where State: DurableState {
         if description["state"] == nil { throw ActorError.unreadableState }
         // Nodes before release 0.8 send the stored state. Its version prevents a second migration.
         let migrated = try StateCoding.migratingState(State.self, in: description.bytes)
-        self = try PayloadCoding.decode(Self.self, from: migrated)
+        self = try ReceivedJSON.decode(Self.self, from: migrated)
     }
 }
 
@@ -318,7 +318,7 @@ public struct BoundAction<Input: Codable & Sendable, Output: Codable & Sendable>
             let (connection, name) = try connectionResult.get()
             return try await connection.call(address, name, payload)
         }
-        return try PayloadCoding.decode(Output.self, from: output.bytes)
+        return try ReceivedJSON.decode(Output.self, from: output.bytes)
     }
 }
 

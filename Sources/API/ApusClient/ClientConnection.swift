@@ -62,7 +62,7 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
         _ event: KeyPath<Definition.Events, Event<Value>>
     ) -> some AsyncSequence<Value, any Error> & Sendable {
         values { .event(try DeclarationTable<Definition.Events>.shared.name(event)) }
-            .map { try PayloadCoding.decode(Value.self, from: $0.payload.bytes) }
+            .map { try ReceivedJSON.decode(Value.self, from: $0.payload.bytes) }
     }
 
     /// Returns the values of a signal with their senders. Values that cannot be decoded as `Value` are

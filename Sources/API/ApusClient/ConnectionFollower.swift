@@ -41,7 +41,7 @@ final class ConnectionFollower: Sendable {
     /// Decodes a signal or a presence, or returns nil. Other clients can cause the failure, so only the first
     /// is logged.
     func decodeOrSkip<Value: Decodable>(_ type: Value.Type, from payload: Payload) -> Value? {
-        if let value = try? PayloadCoding.decode(type, from: payload.bytes) { return value }
+        if let value = try? ReceivedJSON.decode(type, from: payload.bytes) { return value }
         let wasLogged = hasLoggedSkippedValue.exchange(true, ordering: .relaxed)
         if !wasLogged {
             client.logger.warning("skipping values from \(address) that do not decode as \(type)")

@@ -95,7 +95,7 @@ extension KindReference {
     ) throws -> SearchPage<Definition.State> {
         let page = try JSONDecoder().decode(RunsDocument<Run>.self, from: Data(document))
         let actors = zip(page.actors, try ActorPage(Payload(document)).actors).map { listed, actor in
-            let state = try? PayloadCoding.decode(
+            let state = try? ReceivedJSON.decode(
                 ListedState<Definition.State>.self,
                 from: StateCoding.migratingState(Definition.State.self, in: actor.description.bytes))
             return SearchPage.Actor(key: actor.address.key, state: state?.state, run: listed.run)

@@ -63,7 +63,7 @@ public struct BoundStreamAction<Input: Codable & Sendable, Value: Codable & Send
                 return try StreamReader(
                     try connection.mapError(\.underlyingError).get(), address, call, after: position,
                     timeout: nil)
-            }, decode: { try PayloadCoding.decode(Value.self, from: $0.payload.bytes) })
+            }, decode: { try ReceivedJSON.decode(Value.self, from: $0.payload.bytes) })
     }
 }
 

@@ -3,6 +3,8 @@ import ApusProtocol
 import Foundation
 
 /// Any JSON value. Generated types use it where the node cannot describe a type, as for a recursive property.
+///
+/// A date is a ``string(_:)`` in the format of RFC 3339, with up to six fractional digits.
 public enum UntypedValue: Codable, Hashable, Sendable {
     case null
     case boolean(Bool)
@@ -32,8 +34,12 @@ public enum UntypedValue: Codable, Hashable, Sendable {
         } else if let value = try? container.decode(String.self) {
             self = .string(value)
         } else if let value = try? container.decode(Double.self) {
-            let exact = try? container.decode(Decimal.self)
-            self = exact.map(Self.number) ?? .double(value)
+            if let text = try ReceivedJSON.dateText(at: decoder.codingPath) {
+                self = .string(text)
+            } else {
+                let exact = try? container.decode(Decimal.self)
+                self = exact.map(Self.number) ?? .double(value)
+            }
         } else if let value = try? container.decode([UntypedValue].self) {
             self = .array(value)
         } else {

@@ -16,7 +16,7 @@ public final class LiveRun<Definition: DurableActor> where Definition.RunOutput:
             // The output of a run without a result is `Void`, which is not `Decodable`.
             guard let type = Definition.RunOutput.self as? any Decodable.Type else { return }
             let json = run["output"] ?? .null
-            let value: any Decodable = try PayloadCoding.decode(type, from: json.bytes)
+            let value: any Decodable = try ReceivedJSON.decode(type, from: json.bytes)
             output = value as? Definition.RunOutput
         }
     }

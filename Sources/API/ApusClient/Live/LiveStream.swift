@@ -123,7 +123,7 @@ public final class LiveStream<Value: Codable & Sendable> {
         firstOffset = firstOffset ?? entry.offset
         if end != nil { end = nil }
         do {
-            apply(try entry.map { try PayloadCoding.decode(Value.self, from: $0) })
+            apply(try entry.map { try ReceivedJSON.decode(Value.self, from: $0) })
         } catch {
             // Skip the value, because later ones may match the app's types.
             decodingError = error

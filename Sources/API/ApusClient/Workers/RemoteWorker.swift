@@ -59,7 +59,9 @@ public struct RemoteWorker: Sendable {
         handler: @escaping @Sendable (WorkerJob, Input) async throws -> Output
     ) {
         subscriptions[task.name] = TaskSubscription(task.name, slots, worker: name, connection) { job, json in
-            let input: Input = try PayloadCoding.decodeInput(Input.self, from: json.bytes, origin: .stored)
+            let input: Input = try ReceivedJSON.reading(json.bytes) {
+                try PayloadCoding.decodeInput(Input.self, from: json.bytes, origin: .stored)
+            }
             return Payload(try PayloadCoding.encode(await handler(job, input)))
         }
     }
