@@ -51,6 +51,6 @@ package struct FuzzTarget: Sendable {
         .secretText,
         .joinExchange, .gossipMessage, .peerCall, .peerReply, .mailFrame, .databaseChange, .valueEdit,
         .stagingMarker, .retentionItem, .attributeRecord, .searchQuery, .searchResult,
-        .blobRecord, .formParts, .exitLedger,
+        .blobRecord, .formParts, .exitLedger, .datedInput,
     ]
 }

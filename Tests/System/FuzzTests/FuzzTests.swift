@@ -57,6 +57,7 @@ struct FuzzTests {
         "ApusClusterCore/Placement/ClusterMap+Coding": "ClusterState",
         "ApusClusterCore/Placement/ClusterConstants": "ClusterState",
         "Apus/Blobs/Charset": "FormParts",
+        "Apus/PayloadCoding+Faults": "DatedInput",
         "ApusClusterCore/Placement/Bootstrap": "MapUpdate",
         "ApusClusterCore/Placement/ShareHolders": "MapUpdate",
         "ApusClusterCore/Placement/MapDelta": "MapUpdate",

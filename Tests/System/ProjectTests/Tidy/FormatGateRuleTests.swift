@@ -26,7 +26,6 @@ struct FormatGateRuleTests {
         "Sources/Storage/ApusStorage/PartitionStore/State/StateFile.swift",
         "Sources/Storage/ApusStorage/PartitionStore/State/StateStoreSet.swift",
         "Sources/Storage/ApusStorage/PartitionStore/StoreOpener.swift",
-        "Sources/Tools/ApusCLI/Node/NodeConnection.swift",
     ]
 
     /// Returns the zero-based numbers of the lines that compare a value with a version number.
