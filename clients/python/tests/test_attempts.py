@@ -1,7 +1,6 @@
 """The body and the silence limit of each attempt of one request."""
 
 import asyncio
-import itertools
 from dataclasses import replace
 
 import httpx
@@ -34,11 +33,10 @@ def attempts(request: Request, failures: list[type[httpx.RequestError]]) -> list
 
 
 @pytest.mark.parametrize("failure", [httpx.ReadError, httpx.ReadTimeout, httpx.WriteError])
-def test_a_body_never_changes_once_it_may_have_been_sent(failure: type[httpx.RequestError]) -> None:
-    versions = itertools.count(1)
-    request = replace(CALL, make_body=lambda: b"%d" % next(versions))
+def test_every_attempt_has_the_same_body(failure: type[httpx.RequestError]) -> None:
+    request = replace(CALL, body=b"1")
     sent = attempts(request, [httpx.ConnectError, failure, httpx.ConnectError])
-    assert [each.body for each in sent] == [b"1", b"2", b"2", b"2"]
+    assert [each.body for each in sent] == [b"1"] * 4
 
 
 @pytest.mark.parametrize(
