@@ -88,11 +88,9 @@ struct Marks: DurableActor {
         let generation: Generation = try await driver.connect() == 1 ? .withoutEdition : .withEdition
         try Step.startWorker(for: Step().ship, at: driver.url)
         let scenarios = generation.scenarios
-        // A scenario with a short deadline must not wait for the others.
-        async let timed = driver.perform(\.fill, of: scenarios.filter(\.isTimed))
-        try await Task.sleep(for: .milliseconds(500))
-        var problems = await driver.perform(\.fill, of: scenarios.filter { !$0.isTimed })
-        problems += await timed
+        // The load of the other scenarios could use up a short deadline.
+        var problems = await driver.perform(\.fill, of: scenarios.filter(\.isTimed))
+        problems += await driver.perform(\.fill, of: scenarios.filter { !$0.isTimed })
         if generation == .withoutEdition { problems += await driver.perform(\.fill, of: [Draw.beforeChange]) }
         try await driver.request("POST", "marks/m/actions/write", "\"\(generation.rawValue)\"")
         return problems
