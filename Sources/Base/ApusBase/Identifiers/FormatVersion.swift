@@ -30,6 +30,9 @@ package struct FormatVersion: RawRepresentable, Hashable, Comparable, Sendable, 
     package static let v11: Self = Self(rawValue: 11)
     /// The newest version that this program supports.
     package static let current = v11
+    /// The version of the previous release, which is the oldest one that this program writes. Data of
+    /// earlier versions is only read.
+    package static let oldestWritable: Self = v10
 
     package var description: String { String(rawValue) }
 
