@@ -111,9 +111,11 @@ func releasedPrograms() throws -> [Target] {
     return programs + [cluster]
 }
 
-/// The tests of a module in `Sources/SUBJECT`, or of the whole system.
-func tests(_ name: String, in subject: String, _ dependencies: [Target.Dependency] = []) -> Target {
-    let testedModule: [Target.Dependency] = subject == "System" ? [] : [.target(name: name)]
+/// The tests of a module in `Sources/SUBJECT`, of a part of `module`, or of the whole system.
+func tests(
+    _ name: String, of module: String? = nil, in subject: String, _ dependencies: [Target.Dependency] = []
+) -> Target {
+    let testedModule: [Target.Dependency] = subject == "System" ? [] : [.target(name: module ?? name)]
     return .testTarget(
         name: "\(name)Tests", dependencies: testedModule + dependencies + ["TestTiers"],
         path: "Tests/\(subject)/\(name)Tests", swiftSettings: tiered)
@@ -384,7 +386,9 @@ let package = Package(
         tests("ApusProviders", in: "API", ["ApusScriptedModelServer", "TestSupport"]),
         tests("ApusTesting", in: "API"),
         tests("ApusActorCore", in: "Actors"),
+        tests("ApusRun", of: "ApusRuntime", in: "Actors", ["WorkflowTrials"]),
         tests("ApusRuntime", in: "Actors", ["RogueActors", "WorkflowTrials"]),
+        tests("ApusSaga", of: "ApusRuntime", in: "Actors", ["WorkflowTrials"]),
         tests("ApusWorkflowCore", in: "Actors"),
         tests("ApusBase", in: "Base"),
         tests("ApusCluster", in: "Cluster", ["TestSupport"]),

@@ -5,7 +5,8 @@ import ApusProtocol
 import ApusRuntime
 import ApusStorage
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 private struct LabeledBox: Defaulted { var size = 1, label = "glass" }
 private struct PlainBox: Defaulted { var size = 2 }

@@ -6,9 +6,9 @@ import ApusStorage
 import Synchronization
 import TestTiers
 import Testing
-import WorkflowTrials
 
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 /// Checks that no record exceeds the journal's size limit. `MemoryStore` traps on an oversized record.
 @Suite(.systemTier, .serialized) struct RecordSizeTests {

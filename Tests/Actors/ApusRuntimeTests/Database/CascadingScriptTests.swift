@@ -3,6 +3,8 @@ import ApusBase
 import ApusProtocol
 import Testing
 
+@testable import WorkflowTrials
+
 private struct Ledger: DurableActor {
     struct State: DurableState {}
     struct Queues: Declarations { let notes = Queue<String>() }

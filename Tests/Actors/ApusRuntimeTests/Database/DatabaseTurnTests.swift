@@ -4,7 +4,8 @@ import ApusProtocol
 import Synchronization
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// A registry with one kind that uses an actor database.
 private struct Library: Registry {

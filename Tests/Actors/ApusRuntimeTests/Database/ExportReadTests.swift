@@ -4,11 +4,11 @@ import ApusProtocol
 import ApusStorage
 import Foundation
 import Testing
-import WorkflowTrials
 
 @testable import ApusActorData
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 private struct Logbook: DurableActor {
     struct State: DurableState { var wakeCount = 0 }

@@ -7,7 +7,8 @@ import ApusStorage
 import Foundation
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 private struct Archives: Registry {
     var archive = Archive()

@@ -4,7 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import TestSupport
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("The blobs of emitted values", .timeLimit(.minutes(5)))
 struct EmittedBlobTests {

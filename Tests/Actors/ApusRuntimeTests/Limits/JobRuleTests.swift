@@ -6,7 +6,8 @@ import ApusRuntime
 import ApusStorage
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("The limits, blobs and recovery of jobs", .systemTier, .timeLimit(.minutes(5)))
 struct JobRuleTests {

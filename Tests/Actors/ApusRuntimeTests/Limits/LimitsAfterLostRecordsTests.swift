@@ -7,7 +7,8 @@ import ApusRuntime
 import ApusStorage
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// Simulates a forced promotion that loses recent records, either in the partition that stores the limit or
 /// in the partition that runs the steps.

@@ -8,7 +8,8 @@ import ApusStorage
 import Synchronization
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite(.systemTier) struct NodeCapacityTests {
     private struct TwoKinds: Registry {

@@ -8,7 +8,8 @@ import ApusStorage
 import TestSupport
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite(.systemTier) struct PagedBacklogTests {
     private struct Outcome: Equatable, Sendable {

@@ -5,7 +5,8 @@ import ApusRuntime
 import TestSupport
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Remote steps", .timeLimit(.minutes(5)))
 struct RemoteStepTests {

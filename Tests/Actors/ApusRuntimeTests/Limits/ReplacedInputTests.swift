@@ -3,7 +3,8 @@ import ApusBase
 import ApusProtocol
 import ApusRuntime
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Steps whose attempts receive different inputs", .timeLimit(.minutes(5)))
 struct ReplacedInputTests {

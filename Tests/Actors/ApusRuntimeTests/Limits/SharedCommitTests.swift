@@ -10,6 +10,8 @@ import TestSupport
 import TestTiers
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Remote steps share commits")
 struct SharedCommitTests {
     @Test("W230: a sequential remote step needs two commits", arguments: ["a", "b", "c", "d"])

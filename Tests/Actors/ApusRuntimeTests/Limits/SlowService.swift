@@ -6,7 +6,8 @@ import ApusRuntime
 import ApusStorage
 import Foundation
 import Synchronization
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// A mock service whose calls block until the test calls `finish`. Calls are identified by the key of the
 /// calling actor.

@@ -4,7 +4,8 @@ import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite struct StepLimitTests {
     private let service = SlowService()

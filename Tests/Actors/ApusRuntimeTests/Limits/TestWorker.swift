@@ -3,10 +3,10 @@ import ApusProtocol
 import Synchronization
 import TestSupport
 import Testing
-import WorkflowTrials
 
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 /// A job that was offered to a `TestWorker`.
 struct TestJob: Hashable {

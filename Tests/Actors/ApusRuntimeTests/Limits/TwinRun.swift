@@ -5,11 +5,11 @@ import ApusBase
 import ApusProtocol
 import Synchronization
 import Testing
-import WorkflowTrials
 
 @testable import ApusExecutor
 @testable import ApusRuntime
 @testable import ApusTesting
+@testable import WorkflowTrials
 
 /// One release of a workflow whose only step is local or remote.
 struct TwinCode: Sendable {

@@ -6,7 +6,8 @@ import ApusRuntime
 import ApusStorage
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("A remote step and its local twin", .systemTier, .timeLimit(.minutes(10)))
 struct TwinStepTests {

@@ -6,7 +6,8 @@ import Foundation
 import Synchronization
 import TestSupport
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// With `Double`, it writes the unmarked dates of earlier releases.
 private struct DatedDiary<Day: Codable & Sendable>: DurableActor {

@@ -4,7 +4,8 @@ import ApusProtocol
 import Synchronization
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 private struct Albums: Registry { let album = Album() }
 

@@ -2,7 +2,8 @@ import Apus
 import ApusProtocol
 import ApusRuntime
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("A message, its turn and its reply share one commit")
 struct OneCommitTests {

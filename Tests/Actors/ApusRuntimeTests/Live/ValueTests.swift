@@ -3,7 +3,8 @@ import ApusProtocol
 import ApusRuntime
 import Foundation
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// Tests values that cannot be encoded as JSON, or that are nested too deeply to decode.
 @Suite("Values that cannot be stored")

@@ -9,6 +9,7 @@ import Testing
 
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 struct Diaries: Registry { let diary: Daybook = Daybook() }
 

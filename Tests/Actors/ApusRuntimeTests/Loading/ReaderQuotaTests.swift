@@ -5,6 +5,7 @@ import Testing
 
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("Shares of the reader pool", .timeLimit(.minutes(2)))
 struct ReaderQuotaTests {

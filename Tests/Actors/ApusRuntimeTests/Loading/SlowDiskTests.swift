@@ -5,11 +5,11 @@ import Foundation
 import Synchronization
 import TestSupport
 import Testing
-import WorkflowTrials
 
 @testable import ApusExecutor
 @testable import ApusRuntime
 @testable import ApusStorage
+@testable import WorkflowTrials
 
 @Suite("A state store whose reads take long")
 struct SlowDiskTests {

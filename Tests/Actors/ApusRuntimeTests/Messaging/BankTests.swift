@@ -5,7 +5,8 @@ import ApusProtocol
 import ApusRuntime
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// Accounts that send money to each other, and tellers whose runs call them.
 struct Banking: Registry {

@@ -5,6 +5,8 @@ import ApusProtocol
 import ApusRuntime
 import Testing
 
+@testable import WorkflowTrials
+
 /// The ways in which a run's call can reach a wallet.
 private enum Route: String, CaseIterable, Codable {
     case action, destroyingAction, request, keyedRequest

@@ -9,7 +9,8 @@ import ApusStorage
 import Synchronization
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// Delivers message batches directly to a host that owns only some partitions.
 @Suite("Message delivery to a host", .systemTier)

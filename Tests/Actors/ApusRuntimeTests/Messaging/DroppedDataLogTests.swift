@@ -7,7 +7,8 @@ import Logging
 import Synchronization
 import TestSupport
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Warnings about data that is deleted or ignored")
 struct DroppedDataLogTests {

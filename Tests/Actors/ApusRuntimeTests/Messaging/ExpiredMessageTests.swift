@@ -5,7 +5,8 @@ import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Messages that exceed their queue's retention") struct ExpiredMessageTests {
     @Test("No read shows an expired message, whether or not the actor is awake", arguments: [1, 3_600])

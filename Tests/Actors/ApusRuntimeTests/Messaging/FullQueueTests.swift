@@ -2,10 +2,10 @@ import Apus
 import ApusBase
 import ApusProtocol
 import Testing
-import WorkflowTrials
 
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("Messages to a full queue")
 struct FullQueueTests {

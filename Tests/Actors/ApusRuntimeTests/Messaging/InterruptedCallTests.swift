@@ -6,7 +6,8 @@ import ApusRuntime
 import TestSupport
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// A call between runs must return its actual outcome, even if the caller or the callee is interrupted.
 @Suite("Calls that are interrupted", .systemTier, .timeLimit(.minutes(5)))

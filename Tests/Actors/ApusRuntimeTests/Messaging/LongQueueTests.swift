@@ -8,10 +8,10 @@ import Foundation
 import TestSupport
 import TestTiers
 import Testing
-import WorkflowTrials
 
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("Queues that are longer than their window", .systemTier, .timeLimit(.minutes(10)))
 struct LongQueueTests {

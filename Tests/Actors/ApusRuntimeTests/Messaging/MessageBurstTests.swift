@@ -7,7 +7,8 @@ import ApusRuntime
 import Foundation
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Bursts of messages to slow consumers", .systemTier)
 struct MessageBurstTests {

@@ -8,6 +8,8 @@ import Foundation
 import TestTiers
 import Testing
 
+@testable import WorkflowTrials
+
 /// The way of a letter through the graph.
 private struct Route: Codable, Sendable {
     /// The remaining recipients. A route can visit a peer several times.

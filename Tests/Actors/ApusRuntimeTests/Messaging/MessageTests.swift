@@ -7,7 +7,8 @@ import ApusStorage
 import ApusWorkflowCore
 import Synchronization
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// Tests messages and calls in three modes: normally, with hibernation at every wait, and with a crash after
 /// every record. Actors "c" and "e" share a partition, and actor "a" is in another partition.

@@ -6,9 +6,9 @@ import ApusStorage
 import Synchronization
 import TestTiers
 import Testing
-import WorkflowTrials
 
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 private final class EvaluationCounter: Sendable { let count: Mutex<Int> = Mutex(0) }
 

@@ -3,6 +3,8 @@ import ApusBase
 import ApusProtocol
 import Testing
 
+@testable import WorkflowTrials
+
 /// Fails at the point that its key names, until it is repaired.
 private struct Desk: DurableActor {
     struct State: DurableState {

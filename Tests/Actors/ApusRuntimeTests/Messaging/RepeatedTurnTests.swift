@@ -4,6 +4,8 @@ import ApusProtocol
 import Foundation
 import Testing
 
+@testable import WorkflowTrials
+
 private struct Wallet: DurableActor {
     struct State: DurableState { var debits: Int = 0 }
     struct Actions: Declarations {

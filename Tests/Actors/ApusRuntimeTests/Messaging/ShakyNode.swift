@@ -7,7 +7,8 @@ import ApusStorage
 import Logging
 import Synchronization
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// A node without threads whose partitions commit, apply and fail over at times that a seed determines.
 final class ShakyNode {

@@ -7,6 +7,7 @@ import ApusTesting
 import Testing
 
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 private struct Beacon: DurableActor {
     struct Queues: Declarations { let signals: Queue<Int> = Queue() }

@@ -5,7 +5,8 @@ import ApusProtocol
 import ApusRuntime
 import Foundation
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 private struct Sender: DurableActor {
     struct Actions: Declarations {

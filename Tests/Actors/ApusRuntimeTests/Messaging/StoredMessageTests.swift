@@ -7,7 +7,8 @@ import ApusStorage
 import ApusWorkflowCore
 import TestSupport
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Stored messages without a client retry")
 struct StoredMessageTests {

@@ -6,9 +6,9 @@ import ApusProtocol
 import ApusStorage
 import TestTiers
 import Testing
-import WorkflowTrials
 
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 private struct Form: Codable, Sendable {
     var number: Int

@@ -4,7 +4,8 @@ import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 private struct Guest: DurableActor {
     func onDestroy(_ turn: inout Turn<Self>) throws {

@@ -7,6 +7,8 @@ import ApusStorage
 import ApusTesting
 import Testing
 
+@testable import WorkflowTrials
+
 extension HeldHost {
     /// Advances the clock, and waits for the sweeps that have become due.
     fileprivate func advanceAndSweep(_ time: Duration) async {

@@ -6,7 +6,8 @@ import ApusRuntime
 import ApusWorkflowCore
 import Synchronization
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Observers of actors")
 struct ObservingTests {

@@ -6,7 +6,8 @@ import Foundation
 import Logging
 import Synchronization
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// A log handler that signals a semaphore when a message starts with `expectedText`.
 private struct ReleasingLog: LogHandler {

@@ -7,7 +7,8 @@ import ApusStorage
 import Foundation
 import Synchronization
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Repeated changes of epoch")
 struct ChurnTests {

@@ -7,6 +7,7 @@ import Testing
 
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("D43: steps of the system clock")
 struct ClockStepTests {

@@ -4,7 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// Tests that work that became due while the node was down runs after the restart, earliest first.
 @Suite("Downtime", .systemTier)

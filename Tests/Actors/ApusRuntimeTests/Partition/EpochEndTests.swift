@@ -8,7 +8,8 @@ import ApusStorage
 import Synchronization
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// A gate at which user code waits until the test opens it. It ignores cancellation.
 private final class ManualGate: Sendable {

@@ -7,7 +7,8 @@ import Logging
 import Synchronization
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("The output gate and actors that are being unloaded")
 struct GateTests {

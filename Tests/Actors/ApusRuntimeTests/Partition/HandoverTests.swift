@@ -7,10 +7,10 @@ import ApusStorage
 import Synchronization
 import TestTiers
 import Testing
-import WorkflowTrials
 
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 /// An actor whose action returns once `isOpen` is set.
 private struct GatedActor: DurableActor {

@@ -5,6 +5,7 @@ import ApusTesting
 import Testing
 
 @testable import ApusExecutor
+@testable import WorkflowTrials
 
 /// Pays instalments under one schedule name, in an action that takes ten minutes.
 private struct Lease: DurableActor {

@@ -5,6 +5,7 @@ import ApusTesting
 import Testing
 
 @testable import ApusExecutor
+@testable import WorkflowTrials
 
 /// Bills each hour, in an action that takes as many minutes as the actor's key says.
 private struct Meter: DurableActor {

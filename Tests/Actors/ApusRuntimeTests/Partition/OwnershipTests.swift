@@ -6,7 +6,8 @@ import ApusRuntime
 import ApusStorage
 import Synchronization
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Partition takeover")
 struct TakeoverTests {

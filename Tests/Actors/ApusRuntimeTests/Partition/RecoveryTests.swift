@@ -5,7 +5,8 @@ import ApusRuntime
 import ApusWorkflowCore
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// W81: recovery resets exhausted retries and continues the run where it stopped.
 @Suite("Recovering runs")
@@ -219,7 +220,7 @@ struct RecoveryTests {
 
     @Test("W13 W81: recovery resets the crash count of a quarantined run")
     func recoveryResetsCrashCount() async throws {
-        let seen = try await runLive(CrashLoopTests.crashingWorkflow(.forever)) { node in
+        let seen = try await runLive(crashingWorkflow(.forever)) { node in
             node.effects.onEffect("deadly") { [weak node] in
                 guard let node, node.effects.entries.count <= 14 else { return }
                 node.crash()
@@ -256,28 +257,5 @@ struct RecoveryTests {
     func filterAcceptsEveryStatus() {
         let stored = StoredRunStatus.allCases.filter { $0 != .destroyed }.map(\.name)
         #expect(ActorFilter.statusNames == stored + ["quarantined", "parked"])
-    }
-}
-
-extension EffectLog {
-    /// Throws until the test has marked the simulated fault as fixed.
-    func requireFixed() throws {
-        if !entries.contains(where: { $0.name == "fixed" }) { throw Oops("not fixed") }
-    }
-}
-
-extension HarnessNode {
-    func recover() async throws -> String {
-        effects.record("fixed")
-        return try await manage("lab", "a", .recover)
-    }
-
-    /// Returns the total number of messages in the actor's queues.
-    func queuedCount(_ kind: String, _ key: String) async throws -> String {
-        guard case .document(let text) = try await perform(kind, key, .describe) else { return "" }
-        let queues = text.text.split(separator: #""queues":{"#).last?.split(separator: "}").first ?? ""
-        let count = queues.split(separator: ",").compactMap { $0.split(separator: ":").last }
-            .compactMap { Int($0) }.reduce(0, +)
-        return "\(count)"
     }
 }

@@ -8,10 +8,10 @@ import Foundation
 import TestSupport
 import TestTiers
 import Testing
-import WorkflowTrials
 
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 private struct Alarm: DurableActor {
     struct State: DurableState { var hours: [UInt64] = [] }

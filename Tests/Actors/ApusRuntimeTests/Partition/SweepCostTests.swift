@@ -13,6 +13,7 @@ import Testing
 @testable import ApusActorData
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 private struct Receipt: DurableActor {
     struct State: DurableState { var uses: Int = 0 }

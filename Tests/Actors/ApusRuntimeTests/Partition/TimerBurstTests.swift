@@ -3,10 +3,10 @@ import ApusBase
 import ApusProtocol
 import Synchronization
 import Testing
-import WorkflowTrials
 
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("Bursts of timers") struct TimerBurstTests {
     /// A manual clock that reports `isRealTime` to the shard. Actors advance it to simulate the time that

@@ -3,7 +3,8 @@ import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// Each test simulates a restore by repeating its scenario on a new node with the same identity.
 @Suite("Idempotency keys of asynchronous actions after a restore")

@@ -5,6 +5,8 @@ import ApusRuntime
 import Synchronization
 import Testing
 
+@testable import WorkflowTrials
+
 /// Its actions stop at `hold`, until the meter is opened.
 private struct Meter: DurableActor {
     struct State: DurableState {

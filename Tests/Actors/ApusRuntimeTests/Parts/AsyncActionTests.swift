@@ -5,7 +5,8 @@ import ApusProtocol
 import ApusRuntime
 import Synchronization
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// Named barriers that suspend an action until the test calls `allow` with the same name.
 private final class Gates: Sendable {

@@ -5,6 +5,8 @@ import ApusProtocol
 import ApusRuntime
 import Testing
 
+@testable import WorkflowTrials
+
 private struct Fees: DurableState { var orders: Set<String> = [] }
 
 private struct FeeDepot: DurableActor {

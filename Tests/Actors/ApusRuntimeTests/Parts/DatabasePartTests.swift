@@ -7,6 +7,7 @@ import ApusWorkflowCore
 import Testing
 
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("The database without a shard")
 struct DatabasePartTests {

@@ -3,7 +3,8 @@ import Apus
 import ApusProtocol
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Dead letters of messages that a command processes again", .systemTier)
 struct DeadLetterRecallTests {

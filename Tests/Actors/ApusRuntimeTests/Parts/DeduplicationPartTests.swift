@@ -8,6 +8,7 @@ import Testing
 
 @testable import ApusActorData
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("Deduplication without a shard")
 struct DeduplicationPartTests {

@@ -3,7 +3,8 @@ import ApusBase
 import ApusProtocol
 import ApusRuntime
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Forms in onRequest", .timeLimit(.minutes(10))) struct FormRequestTests {
     struct Profile: DurableActor {

@@ -5,7 +5,8 @@ import ApusProtocol
 import ApusRuntime
 import Synchronization
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// Tests that an idempotency key cannot be reused for a different request or by a different caller.
 @Suite struct KeyReuseTests {

@@ -8,6 +8,7 @@ import Testing
 
 @testable import ApusActorData
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("The outbox and events without a shard")
 struct OutboxAndEventTests {

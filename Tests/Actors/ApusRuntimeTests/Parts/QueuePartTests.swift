@@ -8,6 +8,7 @@ import Testing
 
 @testable import ApusActorData
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 private struct RenamedMailroom: DurableActor {
     struct Queues: Declarations { let jobs: Queue<Int> = Queue(formerly: "mail") }

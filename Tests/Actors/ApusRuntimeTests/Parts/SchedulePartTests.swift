@@ -7,6 +7,7 @@ import ApusWorkflowCore
 import Testing
 
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("Schedules without a shard")
 struct SchedulePartTests {

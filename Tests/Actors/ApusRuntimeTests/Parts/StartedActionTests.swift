@@ -5,6 +5,8 @@ import ApusRuntime
 import Synchronization
 import Testing
 
+@testable import WorkflowTrials
+
 private struct Voucher: DurableActor {
     struct State: DurableState { var payments: Int = 0 }
     struct Actions: Declarations {

@@ -5,6 +5,7 @@ import ApusProtocol
 import Testing
 
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 private let notes = DurableStream<Int>("notes")
 

@@ -7,6 +7,7 @@ import Testing
 
 @testable import ApusActorData
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 extension FakeHost: StreamingHost {
     func confirmOwnership(_ reply: @escaping @Sendable (Bool) -> Void) { reply(isOwner) }

@@ -6,6 +6,7 @@ import TestSupport
 import Testing
 
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 private struct Office: Registry {
     struct Desk: DurableActor {}

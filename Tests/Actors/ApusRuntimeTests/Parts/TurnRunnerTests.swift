@@ -7,6 +7,7 @@ import ApusWorkflowCore
 import Testing
 
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("Turns without a shard")
 struct TurnRunnerTests {

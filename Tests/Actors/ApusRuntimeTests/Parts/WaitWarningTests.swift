@@ -3,6 +3,8 @@ import ApusBase
 import ApusProtocol
 import Testing
 
+@testable import WorkflowTrials
+
 private struct Permit: DurableActor {
     struct State: DurableState { var attempts = 0 }
     struct Actions: Declarations {

@@ -5,7 +5,8 @@ import ApusProtocol
 import ApusRuntime
 import Synchronization
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// An actor that records its lifecycle hooks.
 private struct HookRecordingActor: DurableActor {

@@ -1,7 +1,8 @@
 import Apus
 import Foundation
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Fields added to stored types")
 struct AddedFieldTests {

@@ -6,7 +6,8 @@ import ApusRuntime
 import ApusStorage
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Management commands across failovers", .systemTier)
 struct CommandFailoverTests {

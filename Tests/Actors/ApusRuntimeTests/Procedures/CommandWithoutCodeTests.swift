@@ -3,7 +3,8 @@ import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// A management command that runs no user code must not wake a hibernated actor.
 @Suite struct CommandWithoutCodeTests {

@@ -4,7 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import ApusStorage
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Eviction above the limit of actors in memory") struct EvictionTests {
     private static func metric(_ name: String, of node: HeldHost) async throws -> Int {

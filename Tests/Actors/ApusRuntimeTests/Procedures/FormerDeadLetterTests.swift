@@ -3,7 +3,8 @@ import ApusBase
 import ApusProtocol
 import ApusRuntime
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 private protocol Release: Sendable { static var deadLetter: String { get } }
 private enum OldRelease: Release { static let deadLetter: String = "review" }

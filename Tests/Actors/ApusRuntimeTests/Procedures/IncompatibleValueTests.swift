@@ -5,7 +5,8 @@ import ApusProtocol
 import ApusRuntime
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Recorded values that no longer decode", .systemTier)
 struct IncompatibleValueTests {

@@ -3,7 +3,8 @@ import ApusProtocol
 import ApusRuntime
 import Foundation
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Retry now, queued messages, streams and links")
 struct OperatorInspectionTests {

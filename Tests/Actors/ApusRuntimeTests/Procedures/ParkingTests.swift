@@ -5,7 +5,8 @@ import ApusProtocol
 import ApusRuntime
 import ApusStorage
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// A version of `Banking` whose account actor cannot decode the state that `Account` stores.
 private struct OtherBanking: Registry {

@@ -3,7 +3,8 @@ import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// W81: operators can pause, resume and cancel runs.
 @Suite("Pausing and cancelling runs")

@@ -5,7 +5,8 @@ import ApusProtocol
 import ApusRuntime
 import ApusStorage
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Tombstones of destroyed actors")
 struct TombstoneTests {

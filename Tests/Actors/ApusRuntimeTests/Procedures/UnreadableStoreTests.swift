@@ -6,7 +6,8 @@ import ApusRuntime
 import ApusStorage
 import TestSupport
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// If the state store fails temporarily or lacks recent records, work must be delayed but still produce the
 /// same result.

@@ -5,6 +5,7 @@ import Synchronization
 import Testing
 
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 private final class PriceList: Sendable {
     let isDown: Atomic<Bool> = Atomic(false)

@@ -6,6 +6,7 @@ import Testing
 
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("Expiry without regard to hibernation and sweeps")
 struct ExpiryEquivalenceTests {

@@ -5,6 +5,7 @@ import Foundation
 import Testing
 
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("The table of what prevents expiry")
 struct ExpiryTableTests {

@@ -4,6 +4,7 @@ import ApusProtocol
 import Testing
 
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("Lifetimes of keys, messages and actors")
 struct LifetimeTests {

@@ -7,6 +7,7 @@ import Testing
 
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("Background work", .timeLimit(.minutes(2)))
 struct WalkerTests {

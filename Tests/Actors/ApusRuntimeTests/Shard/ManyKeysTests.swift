@@ -2,7 +2,8 @@ import ApusExecutor
 import ApusProtocol
 import ApusRuntime
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("An actor with several pages of idempotency keys", .timeLimit(.minutes(2)))
 struct ManyKeysTests {

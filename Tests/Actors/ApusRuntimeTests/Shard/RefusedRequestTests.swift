@@ -2,7 +2,8 @@ import Apus
 import ApusProtocol
 import ApusRuntime
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Rejected requests")
 struct RefusedRequestTests {

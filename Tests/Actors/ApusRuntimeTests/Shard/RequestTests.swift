@@ -4,7 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import Synchronization
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 @Suite("Requests, replies and events")
 struct RequestTests {

@@ -6,12 +6,13 @@ import ApusRuntime
 import Logging
 import Synchronization
 import Testing
-import WorkflowTrials
 
 #if canImport(Glibc)
 import Glibc
 #elseif canImport(Darwin)
 import Darwin
+
+@testable import WorkflowTrials
 #endif
 
 @Suite("A host without threads") struct SteppedHostTests {

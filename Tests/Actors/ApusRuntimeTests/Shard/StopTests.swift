@@ -8,7 +8,8 @@ import ApusWorkflowCore
 import Synchronization
 import TestSupport
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// W11 W13: tests how a graceful stop treats running steps and steps that have not started.
 @Suite("Steps during a graceful stop") struct StopTests {

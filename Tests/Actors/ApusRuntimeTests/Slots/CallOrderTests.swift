@@ -9,6 +9,7 @@ import Testing
 
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("The order of calls", .timeLimit(.minutes(2)))
 struct CallOrderTests {

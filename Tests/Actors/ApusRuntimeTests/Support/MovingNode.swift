@@ -8,7 +8,8 @@ import Logging
 import Synchronization
 import TestSupport
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// A test host that gains and loses partitions on demand, and collects the replies to its clients.
 struct MovingNode: Sendable {

@@ -3,7 +3,8 @@ import ApusRuntime
 import ApusStorage
 import Foundation
 import Synchronization
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// A store in which the test controls partition ownership, read confirmations, and when records are committed
 /// and applied. It applies records to a `MemoryStore`, which verifies their hash chain.

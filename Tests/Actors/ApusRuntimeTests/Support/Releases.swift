@@ -1,5 +1,6 @@
 import Apus
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// The original version of the `order` actor. Tests upgrade from this version to `Later`.
 enum Earlier {

@@ -7,7 +7,8 @@ import ApusRuntime
 import ApusStorage
 import Logging
 import Synchronization
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// Two hosts that share committed records. Moving a partition between them loses its uncommitted records.
 /// Their network drops, duplicates, delays and reorders messages.

@@ -5,7 +5,8 @@ import ApusProtocol
 import ApusRuntime
 import TestSupport
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// A registry of actors for testing record size limits and format versions.
 struct Warehouse: Registry {

@@ -5,6 +5,7 @@ import Testing
 
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("Detached turns")
 struct DetachedTurnTests {

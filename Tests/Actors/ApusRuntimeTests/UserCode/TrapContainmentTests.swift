@@ -9,7 +9,8 @@ import RogueActors
 import Synchronization
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// A faulty actor affects only itself: other actors on its shard continue if it traps or blocks.
 @Suite("User code that traps or blocks", .systemTier, .serialized)

@@ -9,7 +9,8 @@ import Synchronization
 import TestSupport
 import TestTiers
 import Testing
-import WorkflowTrials
+
+@testable import WorkflowTrials
 
 /// An actor that blocks or traps at points that the test selects.
 private struct FaultInjectingActor: DurableActor {

@@ -11,6 +11,7 @@ import Testing
 
 @testable import ApusExecutor
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("Watchdogs, priorities and the log queue", .systemTier)
 struct WatchdogTests {

@@ -7,7 +7,7 @@ struct ManualProgramTests {
     func testedRecipeMatchesGuide() throws {
         let guide = try SourceText(root: Repository.root, path: "docs/workflows/compensation.md")
         let tested = try SourceText(
-            root: Repository.root, path: "Tests/Actors/ApusRuntimeTests/Sagas/PaymentRecipe.swift")
+            root: Repository.root, path: "Tests/Actors/ApusSagaTests/PaymentRecipe.swift")
         let recipe: String = tested.lines.drop { !$0.hasPrefix("protocol") }.joined()
         #expect(recipe.contains("rollback:"))
         #expect(guide.text.filter { !$0.isWhitespace }.contains(recipe.filter { !$0.isWhitespace }))
@@ -33,7 +33,7 @@ struct ManualProgramTests {
         let actor = lines.drop { !$0.contains("struct \(type): DurableActor") }.prefix { $0 != "}" }
         let workflow = actor.drop { !$0.contains("func run(") }.dropFirst().joined()
         let tested = try SourceText(
-            root: Repository.root, path: "Tests/Actors/ApusRuntimeTests/Sagas/ManualPrograms.swift")
+            root: Repository.root, path: "Tests/Actors/ApusSagaTests/ManualPrograms.swift")
         #expect(workflow.contains("rollback:"))
         #expect(tested.text.filter { !$0.isWhitespace }.contains(workflow.filter { !$0.isWhitespace }))
     }
