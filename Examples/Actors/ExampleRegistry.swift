@@ -3,8 +3,6 @@ import Foundation
 
 /// All example actors. A property's name is the kind's name in URLs.
 package struct ExampleRegistry: Registry {
-    let edition = Edition.v1
-
     let onboarding: Onboarding
     let order: Order
     let counter = Counter()

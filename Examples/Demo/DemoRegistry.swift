@@ -5,8 +5,6 @@ import NIOHTTP1
 
 /// The actors of the demo's node.
 struct DemoRegistry: Registry {
-    let edition = Edition.v1
-
     let onboarding: Onboarding
     let order: Order
     let counter = Counter()

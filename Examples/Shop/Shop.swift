@@ -57,8 +57,6 @@ struct Invoice: DurableActor {
 }
 
 struct Shop: Registry {
-    let edition = Edition.v1
-
     let order = Order()
     let invoice = Invoice()
 }

@@ -2,8 +2,6 @@ import Apus
 
 /// The examples, and the kinds with which `apus-load` and the long tests verify a cluster.
 package struct LoadTestRegistry: Registry {
-    let edition = Edition.v1
-
     // A registry cannot contain another registry, so this one repeats the kinds of `ExampleRegistry`.
     let onboarding: Onboarding
     let order: Order

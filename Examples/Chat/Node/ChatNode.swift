@@ -4,8 +4,6 @@ import ApusNode
 import Foundation
 
 struct Chats: Registry {
-    let edition = Edition.v1
-
     let chat: Chat
     let room = ChatRoom()
 

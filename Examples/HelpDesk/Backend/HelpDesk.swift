@@ -5,8 +5,6 @@ import Foundation
 
 @main
 struct HelpDesk: Registry {
-    let edition = Edition.v1
-
     static let environment: [String: String] = ProcessInfo.processInfo.environment
 
     let ticket: Ticket = Ticket(

@@ -55,9 +55,6 @@ package protocol ActorKindDefinition: Sendable {
     var options: ActorOptions { get }
     /// The registry's middleware, outermost first.
     var stepMiddleware: [any StepMiddleware] { get }
-    /// The registry's edition, or nil if the program keeps the rules of 0.9.
-    var edition: Edition? { get }
-    var oldRules: OldRuleWarnings { get }
     var retention: RetentionPolicy { get }
     /// The shortest period in `retention`, or nil if the kind's actors never expire.
     var shortestRetention: Duration? { get }
@@ -151,8 +148,6 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let definition: Definition
     let options: ActorOptions
     let stepMiddleware: [any StepMiddleware]
-    let edition: Edition?
-    let oldRules: OldRuleWarnings
     let retention: RetentionPolicy
     let shortestRetention: Duration?
     let migrations: [SQL]
@@ -181,12 +176,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let connectionRules: ConnectionRules?
     let skippedHooks: SkippedHooks
 
-    init(
-        name: String, definition: Definition, stepMiddleware: [any StepMiddleware] = [],
-        edition: Edition? = nil
-    ) {
-        self.edition = edition
-        oldRules = OldRuleWarnings(kind: name, edition: edition)
+    init(name: String, definition: Definition, stepMiddleware: [any StepMiddleware] = []) {
         self.stepMiddleware = stepMiddleware
         self.name = definition.storedKindName(for: name)
         let names = StoredNames(definition, label: name)
@@ -256,8 +246,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     }
 
     var nearMisses: [NearMiss] {
-        var misplaced: [NearMiss] = edition == nil ? NearMisses.editions(onKind: definition) : []
-        misplaced += NearMisses.middleware(onKind: definition, registered: stepMiddleware)
+        let misplaced: [NearMiss] = NearMisses.middleware(onKind: definition, registered: stepMiddleware)
         var found: [NearMiss] = NearMisses.all(in: definition, named: name)
         found += misplaced.map { $0.prefixed(by: name) }
         return found + [onRequestMiss, authorizeMiss, onConnectMiss, authorizeSearchMiss].compactMap { $0 }

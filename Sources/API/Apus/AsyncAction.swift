@@ -172,8 +172,7 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     ///   - name: Identifies the wait in a retry. Name every wait whose order can vary.
     ///   - timeout: The time limit. Choose less than `ActorOptions.actionTimeout`, which still applies.
     ///   - isMet: The condition. It must be fast.
-    ///   - fileID: The file of the call. Without an edition, a retry also compares the source location of an
-    ///     unnamed wait.
+    ///   - fileID: The file of the call. A retry compares the source location of an unnamed wait.
     ///   - line: The line of the call.
     ///   - column: The column of the call.
     /// - Throws: `CancellationError` if the task is cancelled or the action ends, as it does if its node
@@ -190,7 +189,7 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
 
     /// Waits for a condition, for code that passes the method as a function value.
     ///
-    /// Such a wait has no source location, so without an edition, a retry evaluates it again.
+    /// Such a wait has no source location, so a retry evaluates it again.
     @_disfavoredOverload
     public func wait(
         within timeout: Duration, until isMet: @escaping @Sendable (Definition.State) -> Bool

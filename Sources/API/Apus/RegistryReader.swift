@@ -6,11 +6,10 @@ package enum RegistryReader {
         RegistryTable.register(registry)
         var kinds: [any ActorKindDefinition] = []
         let middleware = middleware(of: registry)
-        let edition: Edition? = Self.edition(of: registry)
         for child in Mirror(reflecting: registry).children {
             guard let definition = child.value as? any DurableActor, let label = child.label else { continue }
             _ = try ActorKind(label)
-            let kind = kind(definition, named: label, middleware: middleware, edition: edition)
+            let kind = kind(definition, named: label, middleware: middleware)
             guard hasStorableOutput(definition) else {
                 throw SetupError("\(label): the return type of \"run\" must be Codable and Sendable")
             }
@@ -38,14 +37,6 @@ package enum RegistryReader {
         return stored?.value as? [any StepMiddleware] ?? registry.stepMiddleware
     }
 
-    /// Returns the registry's edition, or nil if the program keeps the rules of 0.9.
-    ///
-    /// The property is found by its type, because a kind may already be named `edition`. Reflection is slow,
-    /// so code that has a kind reads `ActorKindDefinition.edition` instead.
-    package static func edition(of registry: some Registry) -> Edition? {
-        Mirror(reflecting: registry).children.compactMap { $0.value as? Edition }.first
-    }
-
     private static func checkDeadLetters(of kind: any ActorKindDefinition) throws {
         for (name, queue) in kind.queues.sorted(by: { $0.key < $1.key }) {
             guard let deadLetter = queue.rules.deadLetterQueue else { continue }
@@ -63,9 +54,8 @@ package enum RegistryReader {
     }
 
     package static func kind<Definition: DurableActor>(
-        _ definition: Definition, named name: String, middleware: [any StepMiddleware] = [],
-        edition: Edition? = nil
+        _ definition: Definition, named name: String, middleware: [any StepMiddleware] = []
     ) -> any ActorKindDefinition {
-        KindDefinition(name: name, definition: definition, stepMiddleware: middleware, edition: edition)
+        KindDefinition(name: name, definition: definition, stepMiddleware: middleware)
     }
 }

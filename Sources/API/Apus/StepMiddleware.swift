@@ -24,8 +24,7 @@ public protocol StepMiddleware: Sendable {
     /// - Parameters:
     ///   - step: The actor, the step and the attempt.
     ///   - next: Runs the remaining middleware and the step's closure.
-    /// - Throws: An error fails the attempt, and the step's retry policy applies. A program without an
-    ///   ``Edition`` ignores an error after `next` has ended.
+    /// - Throws: An error fails the attempt, and the step's retry policy applies.
     func handle(_ step: RunningStep, next: NextStepHandler) async throws
 }
 
@@ -95,15 +94,13 @@ public final class NextStepHandler: Sendable {
         var wrapped: Effect = effect
         for layer in kind.stepMiddleware.reversed() {
             wrapped = { [inner = wrapped] in
-                try await NextStepHandler(inner).run(through: layer, of: kind, for: step)
+                try await NextStepHandler(inner).run(through: layer, for: step)
             }
         }
         return wrapped
     }
 
-    private func run(
-        through layer: any StepMiddleware, of kind: any ActorKindDefinition, for step: RunningStep
-    ) async throws -> RecordedValue {
+    private func run(through layer: any StepMiddleware, for step: RunningStep) async throws -> RecordedValue {
         var thrown: (any Error)?
         do {
             try await layer.handle(step, next: self)
@@ -116,9 +113,7 @@ public final class NextStepHandler: Sendable {
                 ?? StepMiddlewareError(description: "\(type(of: layer)) returned without awaiting `next`")
         }
         guard let thrown, Self.mayReplace(outcome, with: thrown) else { return try outcome.get() }
-        guard kind.edition == nil else { throw thrown }
-        Self.reportIgnored(thrown, after: outcome, by: layer, of: kind, for: step)
-        return try outcome.get()
+        throw thrown
     }
 
     private static func mayReplace(
@@ -128,22 +123,6 @@ public final class NextStepHandler: Sendable {
         // An unstorable result has taken effect, so the step must keep it for its rollback and must not
         // repeat. The error of a second `next` would only hide the reason for the failure.
         return !(original is UnstorableResult || thrown is StepMiddlewareError)
-    }
-
-    /// Logs an error that a program without an edition ignores, unless it is the error of `next` itself.
-    private static func reportIgnored(
-        _ thrown: any Error, after outcome: Result<RecordedValue, any Error>, by layer: any StepMiddleware,
-        of kind: any ActorKindDefinition, for step: RunningStep
-    ) {
-        switch outcome {
-        case .success:
-            step.attempt.logger.warning("\(type(of: layer)) failed after the step succeeded", error: thrown)
-        case .failure(let original):
-            let isRethrown: Bool = type(of: original) == type(of: thrown) && "\(original)" == "\(thrown)"
-            if isRethrown { return }
-        }
-        kind.oldRules.report(
-            .middlewareError, detail: "\(type(of: layer)) in step \"\(step.name)\" of \(step.attempt.actor)")
     }
 }
 

@@ -3,8 +3,6 @@ struct TypeName: CustomStringConvertible {
     let module: Substring
     /// The enclosing types and the type itself. They identify the type even if its module is renamed.
     let path: [Substring]
-    /// Whether the type or an enclosing type is private or local.
-    let isPrivate: Bool
 
     var description: String { path.joined(separator: ".") }
 
@@ -12,7 +10,6 @@ struct TypeName: CustomStringConvertible {
         // The name of a private or local type contains a memory address, which differs in each process.
         let allParts: [Substring] = reflected.split(separator: ".")
         let parts = allParts.filter { !$0.hasPrefix("(unknown context") }
-        isPrivate = parts.count < allParts.count
         module = parts.first ?? ""
         path = Array(parts.dropFirst())
     }

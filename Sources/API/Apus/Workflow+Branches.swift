@@ -79,8 +79,8 @@ extension Workflow {
 
     /// Runs the body for any number of items, one page at a time, and returns the number of items.
     ///
-    /// Finished pages are removed from the history, so their steps are not compensated. With an ``Edition``,
-    /// a compensation lists their rollbacks as owed.
+    /// Finished pages are removed from the history, so their steps are not compensated. A compensation lists
+    /// their rollbacks as owed.
     /// `pages` loads the page at a cursor, beginning with `first`, by a step, a turn or a call. `limit` and
     /// `failFast` work as in `join`, but at most 1,000 branches run at once.
     /// - Throws: ``BranchesFailed`` if a page cannot be loaded or an item fails. No later page starts.
@@ -109,7 +109,7 @@ extension Workflow {
 
     /// Runs branches concurrently, and returns the first successful result.
     ///
-    /// With ``Edition/v1``, the work of all other branches is compensated before the race returns.
+    /// The work of all other branches is compensated before the race returns.
     ///
     /// The other branches are cancelled and not awaited. Messages that they took but did not complete return
     /// to their queues.

@@ -17,8 +17,8 @@ extension Workflow {
     /// request that arrives after its rollback.
     ///
     /// Every error of the rollback is retried. An error such as ``Unretryable`` also lists the rollback as
-    /// owed. With ``Edition/v1``, so do three failures, after which the run continues during the retries. The
-    /// rollback must therefore reverse only the effect of its own idempotency key.
+    /// owed. So do three failures, after which the run continues during the retries. The rollback must
+    /// therefore reverse only the effect of its own idempotency key.
     ///
     /// To change the actor's state, follow the step with `turn(_:_:rollback:)`.
     ///

@@ -120,7 +120,6 @@ package final class ActorHost: ActorService {
                 logger.error("\(warning)")
                 audit?(warning)
             }
-            kind.oldRules.setHandler { warning in logger.warning("\(warning)") }
         }
     }
 

@@ -142,7 +142,7 @@ package struct ValueCounter: Sendable {
         return true
     }
 
-    // MARK: Runs without an edition
+    // MARK: Changed calls
 
     /// Whether the code has made the recorded calls, but they have received other positions because they
     /// moved between operations.

@@ -54,11 +54,4 @@ extension RunCore {
         let mark: Node = history.enter(WorkflowCore.noResultComponent, of: node)
         return history.record(.mark(.noResult(reason: message)), at: mark, time: time.rawValue)
     }
-
-    /// Sets the edition of a run that is about to start.
-    package mutating func setEdition(_ edition: UInt8?) {
-        guard record.edition != edition else { return }
-        record.edition = edition
-        isChanged = true
-    }
 }

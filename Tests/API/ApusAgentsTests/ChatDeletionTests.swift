@@ -58,7 +58,6 @@ private struct Account: DurableActor {
 }
 
 private struct Desk: Registry {
-    let edition = Edition.v1
     var assistant = Assistant(effects: Effects())
     var buyer = Buyer(effects: Effects())
     let account = Account()

@@ -75,7 +75,6 @@ struct Support: ChatAgent {
 
 struct Shop: Registry {
     var support = Support()
-    var edition: Edition?
 }
 
 extension TestNode<Shop> {

@@ -78,7 +78,6 @@ private struct Agency: Registry {
             + [.agent("new", "", kind: \Agency.helper)]
     }
 
-    let edition = Edition.v1
     var chat = Chat<Leading>()
     var helper = Chat<Helping>()
     var plain = Plain()

@@ -42,7 +42,6 @@ private struct Market: Registry {
         }
     }
 
-    let edition = Edition.v1
     var chat = Chat()
     var purchase = Purchase()
 }

@@ -69,10 +69,8 @@ struct ToolTests {
         #expect(!results.contains { $0.contains("private") })
     }
 
-    @Test(
-        "With an edition, only the model reads the body of a 400 response, and never the URL",
-        arguments: [Edition.v1, nil])
-    func modelReceivesRejectionReason(edition: Edition?) async throws {
+    @Test("Only the model reads the body of a 400 response, and never the URL")
+    func modelReceivesRejectionReason() async throws {
         // A node rejects an input of the wrong type with status 400, and an unknown kind with 404.
         let service = try await TestNode(Shop())
         let send: @Sendable (String) async throws -> Void = { [url = service.url] kind in
@@ -89,10 +87,10 @@ struct ToolTests {
                 try await scope.step("send") { try await send(kind) }
             },
         ]
-        let node = try await TestNode(Shop(support: support, edition: edition), timeout: .seconds(60))
+        let node = try await TestNode(Shop(support: support), timeout: .seconds(60))
         let shown: [String?] = try await node.ask("Go").toolUses.map(\.output)
         let results: [String] = model.requests.last?.messages.last?.toolResults.map(\.content) ?? []
-        #expect(results.map { $0.contains("validation_error") } == [edition != nil, edition != nil, false])
+        #expect(results.map { $0.contains("validation_error") } == [true, true, false])
         #expect(results.allSatisfy { $0.hasPrefix("an HTTP request returned 40") })
         #expect(!results.contains { $0.contains(service.url) })
         #expect(!shown.contains { $0?.contains("validation_error") == true })

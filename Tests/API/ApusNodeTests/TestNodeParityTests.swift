@@ -60,7 +60,6 @@ private struct Update: DurableActor {
 }
 
 private struct Fleet: Registry {
-    let edition = Edition.v1
     let update = Update()
     let stepMiddleware: [any StepMiddleware] = [LocalOnly()]
 }

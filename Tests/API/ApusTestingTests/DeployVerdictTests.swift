@@ -161,7 +161,6 @@ private struct Parent: DurableActor {
 }
 
 private struct Family: Registry {
-    let edition = Edition.v1
     var parent = Parent()
     let child = Child()
 }

@@ -41,7 +41,6 @@ private struct Program: Registry {
     var booking = Booking(effects: EffectList())
     // The inferred type does not satisfy the requirement, which must not disable the middleware.
     var stepMiddleware: [Layer] = []
-    var edition: Edition? = .v1
 }
 
 @Suite("Step middleware", .timeLimit(.minutes(2)))
@@ -50,15 +49,15 @@ struct MiddlewareTests {
 
     private let log = TestLog()
 
-    private func node(_ layers: Layer..., edition: Edition? = .v1) async throws -> TestNode<Program> {
-        let program = Program(booking: Booking(effects: effects), stepMiddleware: layers, edition: edition)
+    private func node(_ layers: Layer...) async throws -> TestNode<Program> {
+        let program = Program(booking: Booking(effects: effects), stepMiddleware: layers)
         return try await TestNode(program, logger: log.logger)
     }
 
     private func outcome(
-        _ scenario: String, with layer: Layer, edition: Edition? = .v1
+        _ scenario: String, with layer: Layer
     ) async throws -> String {
-        let node = try await node(layer, edition: edition)
+        let node = try await node(layer)
         let booking = node.client.booking("acme", scenario)
         try await booking.create()
         do { return "\(try await booking.awaitRun())" } catch let failure as RunFailure {
@@ -100,7 +99,6 @@ struct MiddlewareTests {
         }
         #expect(try await outcome("ok", with: transaction) == "7")
         #expect(effects.all.count == 2)
-        #expect(log.editionWarnings.isEmpty)
     }
 
     @Test("Middleware can convert the error of a step, but cannot swallow it or repeat the step")
@@ -131,30 +129,14 @@ struct MiddlewareTests {
         #expect(seen.all == ["Outage()"])
     }
 
-    @Test("Without an edition, a second call of next runs nothing, and its error only causes a warning")
-    func resultIsFinal() async throws {
+    @Test("A second call of next runs nothing, and fails the attempt")
+    func secondCallFails() async throws {
         let twice = Layer { _, next in
             try await next()
             try await next()
         }
-        #expect(try await outcome("ok", with: twice, edition: nil) == "7")
-        #expect(effects.all.count == 1)
-        #expect(log.editionWarnings.count == 1)
-    }
-
-    @Test("Without an edition, the error of a step is final", arguments: [true, false])
-    func errorIsFinal(swallows: Bool) async throws {
-        let layer = Layer { _, next in
-            do { try await next() } catch { if !swallows { throw Unretryable("replaced") } }
-        }
-        #expect(try await outcome("down", with: layer, edition: nil).hasSuffix("2 attempts: Outage()"))
-        #expect(log.editionWarnings.count == (swallows ? 0 : 1))
-    }
-
-    @Test("Without an edition, middleware that rethrows the error of a step causes no warning")
-    func rethrownErrorIsNotReported() async throws {
-        _ = try await outcome("down", with: Layer { _, next in try await next() }, edition: nil)
-        #expect(log.editionWarnings.isEmpty)
+        #expect(try await outcome("ok", with: twice).contains("2 attempts: `next` can be called only once"))
+        #expect(effects.all.count == 2)
     }
 
     @Test("A test node rejects middleware that is declared on a kind")

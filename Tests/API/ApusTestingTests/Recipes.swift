@@ -81,7 +81,6 @@ struct Subscriber: DurableActor {
 }
 
 struct Newsroom: Registry {
-    let edition = Edition.v1
     let topic = Topic()
     let subscriber = Subscriber()
 }

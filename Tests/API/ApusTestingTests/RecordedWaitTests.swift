@@ -55,7 +55,6 @@ private struct Desk: DurableActor {
 }
 
 private struct Desks: Registry {
-    var edition: Edition?
     let desk = Desk()
 }
 
@@ -63,7 +62,7 @@ private struct Desks: Registry {
 struct RecordedWaitTests {
     /// Crashes the node between two attempts, and returns the result of the retry.
     private func result(
-        hasEdition: Bool, flags: Set<String>, then laterFlags: Set<String>, first: @escaping Attempt,
+        flags: Set<String>, then laterFlags: Set<String>, first: @escaping Attempt,
         retry: @escaping Attempt
     ) async throws -> Bool {
         let attempts = Attempts(first: first, retry: retry)
@@ -71,7 +70,7 @@ struct RecordedWaitTests {
             all["\(all.count)"] = attempts
             return "\(all.count - 1)"
         }
-        let node = try await TestNode(Desks(edition: hasEdition ? .v1 : nil))
+        let node = try await TestNode(Desks())
         let desk = node.client.desk("a")
         try await desk.set(flags)
         let call = Task { try await desk.pay(id) }
@@ -85,8 +84,8 @@ struct RecordedWaitTests {
 
     @Test(
         "A11: no wait receives the outcome of a wait that the retry has skipped",
-        arguments: [false, true], [false, true])
-    func skippedWaitHasNoEffect(hasEdition: Bool, isFunded: Bool) async throws {
+        arguments: [false, true])
+    func skippedWaitHasNoEffect(isFunded: Bool) async throws {
         for skipped in Wait.allCases {
             for later in Wait.allCases {
                 let approve: Attempt = { context in
@@ -94,7 +93,7 @@ struct RecordedWaitTests {
                     return try await later.perform("approved", in: context)
                 }
                 let isApproved: Bool = try await result(
-                    hasEdition: hasEdition, flags: isFunded ? ["funded"] : [],
+                    flags: isFunded ? ["funded"] : [],
                     then: isFunded ? [] : ["approved"]
                 ) { context in
                     _ = try await skipped.perform("funded", in: context)
@@ -108,8 +107,8 @@ struct RecordedWaitTests {
         }
     }
 
-    @Test("A11: a repeated wait receives its recorded outcome", arguments: [false, true], [false, true])
-    func repeatedWaitKeepsItsOutcome(hasEdition: Bool, isMet: Bool) async throws {
+    @Test("A11: a repeated wait receives its recorded outcome", arguments: [false, true])
+    func repeatedWaitKeepsItsOutcome(isMet: Bool) async throws {
         for wait in Wait.allCases {
             let attempt: Attempt = { context in
                 let outcome: Bool = try await wait.perform("approved", in: context)
@@ -117,16 +116,15 @@ struct RecordedWaitTests {
                 return outcome
             }
             let outcome: Bool = try await result(
-                hasEdition: hasEdition, flags: isMet ? ["approved"] : [], then: isMet ? [] : ["approved"],
+                flags: isMet ? ["approved"] : [], then: isMet ? [] : ["approved"],
                 first: attempt, retry: attempt)
             #expect(outcome == isMet, "\(wait)")
         }
     }
 
     @Test(
-        "A11: named and committing waits keep their timeouts if the retry skips an earlier wait",
-        arguments: [false, true])
-    func identifiedWaitKeepsItsOutcome(hasEdition: Bool) async throws {
+        "A11: named and committing waits keep their timeouts if the retry skips an earlier wait")
+    func identifiedWaitKeepsItsOutcome() async throws {
         for wait in [Wait.named, .committing] {
             let retry: Attempt = { context in
                 let outcome: Bool = try await wait.perform("approved", in: context)
@@ -134,7 +132,7 @@ struct RecordedWaitTests {
                 return outcome
             }
             let outcome: Bool = try await result(
-                hasEdition: hasEdition, flags: ["funded"], then: ["approved"],
+                flags: ["funded"], then: ["approved"],
                 first: { context in
                     _ = try await Wait.plain.perform("funded", in: context)
                     return try await retry(context)
@@ -144,7 +142,7 @@ struct RecordedWaitTests {
     }
 
     @Test(
-        "A11: without the edition, a loop's wait does not receive the approval of a skipped iteration",
+        "A11: a loop's wait does not receive the approval of a skipped iteration",
         arguments: [false, true])
     func skippedIterationHasNoEffect(skipsApprovers: Bool) async throws {
         let attempt: Attempt = { context in
@@ -160,21 +158,20 @@ struct RecordedWaitTests {
         // A retry that reaches every wait keeps the timeout, although the owner has signed since.
         let laterFlags: Set<String> = skipsApprovers ? ["retry", "vet"] : ["retry", "vet", "owner"]
         let isApproved: Bool = try await result(
-            hasEdition: false, flags: ["vet"], then: laterFlags, first: attempt, retry: attempt)
+            flags: ["vet"], then: laterFlags, first: attempt, retry: attempt)
         #expect(!isApproved)
     }
 
     @Test(
-        "A11: only with the edition does a wait at another source location receive the outcome",
-        arguments: [false, true])
-    func movedWaitNeedsTheEdition(hasEdition: Bool) async throws {
-        let outcome: Bool = try await result(hasEdition: hasEdition, flags: ["approved"], then: []) {
+        "A11: a wait at another source location does not receive the outcome")
+    func movedWaitIsEvaluatedAgain() async throws {
+        let outcome: Bool = try await result(flags: ["approved"], then: []) {
             _ = try await Wait.plain.perform("approved", in: $0)
             try await $0.turn("end") { _ in }
             return true
         } retry: {
             try await Wait.plainElsewhere.perform("approved", in: $0)
         }
-        #expect(outcome == hasEdition)
+        #expect(!outcome)
     }
 }

@@ -22,7 +22,5 @@ final class TestLog: Sendable {
     init(level: Logger.Level = .warning) { self.level = level }
 
     var lines: [String] { storage.withLock { $0 } }
-    /// The warnings that a rule of a program without an edition took effect.
-    var editionWarnings: [String] { lines.filter { $0.contains("add `let edition = Edition.v1`") } }
     var logger: Logger { Logger(label: "test") { _ in Handler(logLevel: level, log: self) } }
 }

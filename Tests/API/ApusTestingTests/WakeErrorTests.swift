@@ -48,7 +48,6 @@ private struct Charger: DurableActor {
 }
 
 private struct Grid: Registry {
-    var edition: Edition? = .v1
     var feeder = Feeder(fault: Switch(), effects: EffectList())
     let charger = Charger()
 }
@@ -60,8 +59,8 @@ struct WakeErrorTests {
     private let log = TestLog()
 
     /// Returns a node whose feeder has granted 50, and whose `onWake` now throws.
-    private func brokenNode(edition: Edition? = .v1) async throws -> TestNode<Grid> {
-        let grid = Grid(edition: edition, feeder: Feeder(fault: fault, effects: effects))
+    private func brokenNode() async throws -> TestNode<Grid> {
+        let grid = Grid(feeder: Feeder(fault: fault, effects: effects))
         let node = try await TestNode(grid, logger: log.logger)
         #expect(try await node.client.feeder("a").grant(50) == 50)
         try await node.advance(by: .minutes(10))
@@ -88,7 +87,6 @@ struct WakeErrorTests {
         #expect(try await node.client.charger("c").awaitRun() == 57)
         try await feeder.awaitRun()
         #expect(effects.all == [1])
-        #expect(log.editionWarnings.isEmpty)
     }
 
     @Test("A later activation whose hook succeeds ends the parking", arguments: [true, false])
@@ -123,12 +121,5 @@ struct WakeErrorTests {
         try await node.advance(by: .hours(2))
         try await node.client.feeder("a").awaitRun()
         #expect(effects.all == [2])
-    }
-
-    @Test("Without an edition, the actor serves requests, and the node warns")
-    func oldRuleServesAndWarns() async throws {
-        let node = try await brokenNode(edition: nil)
-        #expect(try await node.client.feeder("a").grant(1) == 1)
-        #expect(log.editionWarnings.count == 1)
     }
 }

@@ -82,7 +82,7 @@ struct AdviceTests {
                 try await provider.perform("ship", .init(order: "lamp"), key: $0.idempotencyKey)
             }
         }
-        let shop = try SagaShop(["ship": isUnknown ? .hangs : .rejecting], edition: .v1) {
+        let shop = try SagaShop(["ship": isUnknown ? .hangs : .rejecting]) {
             workflow, provider in
             if command == "redeliver" {
                 try await workflow.consume("orders", from: \.orders) { (scope, _) -> LoopStep<NoOutput> in
@@ -113,7 +113,7 @@ struct AdviceTests {
 
     @Test("An advised rewind repeats the failed branch of a join", arguments: ["card", "wallet"])
     func rewindRepeatsFailedBranch(failing: String) throws {
-        let shop = try SagaShop([failing: .rejecting], edition: .v1) { workflow, provider in
+        let shop = try SagaShop([failing: .rejecting]) { workflow, provider in
             try await workflow.step("quote") {}
             _ = try await workflow.join(
                 "both", Branch("a") { try await $0.use("card", of: provider) },
@@ -128,7 +128,7 @@ struct AdviceTests {
 
     @Test("A rewind is advised first after a deadline has failed the run", arguments: [false, true])
     func rewindRepeatsDeadline(passes: Bool) throws {
-        let shop = try SagaShop(["ship": passes ? .hangs : .rejecting], edition: .v1) { workflow, provider in
+        let shop = try SagaShop(["ship": passes ? .hangs : .rejecting]) { workflow, provider in
             try await workflow.use("card", of: provider)
             try await workflow.rollbackCheckpoint("paid")
             try await workflow.withDeadline("booking", in: .seconds(5)) { (body) -> Void in
@@ -151,7 +151,7 @@ struct AdviceTests {
 
     @Test("A deadline that has not ended the run is no target of a rewind", arguments: [false, true])
     func earlierDeadlineIsKept(passes: Bool) throws {
-        let shop = try SagaShop(edition: .v1) { workflow, _ in
+        let shop = try SagaShop { workflow, _ in
             _ = try await workflow.attempt("try") { scope in
                 try await scope.withDeadline("booking", in: .seconds(5)) { (body) -> Void in
                     if passes { try await body.idle() }
@@ -170,7 +170,7 @@ struct AdviceTests {
         let late: Sale.Script = { workflow, _ in
             try await workflow.withDeadline("booking", in: .seconds(5)) { try await $0.idle() }
         }
-        let shop = try SagaShop(edition: .v1, child: late) { workflow, _ in
+        let shop = try SagaShop(child: late) { workflow, _ in
             try await workflow.start("pay", \Sales.sale, "child", input: "lamp", endOfParent: .cancels)
             try await workflow.awaitRun("paid", \Sales.sale, "child")
         }

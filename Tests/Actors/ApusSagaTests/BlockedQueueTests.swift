@@ -19,7 +19,7 @@ struct BlockedQueueTests {
         "A rejected refund names the commands that unblock the queue", arguments: [false, true],
         Remedy.allCases)
     func adviceUnblocksQueue(skips: Bool, remedy: Remedy) throws {
-        let shop = try SagaShop(["card": .rejecting, "refund": .rejecting], edition: .v1) { run, provider in
+        let shop = try SagaShop(["card": .rejecting, "refund": .rejecting]) { run, provider in
             try await run.consume("orders", from: \.orders) { scope, order in
                 if order.body == "lamp" { try await scope.pay(provider, by: "card") }
             }
@@ -48,7 +48,7 @@ struct BlockedQueueTests {
 
     @Test("A rollback outside a consumer has no advice about a queue")
     func otherRollbackHasNoQueueAdvice() throws {
-        let shop = try SagaShop(["card": .rejecting, "refund": .rejecting], edition: .v1, SagaShop.payment)
+        let shop = try SagaShop(["card": .rejecting, "refund": .rejecting], SagaShop.payment)
         try shop.node.run(for: .minutes(2))
         #expect(try !advice(of: shop).contains(Self.warning))
     }

@@ -37,9 +37,9 @@ struct CompensatedMessageTests {
 
     /// Runs `body` under a deadline that passes, and returns the shop with the number of its dead letters.
     private func miss(
-        edition: Edition? = .v1, crashingAfter records: Int? = nil, _ body: @escaping Sale.Script
+        crashingAfter records: Int? = nil, _ body: @escaping Sale.Script
     ) throws -> (shop: SagaShop, letterCount: UInt64) {
-        let shop = try SagaShop(edition: edition) { workflow, provider in
+        let shop = try SagaShop { workflow, provider in
             do {
                 try await workflow.withDeadline("checkout", in: .minutes(1)) { branch in
                     try await body(&branch, provider)
@@ -71,15 +71,13 @@ struct CompensatedMessageTests {
 
     @Test("W288: an order whose work stays in effect is no dead letter", arguments: Scope.allCases)
     func keptOrderIsNoDeadLetter(scope: Scope) throws {
-        for hasEdition in [false, true] {
-            let (shop, letterCount) = try miss(edition: hasEdition ? .v1 : nil) { branch, provider in
-                try await Self.take(in: scope, &branch)
-                try await branch.pay(provider)
-                if hasEdition { try await branch.rollbackCheckpoint("paid") }
-                try await branch.use("ship", of: provider)
-            }
-            #expect(letterCount == 0 && shop.provider.balance == 100)
+        let (shop, letterCount) = try miss { branch, provider in
+            try await Self.take(in: scope, &branch)
+            try await branch.pay(provider)
+            try await branch.rollbackCheckpoint("paid")
+            try await branch.use("ship", of: provider)
         }
+        #expect(letterCount == 0 && shop.provider.balance == 100)
     }
 
     @Test("W288: a message that `consume` has handled is no dead letter")
@@ -132,9 +130,9 @@ struct CompensatedMessageTests {
     }
 
     private func shop(
-        reversing reversal: Reversal, edition: Edition? = .v1, _ body: @escaping Sale.Script
+        reversing reversal: Reversal, _ body: @escaping Sale.Script
     ) throws -> SagaShop {
-        try SagaShop(edition: edition) { workflow, provider in
+        try SagaShop { workflow, provider in
             do {
                 try await Self.reverse(by: reversal, in: &workflow) { try await body(&$0, provider) }
             } catch  where !(error is RunClosed) {}
@@ -170,17 +168,15 @@ struct CompensatedMessageTests {
         "W288: an attempt and a handler refund the order, and warn instead of creating a dead letter",
         arguments: [Reversal.attempt, .failedHandler, .stoppedHandler], Scope.allCases)
     func otherScopesOnlyWarn(reversal: Reversal, scope: Scope) throws {
-        for edition in [nil, Edition.v1] {
-            let shop: SagaShop = try shop(reversing: reversal, edition: edition) { branch, provider in
-                try await Self.take(in: scope, &branch)
-                try await branch.pay(provider)
-            }
-            try shop.order("lamp")
-            try shop.node.run(for: .minutes(2))
-            #expect(try shop.status() == "sleeping" && shop.provider.balance == 0)
-            #expect(try shop.messages(in: "orders:failed") + shop.messages(in: "orders") == [])
-            #expect(shop.node.logLines(with: "stays consumed").count == 1)
+        let shop: SagaShop = try shop(reversing: reversal) { branch, provider in
+            try await Self.take(in: scope, &branch)
+            try await branch.pay(provider)
         }
+        try shop.order("lamp")
+        try shop.node.run(for: .minutes(2))
+        #expect(try shop.status() == "sleeping" && shop.provider.balance == 0)
+        #expect(try shop.messages(in: "orders:failed") + shop.messages(in: "orders") == [])
+        #expect(shop.node.logLines(with: "stays consumed").count == 1)
     }
 
     @Test(
@@ -201,7 +197,7 @@ struct CompensatedMessageTests {
 
     @Test("W288: an attempt without a rollback keeps its work, so its order is used")
     func plainAttemptUsesOrder() throws {
-        let shop = try SagaShop(edition: .v1) { workflow, _ in
+        let shop = try SagaShop { workflow, _ in
             _ = try await workflow.attempt("outer") { scope in
                 try await Self.take(in: .race, &scope)
                 try await scope.step("check") { throw Unretryable("rejected") }
@@ -216,7 +212,7 @@ struct CompensatedMessageTests {
         "W288: a run that continues with the order takes its dead letter back", arguments: Scope.allCases,
         [Steering.Command.recover, .rewind(to: "check"), .rewind(to: "outer")])
     func continuedRunTakesOrderBack(scope: Scope, command: Steering.Command) throws {
-        let shop = try SagaShop(edition: .v1) { workflow, provider in
+        let shop = try SagaShop { workflow, provider in
             let work = Branch<Sale, NoOutput>("work") { branch in
                 try await Self.take(in: scope, &branch)
                 try await branch.step("check") {
@@ -270,7 +266,7 @@ struct CompensatedMessageTests {
                 try await Self.reverse(by: reversal, in: &workflow) { try await Self.take(in: .race, &$0) }
             } catch  where !(error is RunClosed) {}
         })
-        let node = try SteppedNode(Sales(edition: .v1, sale: sale)) { $0.queueBacklogBytesMax = 1 }
+        let node = try SteppedNode(Sales(sale: sale)) { $0.queueBacklogBytesMax = 1 }
         let shop = try SagaShop(node: node, provider: sale.provider)
         try shop.order("old")
         try node.run(for: .seconds(610))

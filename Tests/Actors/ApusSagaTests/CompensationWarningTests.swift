@@ -8,7 +8,7 @@ import Testing
 struct CompensationWarningTests {
     /// Runs a script in two actors of one kind, and returns the logged lines that contain `text`.
     private func warnings(with text: String, _ script: @escaping Sale.Script) throws -> [String] {
-        let shop = try SagaShop(["ship": .rejecting], edition: .v1, child: script, script)
+        let shop = try SagaShop(["ship": .rejecting], child: script, script)
         try shop.node.perform(.create(input: nil), on: "sale/b")
         for actor in [SagaShop.sale, "sale/b"] where try shop.status(actor) == "waiting" {
             try shop.node.send(#""lamp""#, to: "orders", of: actor)

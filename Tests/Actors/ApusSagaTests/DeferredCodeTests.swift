@@ -10,7 +10,7 @@ struct DeferredCodeTests {
 
     @Test("W281: a deferred rollback never runs with a replaced item", arguments: [false, true])
     func replacedItemIsNotRefunded(waits: Bool) throws {
-        let shop = try SagaShop(Self.outage, edition: .v1) { workflow, provider in
+        let shop = try SagaShop(Self.outage) { workflow, provider in
             try await workflow.forEach("pay", over: [provider.state.price]) { branch, cents in
                 let request = SagaProvider.Request(order: "lamp", cents: cents)
                 do {
@@ -38,7 +38,7 @@ struct DeferredCodeTests {
 
     @Test("W281: a skipped message keeps the retries of its deferred rollback")
     func skipRetriesDeferredRollback() throws {
-        let shop = try SagaShop(Self.outage, edition: .v1) { workflow, provider in
+        let shop = try SagaShop(Self.outage) { workflow, provider in
             try await workflow.consume("orders", from: \.orders) { scope, _ in
                 try await scope.payWithFallback(provider)
             }
@@ -71,14 +71,14 @@ struct DeferredCodeTests {
             }
         }
         let saved: SavedRun = try savedRun(of: script(.none), isResolved: isResolved)
-        let kinds = try RegistryReader.kinds(of: Sales(edition: .v1, sale: Sale(parent: script(change))))
+        let kinds = try RegistryReader.kinds(of: Sales(sale: Sale(parent: script(change))))
         let mismatch: String? = try await ReplayChecker.mismatch(of: saved, for: kinds)
         let breaksRollback: Bool = change == .insertedStep || change == .removedRollback
         #expect((mismatch != nil) == (breaksRollback && !isResolved), "\(mismatch ?? "")")
     }
 
     private func savedRun(of script: @escaping Sale.Script, isResolved: Bool) throws -> SavedRun {
-        let shop = try SagaShop(Self.outage, edition: .v1, script)
+        let shop = try SagaShop(Self.outage, script)
         try shop.node.run(for: .seconds(5))
         if isResolved { try shop.send(.resolveRollback(nil)) }
         #expect(try shop.status() == "completed")

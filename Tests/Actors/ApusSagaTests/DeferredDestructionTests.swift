@@ -62,7 +62,7 @@ struct DeferredDestructionTests {
         arguments: Site.allCases, [false, true])
     func destructionWaits(site: Site, resolves: Bool) throws {
         for restarts in [false, true] {
-            let shop = try SagaShop(Self.outage, edition: .v1, Self.script(destroyingIn: site))
+            let shop = try SagaShop(Self.outage, Self.script(destroyingIn: site))
             try shop.node.run(for: .minutes(3))
             if restarts { shop.node.restart() }
             try #require(try exists(SagaShop.sale, on: shop.node))
@@ -83,7 +83,7 @@ struct DeferredDestructionTests {
     func destructionSurvivesCrashes() throws {
         for site in Site.allCases {
             for records in 0..<12 {
-                let shop = try SagaShop(Self.outage, edition: .v1, Self.script(destroyingIn: site))
+                let shop = try SagaShop(Self.outage, Self.script(destroyingIn: site))
                 try shop.node.run(for: .minutes(1))
                 shop.provider.set([:])
                 shop.node.restart(crashingAfter: records)
@@ -96,7 +96,7 @@ struct DeferredDestructionTests {
 
     @Test("W287: a destroying turn waits for a deferred rollback that a failed handler has taken over")
     func destructionWaitsForHandler() throws {
-        let shop = try SagaShop(["card": .rejecting, "refund": .busy], edition: .v1) { workflow, provider in
+        let shop = try SagaShop(["card": .rejecting, "refund": .busy]) { workflow, provider in
             let consumer = Branch<Sale, NoOutput>("consumer") { branch -> Void in
                 try await branch.consume("orders", from: \.orders) { scope, _ in try await scope.pay(provider)
                 }
@@ -116,7 +116,7 @@ struct DeferredDestructionTests {
 
     @Test("An action destroys the actor at once")
     func actionDestroys() throws {
-        let shop = try SagaShop(Self.outage, edition: .v1, Self.script(destroyingIn: .turn))
+        let shop = try SagaShop(Self.outage, Self.script(destroyingIn: .turn))
         try shop.node.run(for: .seconds(5))
         try shop.node.perform(.action("withdraw", input: .null), on: SagaShop.sale)
         #expect(try !exists(SagaShop.sale, on: shop.node))
@@ -146,7 +146,6 @@ struct DeferredDestructionTests {
     }
 
     private struct Orders: Registry {
-        let edition = Edition.v1
         var order = Order(provider: SagaProvider())
     }
 

@@ -35,28 +35,27 @@ struct DeferredRollbackTests {
     func fallbackRuns(refund: SagaProvider.Health, waits: Bool) throws {
         let script: Sale.Script = waits ? Self.fallbackAndWait : Self.fallback
         let status: String = waits ? "waiting" : "completed"
-        let shop = try SagaShop(["card": .rejecting, "refund": refund], edition: .v1, script)
+        let shop = try SagaShop(["card": .rejecting, "refund": refund], script)
         try shop.node.run(for: .minutes(3))
         #expect(try shop.status() == status && shop.owed().count == 1 && shop.paid() == 100)
         shop.node.restart()
         try expectSettlement(shop, as: status)
     }
 
-    @Test("The run waits without the edition, or if its kind retries every error", arguments: [false, true])
-    func runWaits(hasEdition: Bool) throws {
+    @Test("The run waits if its kind retries every error")
+    func runWaits() throws {
         var options = ActorOptions()
-        if hasEdition { options.failedRollbacks = .retry }
-        let shop = try SagaShop(Self.outage, options: options, edition: hasEdition ? .v1 : nil, Self.fallback)
+        options.failedRollbacks = .retry
+        let shop = try SagaShop(Self.outage, options: options, Self.fallback)
         try shop.node.run(for: .seconds(10))
         #expect(try shop.status() == "retrying" && shop.paid() == 0)
-        #expect(shop.node.logLines(with: "let edition = Edition.v1").count == (hasEdition ? 0 : 1))
     }
 
     @Test(
         "A parent waits for its child's failing rollback only if it compensates the child",
         arguments: [false, true])
     func parentWaitsOnlyToCompensate(compensates: Bool) throws {
-        let shop = try SagaShop(Self.outage, edition: .v1) { workflow, provider in
+        let shop = try SagaShop(Self.outage) { workflow, provider in
             do {
                 _ = try await workflow.attempt("first", rollback: compensates) { try await $0.payInChild() }
             } catch is ActorError {
@@ -72,7 +71,7 @@ struct DeferredRollbackTests {
     @Test("A retry and `recover` interrupt no step")
     func retryInterruptsNothing() throws {
         let health = Self.outage.merging(["wallet": .hangs]) { $1 }
-        let shop = try SagaShop(health, edition: .v1, Self.fallback)
+        let shop = try SagaShop(health, Self.fallback)
         try shop.node.run(for: .seconds(5))
         shop.provider.set([:])
         #expect(try shop.send(.recover).contains("in the background"))
@@ -83,7 +82,7 @@ struct DeferredRollbackTests {
     @Test("A hanging retry delays neither the workflow nor the end of the run, and an operator can settle it")
     func hangingRetry() throws {
         for resolves in [false, true] {
-            let shop = try SagaShop(Self.outage, edition: .v1, Self.fallbackAndWait)
+            let shop = try SagaShop(Self.outage, Self.fallbackAndWait)
             try shop.node.run(for: .seconds(2))
             shop.provider.set(["refund": .hangs])
             try shop.node.run(for: .seconds(10))
@@ -97,7 +96,7 @@ struct DeferredRollbackTests {
 
     @Test("A completed run warns of its retries, and names the command that stops them")
     func completedRunWarnsOfRetries() throws {
-        let shop = try SagaShop(Self.outage, edition: .v1, Self.fallback)
+        let shop = try SagaShop(Self.outage, Self.fallback)
         try shop.node.run(for: .minutes(3))
         shop.node.restart()
         let owed: Payload = try #require(try shop.owed().first)
@@ -112,7 +111,7 @@ struct DeferredRollbackTests {
 
     @Test("A command waits for a deferred rollback", arguments: [false, true])
     func commandsWait(cancels: Bool) throws {
-        let shop = try SagaShop(Self.outage, edition: .v1, Self.fallbackAndWait)
+        let shop = try SagaShop(Self.outage, Self.fallbackAndWait)
         try shop.node.run(for: .seconds(5))
         try shop.send(cancels ? .cancel(rollback: true) : .restart(input: nil))
         try shop.node.run(for: .minutes(2))
@@ -123,7 +122,7 @@ struct DeferredRollbackTests {
     @Test("A consumer continues past its deferred rollbacks, and settles them after its loop has moved on")
     func consumerContinues() throws {
         let options = ActorOptions(retainedIterations: 1)
-        let shop = try SagaShop(["card": .rejecting, "refund": .busy], options: options, edition: .v1) {
+        let shop = try SagaShop(["card": .rejecting, "refund": .busy], options: options) {
             workflow, provider in
             try await workflow.consume("orders", from: \.orders) { scope, _ in
                 try await Self.fallback(&scope, provider)
@@ -140,7 +139,7 @@ struct DeferredRollbackTests {
 
     @Test("A redelivery waits for the deferred rollback of its failed handler")
     func redeliveryWaits() throws {
-        let shop = try SagaShop(["card": .rejecting, "refund": .busy], edition: .v1) { workflow, provider in
+        let shop = try SagaShop(["card": .rejecting, "refund": .busy]) { workflow, provider in
             try await workflow.consume("orders", from: \.orders) { scope, _ in try await scope.pay(provider) }
         }
         try shop.order("lamp")

@@ -34,7 +34,7 @@ struct DisturbedRollbackTests {
         _ script: @escaping Sale.Script
     ) throws -> SteppedNode {
         let sale = Sale(options: ActorOptions(idle: .days(1)), provider: provider, parent: script)
-        return try SteppedNode(Sales(edition: .v1, sale: sale), configure: configure)
+        return try SteppedNode(Sales(sale: sale), configure: configure)
     }
 
     /// Runs a workflow for an hour, once with a crash after each of its records.

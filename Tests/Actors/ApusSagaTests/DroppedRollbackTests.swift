@@ -7,10 +7,10 @@ import Testing
 @Suite("Rollbacks that pruning or a destruction removes")
 struct DroppedRollbackTests {
     private func subscription(
-        months: Int = 5, hasCheckpoints: Bool = false, ship: SagaProvider.Health, edition: Edition? = .v1
+        months: Int = 5, hasCheckpoints: Bool = false, ship: SagaProvider.Health
     ) throws -> SagaShop {
         let options = ActorOptions(retainedIterations: 2)
-        return try SagaShop(["ship": ship], options: options, edition: edition) { workflow, provider in
+        return try SagaShop(["ship": ship], options: options) { workflow, provider in
             try await workflow.loop("months", state: 0) { (month, count) -> LoopStep<NoOutput> in
                 if hasCheckpoints { try await month.rollbackCheckpoint("paid") }
                 try await month.use("card", of: provider)
@@ -48,20 +48,6 @@ struct DroppedRollbackTests {
         #expect(try shop.status() == "stalled" && shop.owed().count == 1)
     }
 
-    @Test(
-        "Without an edition, pruned iterations owe nothing, and a plan names them", arguments: [false, true])
-    func prunedIterationsAreFinalWithoutEdition(fails: Bool) throws {
-        let shop: SagaShop = try subscription(ship: fails ? .rejecting : .up, edition: nil)
-        try shop.node.run(for: .minutes(2))
-        #expect(try shop.status() == (fails ? "failed" : "completed") && shop.owed().isEmpty)
-        #expect(shop.node.logLines(with: "let edition = Edition.v1").count { $0.contains("months") } == 1)
-        shop.provider.set([:])
-        let plan: String = try shop.send(.restart(input: nil), .rollback)
-        #expect(plan.contains("repeat their pruned iterations") && !plan.contains("become owed"))
-        try shop.node.run(for: .minutes(2))
-        #expect(try shop.status() == "completed" && shop.owed().isEmpty)
-    }
-
     @Test("Work before a checkpoint is not owed, and a plan names the loop that would repeat it")
     func checkpointMakesWorkFinal() throws {
         let shop: SagaShop = try subscription(hasCheckpoints: true, ship: .rejecting)
@@ -93,7 +79,7 @@ struct DroppedRollbackTests {
 
     @Test("W282: the finished slices of a paged `forEach` are owed if their branch is compensated")
     func finishedSlicesAreOwed() throws {
-        let shop = try SagaShop(edition: .v1) { workflow, provider in
+        let shop = try SagaShop { workflow, provider in
             do {
                 try await workflow.withDeadline("limit", in: .minutes(1)) { body in
                     try await Self.pagedCharges(&body, provider)
@@ -115,7 +101,7 @@ struct DroppedRollbackTests {
 
     @Test("W282: a recovery keeps the finished slices, which are owed only while the run is failed")
     func recoveryWithdrawsOwedSlices() throws {
-        let shop = try SagaShop(["stock": .rejecting], edition: .v1, Self.pagedCharges)
+        let shop = try SagaShop(["stock": .rejecting], Self.pagedCharges)
         try shop.node.run(for: .minutes(3))
         #expect(try shop.status() == "failed" && owedKeys(shop).count == 4)
         try shop.send(.recover)
@@ -125,16 +111,6 @@ struct DroppedRollbackTests {
         shop.node.restart()
         #expect(try shop.status() == "completed" && shop.problems().isEmpty && shop.owed().isEmpty)
         #expect(shop.provider.balance == 600)
-    }
-
-    @Test("Without an edition, finished slices are final, and the node names the edition")
-    func finishedSlicesAreFinalWithoutEdition() throws {
-        let shop = try SagaShop(["stock": .rejecting], Self.pagedCharges)
-        try shop.node.run(for: .minutes(3))
-        #expect(try shop.status() == "failed" && shop.provider.open.count == 4)
-        #expect(try shop.owed().isEmpty)
-        let warnings: [String] = shop.node.logLines(with: "let edition = Edition.v1")
-        #expect(warnings.count { $0.contains("slices were dropped") } == 1)
     }
 
     @Test(

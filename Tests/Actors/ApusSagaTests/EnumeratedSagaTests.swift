@@ -33,8 +33,8 @@ struct EnumeratedSagaTests {
 
     /// Performs a case's faults once, and then continues without a command and with each advised command.
     /// - Parameter number: Selects the one continuation that runs without a crash of the node.
-    private func violations(of saga: SagaCase, number: Int = 0, edition: Edition?) throws -> [String] {
-        var suffered = try SagaTrial(saga, edition: edition)
+    private func violations(of saga: SagaCase, number: Int = 0) throws -> [String] {
+        var suffered = try SagaTrial(saga)
         try suffered.suffer()
         guard suffered.violations.isEmpty else { return suffered.violations }
         var choices: [SagaTrial.Advice?] = try [nil] + suffered.advice()
@@ -60,7 +60,7 @@ struct EnumeratedSagaTests {
         for (checkedCount, number) in zip(1..., numbers) {
             let found: [String]
             do {
-                found = try violations(of: cases[number], number: number, edition: .v1)
+                found = try violations(of: cases[number], number: number)
             } catch {
                 found = ["the case threw \(error)"]
             }
@@ -72,16 +72,5 @@ struct EnumeratedSagaTests {
                 report("checked \(checkedCount) of \(numbers.count) cases; \(failedCount) failed")
             }
         }
-    }
-
-    @Test("Without the edition, the enumeration finds an effect that is neither used, reversed nor owed")
-    func oldRulesLoseEffects() throws {
-        let races: [SagaCase] = Self.cover.prefix(400).filter {
-            [.race, .deadline].contains($0.scenario.shape.outer)
-        }
-        #expect(
-            try races.contains { saga in
-                try violations(of: saga, edition: nil).contains { $0.contains("the result uses") }
-            })
     }
 }

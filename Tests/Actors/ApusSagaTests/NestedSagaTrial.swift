@@ -43,7 +43,7 @@ struct NestedSagaTrial {
         let sale = Sale(
             options: ActorOptions(idle: saga.idle), provider: provider, parent: program.script,
             child: SagaCase.childScript)
-        let node = try SteppedNode(Sales(edition: .v1, sale: sale)) { [findings] settings in
+        let node = try SteppedNode(Sales(sale: sale)) { [findings] settings in
             if saga.isNodeSmall { settings.runningStepsMax = settings.shards }
             guard case .replayAfterEachOperation? = disturbance else { return }
             settings.replayAudit = { finding in findings.lines.withLock { $0.append(finding) } }

@@ -118,7 +118,7 @@ struct PaymentRecipeTests {
     @Test("The advised command creates a new payment after the rollback", arguments: [false, true])
     func adviceRepeatsCreation(hasFinalWork: Bool) throws {
         let provider = Provider(.none)
-        let shop = try SagaShop(["ship": .rejecting], edition: .v1) { workflow, services in
+        let shop = try SagaShop(["ship": .rejecting]) { workflow, services in
             if hasFinalWork {
                 // This result equals the input of a later step, but a checkpoint has made it final.
                 _ = try await workflow.step("order") { SagaProvider.Request(order: "lamp") }

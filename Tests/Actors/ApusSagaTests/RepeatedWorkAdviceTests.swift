@@ -43,7 +43,7 @@ struct RepeatedWorkAdviceTests {
             try await workflow.use("ship", of: provider)
         }
         let options = ActorOptions(retainedIterations: 2)
-        let shop = try SagaShop(["ship": .rejecting], options: options, edition: .v1) { workflow, provider in
+        let shop = try SagaShop(["ship": .rejecting], options: options) { workflow, provider in
             try await workflow.step("quote") {}
             switch scope {
             case .none: try await body(&workflow, provider)
@@ -91,7 +91,7 @@ struct RepeatedWorkAdviceTests {
         let late: Sale.Script = { workflow, _ in
             try await workflow.withDeadline("booking", in: .seconds(5)) { try await $0.idle() }
         }
-        let shop = try SagaShop(edition: .v1, child: late) { workflow, provider in
+        let shop = try SagaShop(child: late) { workflow, provider in
             try await workflow.start("pay", \Sales.sale, "child", input: "lamp", endOfParent: .cancels)
             try await Self.charge(.checkpoint, in: &workflow, provider)
             try await workflow.awaitRun("result", \Sales.sale, "child")
@@ -116,7 +116,7 @@ struct RepeatedWorkAdviceTests {
 
     @Test("A rewind is advised if a restart would start a finished child again")
     func rewindKeepsChild() throws {
-        let shop = try SagaShop(["ship": .rejecting], edition: .v1) { workflow, provider in
+        let shop = try SagaShop(["ship": .rejecting]) { workflow, provider in
             try await workflow.payInChild()
             try await workflow.rollbackCheckpoint("final")
             try await workflow.use("ship", of: provider)
@@ -126,7 +126,7 @@ struct RepeatedWorkAdviceTests {
 
     @Test("The wait for a child is no external effect")
     func awaitedChildIsNoEffect() throws {
-        let shop = try SagaShop(edition: .v1) { workflow, _ in try await workflow.payInChild() }
+        let shop = try SagaShop { workflow, _ in try await workflow.payInChild() }
         let preview: String = try shop.send(.restart(input: nil), [.rollback, .preview])
         #expect(preview.contains(#""pay""#) && !preview.contains(#""paid""#))
     }

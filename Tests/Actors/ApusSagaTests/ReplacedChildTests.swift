@@ -27,7 +27,7 @@ struct ReplacedChildTests {
 
     @Test("The advice, the preview and the output of `recover` warn", arguments: [false, true])
     func recoveryWarns(rollback: Bool) throws {
-        let shop = try SagaShop(["card": .rejecting], edition: .v1, child: Self.failing) {
+        let shop = try SagaShop(["card": .rejecting], child: Self.failing) {
             workflow, provider in
             try await workflow.start("pay", \Sales.sale, "child", input: "lamp", rollback: rollback)
             do {
@@ -44,7 +44,7 @@ struct ReplacedChildTests {
 
     @Test("A run without a parent causes no warning")
     func independentRunNeedsNoWarning() throws {
-        let shop = try SagaShop(["card": .rejecting], edition: .v1, Self.failing)
+        let shop = try SagaShop(["card": .rejecting], Self.failing)
         try shop.node.run(for: .minutes(5))
         let purposes: [String] = try advice(for: SagaShop.sale, in: shop)
         #expect(purposes.map { $0.contains(Self.warning) } == [false, false])

@@ -129,7 +129,6 @@ struct Sale: DurableActor {
 }
 
 struct Sales: Registry {
-    var edition: Edition?
     var sale = Sale()
 }
 
@@ -198,13 +197,13 @@ final class SagaShop {
 
     convenience init(
         _ health: [String: SagaProvider.Health] = [:], options: ActorOptions = ActorOptions(),
-        format: FormatVersion = .current, edition: Edition? = nil, child: @escaping Sale.Script = payment,
+        format: FormatVersion = .current, child: @escaping Sale.Script = payment,
         _ parent: @escaping Sale.Script
     ) throws {
         let provider = SagaProvider()
         provider.set(health)
         let sale = Sale(options: options, provider: provider, parent: parent, child: child)
-        let node = try SteppedNode(Sales(edition: edition, sale: sale))
+        let node = try SteppedNode(Sales(sale: sale))
         node.store.formatVersion = format
         try self.init(node: node, provider: provider)
     }

@@ -33,10 +33,10 @@ struct SagaTrial {
     private var reversedByHand: [String: Int] = [:]
     private(set) var violations: [String] = []
 
-    init(_ saga: SagaCase, edition: Edition?) throws {
+    init(_ saga: SagaCase) throws {
         self.saga = saga
         shop = try SagaShop(
-            Self.health(of: saga, at: 0), options: Self.options, edition: edition,
+            Self.health(of: saga, at: 0), options: Self.options,
             child: SagaCase.childScript, saga.script)
     }
 

@@ -24,7 +24,7 @@ struct StarvedRollbackTests {
 
     @Test("W281: the delay that one rollback asks for postpones no other", arguments: [false, true])
     func adviceOfOneRollbackDelaysNoOther(isSlowFirst: Bool) throws {
-        let shop = try SagaShop(["card": .rejecting, "refund": .rejecting], edition: .v1, Self.consumer)
+        let shop = try SagaShop(["card": .rejecting, "refund": .rejecting], Self.consumer)
         for order in isSlowFirst ? ["slow", "lamp"] : ["lamp", "slow"] {
             try shop.order(order)
             try shop.node.run(for: .minutes(2))
@@ -39,7 +39,7 @@ struct StarvedRollbackTests {
 
     @Test("A single deferred rollback keeps the delay that it asks for")
     func singleRollbackKeepsItsDelay() throws {
-        let shop = try SagaShop(["card": .rejecting, "refund": .busy], edition: .v1, Self.consumer)
+        let shop = try SagaShop(["card": .rejecting, "refund": .busy], Self.consumer)
         try shop.order("lamp")
         shop.provider.set([:])
         try shop.node.run(for: .minutes(19))
@@ -70,14 +70,14 @@ struct StarvedRollbackTests {
     }
 
     @Test(
-        "W281: a rollback that waits for a paused limit is deferred", arguments: [false, true], [false, true])
-    func pausedLimitDefers(hasEdition: Bool, restarts: Bool) throws {
+        "W281: a rollback that waits for a paused limit is deferred", arguments: [false, true])
+    func pausedLimitDefers(restarts: Bool) throws {
         let script: Sale.Script = Self.limitedFallback(.concurrency("stripe", 3))
-        let shop = try SagaShop(["card": .losesResponses], edition: hasEdition ? .v1 : nil, script)
+        let shop = try SagaShop(["card": .losesResponses], script)
         try shop.node.run(for: .seconds(5))
         if restarts { shop.node.restart() }
         try shop.node.run(for: .minutes(10))
-        #expect(try shop.paid() == (hasEdition ? 100 : 0) && shop.owed().count == (hasEdition ? 1 : 0))
+        #expect(try shop.paid() == 100 && shop.owed().count == 1)
         #expect(shop.provider.state.reversalCount == 0)
         #expect(shop.node.roundCount < 5_000, "the checks of the limit must not keep the node busy")
         try shop.node.run(for: .minutes(12))
@@ -86,7 +86,7 @@ struct StarvedRollbackTests {
 
     @Test("A rollback that waits for a busy limit is not deferred")
     func busyLimitDoesNotDefer() throws {
-        let shop = try SagaShop(edition: .v1, Self.limitedFallback(.rate("stripe", 1, per: .minutes(5))))
+        let shop = try SagaShop([:], Self.limitedFallback(.rate("stripe", 1, per: .minutes(5))))
         try shop.node.run(for: .minutes(2))
         #expect(try shop.paid() == 0 && shop.owed().isEmpty)
         try shop.node.run(for: .minutes(5))
@@ -104,7 +104,6 @@ struct StarvedRollbackTests {
     }
 
     private struct Bookings: Registry {
-        let edition = Edition.v1
         var sale = Sale()
         let approver = Approver()
     }

@@ -65,7 +65,7 @@ struct UnfinishedWorkStateTests {
 
     @Test("A deferred rollback of a completed run is rolled back, and no longer retried, after `complete`")
     func completionStopsDeferredRetries() throws {
-        let shop = try SagaShop(["card": .rejecting, "refund": .rejecting], edition: .v1) {
+        let shop = try SagaShop(["card": .rejecting, "refund": .rejecting]) {
             workflow, provider in
             _ = try? await workflow.use("card", of: provider)
         }

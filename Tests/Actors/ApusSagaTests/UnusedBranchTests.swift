@@ -5,7 +5,7 @@ import ApusRuntime
 import ApusTesting
 import Testing
 
-@Suite("Branches whose results are not used, and the edition of a run")
+@Suite("Branches whose results are not used")
 struct UnusedBranchTests {
     /// Pays by card and then waits, while the other branch pays from the wallet after a minute.
     private static let race: Sale.Script = { workflow, provider in
@@ -24,7 +24,7 @@ struct UnusedBranchTests {
 
     @Test("W280: a losing branch is compensated as a whole, and the run can still be recovered")
     func loserIsCompensated() throws {
-        let shop = try SagaShop(edition: .v1) { workflow, provider in
+        let shop = try SagaShop { workflow, provider in
             let card = Branch<Sale, NoOutput>("card") { branch in
                 try await branch.pay(provider)
                 try await branch.idle()
@@ -47,36 +47,16 @@ struct UnusedBranchTests {
 
     @Test("A crash at any record leaves only the winner's payment", arguments: 1...8)
     func crashKeepsDecision(records: Int) throws {
-        let shop = try SagaShop(edition: .v1, Self.race)
+        let shop = try SagaShop([:], Self.race)
         shop.node.restart(crashingAfter: records)
         try shop.node.run(for: .minutes(2))
         #expect(try shop.status() == "completed" && shop.paid() == 100)
         #expect(shop.provider.open.map(\.service) == ["wallet"])
     }
 
-    @Test("Without the edition, the loser's work stays, and the node names the line")
-    func oldRuleWarns() throws {
-        let shop = try SagaShop([:], Self.race)
-        try shop.node.run(for: .minutes(2))
-        #expect(shop.provider.balance == 200)
-        #expect(shop.node.logLines(with: "let edition = Edition.v1").count == 1)
-    }
-
-    @Test("A run that could not record its edition keeps the old rules until it is restarted")
-    func restartAdoptsEdition() throws {
-        let shop = try SagaShop(format: .v9, edition: .v1, Self.race)
-        #expect(shop.node.logLines(with: "cannot record its edition").count == 1)
-        shop.node.store.formatVersion = .current
-        try shop.node.run(for: .minutes(2))
-        #expect(shop.provider.balance == 200)
-        try shop.send(.restart(input: nil), .rollback)
-        try shop.node.run(for: .minutes(2))
-        #expect(try shop.status() == "completed" && shop.provider.balance == 100)
-    }
-
     @Test("A checkpoint and `run(until:)` keep finished work")
     func finishedWorkStays() throws {
-        let shop = try SagaShop(edition: .v1) { workflow, provider in
+        let shop = try SagaShop { workflow, provider in
             _ = try await workflow.run("work", until: \.orders) { (work) -> NoOutput in
                 try await work.pay(provider)
                 try await work.idle()

@@ -7,7 +7,6 @@ struct Version10GoldenTests {
     @Test("A run record of version 16 has its golden bytes")
     func runRecord() throws {
         var run = RunRecord(status: .completed, since: 9, startedAt: 8)
-        run.edition = 1
         run.rollbackRetryTime = 7
         let version15: [UInt8] = [9, 9, 0, 0, 0, 8, 0, 0, 0, 0, 1] + repeatElement(0, count: 24)
         let version16: [UInt8] = [1, 1, 1, 7]

@@ -135,7 +135,6 @@ extension FuzzTarget {
         var run = RunRecord(status: .rollingBack, since: 9, startedAt: 8)
         run.owedRollbackCount = 1
         run.lastOwedRollback = 4
-        run.edition = 1
         run.rollbackRetryTime = 7
         run.pendingCommand = PendingCommand(
             .resume(SavedStatus(of: linkedRun)), after: [4], options: RepeatOptions(rollsBack: true))

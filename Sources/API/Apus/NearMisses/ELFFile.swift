@@ -31,21 +31,6 @@ final class ELFFile {
         }
     }
 
-    /// Returns the name of the type whose metadata is at a position in the file.
-    func typeName(atOffset offset: Int) -> String? {
-        guard let table = symbolTable else { return nil }
-        let prefix = "type metadata for "
-        for entry in entries(atOffset: offset) {
-            let name: Int = table.names.lowerBound + field(entry, UInt32.self)
-            if let symbol = demangledName(at: name, in: table.names, suffixes: ["N"]),
-                symbol.hasPrefix(prefix)
-            {
-                return String(symbol.dropFirst(prefix.count))
-            }
-        }
-        return nil
-    }
-
     /// Whether a symbol at a position in the file is visible outside its module.
     func isExported(atOffset offset: Int) -> Bool {
         // The upper half of st_info, at byte 4, is 0 for a local symbol.

@@ -15,7 +15,7 @@ package enum NearMisses {
         }
         var own: [NearMiss] = missing.map { NearMiss(notStoredWarning($0), isCertain: true) }
         own += duplicateWarnings(in: registry).map { NearMiss($0, isCertain: false) }
-        own += middleware(in: registry) + editions(in: registry)
+        own += middleware(in: registry)
         return own.map { $0.prefixed(by: "\(type(of: registry))") } + kinds.flatMap(\.nearMisses)
     }
 

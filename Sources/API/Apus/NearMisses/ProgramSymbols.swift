@@ -36,15 +36,6 @@ package enum ProgramSymbols {
         }
     }
 
-    /// Returns the name by which the symbols refer to a private or local type, such as `Shop.(Cart in _5F)`.
-    ///
-    /// Types in different files can have the same name, so the type is found by its address. Returns nil for
-    /// a generic type, whose metadata is created at run time.
-    static func name(of type: any Any.Type) -> String? {
-        guard SymbolSample.verdict != .failed, let place = LoadedFile.containing(type) else { return nil }
-        return place.file.open()?.typeName(atOffset: place.offset)
-    }
-
     /// Whether a type is public or was compiled with `-enable-testing`. Returns false for a generic type.
     package static func isExported(_ type: any Any.Type) -> Bool {
         guard let place = LoadedFile.containing(type) else { return false }
@@ -56,7 +47,6 @@ package enum ProgramSymbols {
     }
     #else
     static func all(near type: String, in module: String) -> [String] { [] }
-    static func name(of type: any Any.Type) -> String? { nil }
     package static func isExported(_ type: any Any.Type) -> Bool { false }
     #endif
 }

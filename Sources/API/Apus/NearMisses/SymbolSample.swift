@@ -4,7 +4,7 @@
 package struct SymbolSample: Sendable, CustomStringConvertible {
     package struct Nested {}
 
-    package static var setting: Edition { .v1 }
+    package static var setting: SymbolSample { SymbolSample() }
     package var description: String { "sample" }
     package func hook(_ values: inout [Int], input: Int?) throws {}
 }
@@ -23,9 +23,8 @@ extension SymbolSample {
             return .failed
         }
         guard file.hasSymbols else { return .stripped }
-        let hasName: Bool = file.typeName(atOffset: place.offset) == String(reflecting: SymbolSample.self)
         let symbols: [String] = file.members(withPrefix: "$s4Apus12SymbolSampleV")
-        return hasName && isDescribed(by: symbols) ? .passed : .failed
+        return isDescribed(by: symbols) ? .passed : .failed
         #else
         return .stripped
         #endif
@@ -35,7 +34,7 @@ extension SymbolSample {
         let name = String(reflecting: Self.self)
         let members: [TypeMember] = TypeMember.declaredMembers(in: name, among: symbols)
         let hasSetting: Bool = members.contains {
-            $0.name == "setting" && $0.isStatic && !$0.isMethod && $0.mentions(["Edition"])
+            $0.name == "setting" && $0.isStatic && !$0.isMethod && $0.mentions(["SymbolSample"])
         }
         let hasHook: Bool = members.contains {
             $0.name == "hook" && $0.isMethod && $0.shape == "(_: inout Array, input: Optional) -> ()"

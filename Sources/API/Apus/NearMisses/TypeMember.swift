@@ -79,21 +79,6 @@ package struct TypeMember: Sendable {
         declaredMembers(in: type, among: symbols(near: withoutGenericArguments(type)))
     }
 
-    /// Looks up the members of a private or local type, which `declaredMembers` cannot find by its name.
-    static func declaredMembers(inPrivateType type: any Any.Type) -> [TypeMember] {
-        let reflected = TypeName(String(reflecting: type))
-        guard reflected.isPrivate, let name = ProgramSymbols.name(of: type) else { return [] }
-        let symbols: [String] = ProgramSymbols.all(near: name, in: String(reflected.module))
-        // The symbol of a local type's member names the type last.
-        let suffix: String = " in \(name)"
-        let local: [TypeMember] = symbols.filter { $0.hasSuffix(suffix) }.compactMap { symbol in
-            let isStatic: Bool = symbol.hasPrefix("static ")
-            let text: Substring = symbol.dropLast(suffix.count).trimmingPrefix("static ")
-            return parse(text, isStatic: isStatic)
-        }
-        return local + declaredMembers(in: name, among: symbols)
-    }
-
     static func declaredMembers(in type: String, among symbols: [String]) -> [TypeMember] {
         let owner = withoutGenericArguments(type) + "."
         let extended = "(extension in \(owner.prefix { $0 != "." })):" + owner

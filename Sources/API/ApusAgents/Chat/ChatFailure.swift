@@ -40,14 +40,9 @@ struct ChatFailure {
     }
 
     /// The error of a tool call. Only the model receives the service's reason for rejecting a request.
-    init(_ error: any Error, ofTool name: String, in kind: any ActorKindDefinition) {
+    init(toolCallError error: any Error) {
         let cause: ErrorValue? = Self.record(of: error).value?.original
         guard let stored = cause?.decoded(as: ErrorSummary.self), let reason = stored.rejectionReason else {
-            self.init(error)
-            return
-        }
-        guard kind.edition != nil else {
-            kind.oldRules.report(.toolErrorBody, detail: "the tool \"\(name)\"")
             self.init(error)
             return
         }
@@ -87,11 +82,6 @@ private struct InternalToolError: Error, CustomStringConvertible {
 }
 
 extension Workflow {
-    /// Describes the error of a tool call to the model.
-    func failure(_ error: any Error, of call: ToolCall) -> ChatFailure {
-        ChatFailure(error, ofTool: call.name, in: kindDefinition)
-    }
-
     /// Returns the text that a chat's clients receive for a failed answer, and logs a withheld message.
     func publicMessage(of error: any Error) -> String {
         let failure = ChatFailure(error)

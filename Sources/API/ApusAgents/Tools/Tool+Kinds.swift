@@ -182,7 +182,7 @@ extension Workflow {
                     }
                 } catch  where !(error is RunClosed) {
                     scope.logToolFailure(error, of: site.call)
-                    var failure: ChatFailure = scope.failure(error, of: site.call)
+                    var failure = ChatFailure(toolCallError: error)
                     if warnsOfEffects, try await ToolOutcome.mayHaveHadEffect(in: scope, after: error) {
                         failure = failure.warningOfEffect()
                     }

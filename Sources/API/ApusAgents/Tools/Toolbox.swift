@@ -177,7 +177,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
                 return try await fail(.stopped, site, in: &workflow)
             } catch let failure as StepFailure {
                 workflow.logToolFailure(failure, of: call)
-                let visible: ChatFailure = workflow.failure(failure, of: call)
+                let visible = ChatFailure(toolCallError: failure)
                 let isUnknown = ToolOutcome.isUnknown(after: failure, retry: functions[call.name]?.retry)
                 let output = ToolOutput(visible, mayHaveHadEffect: isUnknown)
                 return try await fail(output, site, in: &workflow)
@@ -201,7 +201,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         let failure: ChatFailure
         switch result {
         case .success(let output): return output
-        case .failure(let error): failure = workflow.failure(error, of: call)
+        case .failure(let error): failure = ChatFailure(toolCallError: error)
         }
         try await endDelegation?(&workflow, site)
         // A sub-agent's finished calls can stay in effect, and the caller's model has not seen them.

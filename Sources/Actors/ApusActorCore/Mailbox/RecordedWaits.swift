@@ -5,7 +5,7 @@ package enum ActionWaitID: Hashable, Sendable {
     case named(String)
     /// An unnamed wait, by its position among the unnamed waits, counting from 1.
     case ordinal(UInt64)
-    /// An unnamed wait in a program without an edition, with a hash of its source location.
+    /// An unnamed wait, with a hash of its source location.
     case located(UInt64, location: UInt64)
     /// An unnamed wait with `commit:`, which the position of its turn identifies.
     case committing(UInt64, turn: UInt64)
@@ -104,11 +104,6 @@ package struct RecordedWaits: Sendable {
         for record in stored where !aliases.contains(record.id) {
             records[record.id.key, default: []].append(record)
         }
-    }
-
-    /// Whether an unnamed wait has recorded an outcome at a position.
-    package func hasOutcome(at position: UInt64) -> Bool {
-        records[ActionWaitID.ordinal(position).key] != nil
     }
 
     /// Returns whether a wait was met, or nil if the action must evaluate it.

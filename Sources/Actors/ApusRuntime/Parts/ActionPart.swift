@@ -285,7 +285,6 @@ final class ActionPart: ActorPart, ActionOwner {
         let (value, turn) = try host.turns.perform(site, in: action.trace, mayExceedOutboxLimit: isOneWay) {
             try body(now)
         }
-        if action.progress.hasConfusableOutcomes { ActionWarnings(action, host).turnRecordedUnnamedWaits() }
         if turn.destroysActor, action.scheduledAt == nil { ActionWarnings(action, host).turnDestroyedActor() }
         // Use the time at which the idempotency key was bound, so that the result expires with the key.
         let time = action.keyBoundAt ?? host.now.rawValue
@@ -307,11 +306,7 @@ final class ActionPart: ActorPart, ActionOwner {
         if action.progress.recordedWaits == nil {
             action.progress.recordedWaits = try recordedTurns.waits(of: action.identity)
         }
-        let reached: ActionProgress.ReachedWait = try action.progress.reach(
-            wait.request, hasEdition: host.kind.edition != nil)
-        if reached.ignoresRecordedOutcome {
-            host.kind.oldRules.report(.repeatedWait, detail: "\(action.subject) of \(host.address)")
-        }
+        let reached: ActionProgress.ReachedWait = try action.progress.reach(wait.request)
         var outcome: Bool? = reached.outcome
         var commit: ActionConditions.Commit?
         if let body = wait.request.commit, let turn = reached.turn {

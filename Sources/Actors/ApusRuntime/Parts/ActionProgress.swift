@@ -40,18 +40,11 @@ struct ActionProgress {
         var turn: ActionTurn.Name?
         /// The outcome that an earlier execution has recorded for this wait.
         var outcome: Bool?
-        /// Whether an outcome at the wait's position may belong to another wait.
-        var ignoresRecordedOutcome: Bool = false
     }
 
     struct EndedWait {
         let id: ActionWaitID
         let wasMet: Bool
-
-        var isIdentifiedByOrder: Bool {
-            guard case .ordinal = id else { return false }
-            return true
-        }
     }
 
     var turns: Names = Names()
@@ -62,7 +55,7 @@ struct ActionProgress {
     private var endedWaits: Deque<EndedWait> = []
 
     /// Identifies the next wait, and finds its recorded outcome (A11).
-    mutating func reach(_ request: ActionWaitRequest, hasEdition: Bool) throws -> ReachedWait {
+    mutating func reach(_ request: ActionWaitRequest) throws -> ReachedWait {
         let name: ActionTurn.Name = try waits.next(request.name, of: "wait")
         var wait = ReachedWait()
         // Take the turn's position even if the wait times out, so that later turns never shift.
@@ -70,24 +63,15 @@ struct ActionProgress {
         switch (name, wait.turn) {
         case (.given(let name), _): wait.id = .named(name)
         case (.ordinal(let position), .ordinal(let turn)?): wait.id = .committing(position, turn: turn)
-        case (.ordinal(let position), _) where hasEdition: wait.id = .ordinal(position)
         case (.ordinal(let position), _): wait.id = request.location.map { .located(position, location: $0) }
         }
         guard let recordedWaits else { return wait }
         wait.outcome = wait.id.flatMap { recordedWaits.outcome(of: $0, isPassed: turns.contains) }
         guard wait.outcome == nil, case .ordinal(let position) = name else { return wait }
-        if wait.turn == nil {
-            wait.ignoresRecordedOutcome = recordedWaits.hasOutcome(at: position)
-        } else if recordedWaits.hasTimeout(at: position, isPassed: turns.contains) {
+        if wait.turn != nil, recordedWaits.hasTimeout(at: position, isPassed: turns.contains) {
             wait.outcome = false
         }
         return wait
-    }
-
-    /// Whether the next turn records different outcomes for waits that only their order identifies.
-    var hasConfusableOutcomes: Bool {
-        let unnamed: [EndedWait] = endedWaits.filter(\.isIdentifiedByOrder)
-        return unnamed.contains(where: \.wasMet) && !unnamed.allSatisfy(\.wasMet)
     }
 
     mutating func waitEnded(_ id: ActionWaitID, wasMet: Bool) {

@@ -29,16 +29,6 @@ struct ActionWarnings {
             """)
     }
 
-    func turnRecordedUnnamedWaits() {
-        warnOnce(
-            about: "unnamed waits",
-            """
-            a turn of \(action.subject) has recorded different outcomes for unnamed waits; if a retry skips \
-            one of them, the next receives its outcome, such as an approval; name the waits while none of \
-            the action's requests can be retried
-            """)
-    }
-
     /// Called when a retry skips an unnamed turn that was read from storage. The record does not show which
     /// code has committed it.
     func retryMatchedStoredUnnamedTurn() {

@@ -293,16 +293,14 @@ struct Activation: ActorProcedure {
 
     /// Reports an error of `onWake`, and returns it if it must park the actor.
     private func handleWakeHookError(_ error: any Error) -> FailureRecord? {
-        let awaitsUpgrade: Bool = (error as? ActorError)?.awaitedVersion != nil
-        let parksActor: Bool = actor.kind.edition != nil && !awaitsUpgrade
+        let parksActor: Bool = (error as? ActorError)?.awaitedVersion == nil
         actor.deferUntilUpgrade(after: error) { $0.repeatsWakeHook = true }
         if let check = actor.replayCheck {
             // Continue with the replay, because the hook may need data that this copy of the actor lacks.
-            let consequence: String = parksActor ? "; the edition parks such an actor" : ""
+            let consequence: String = parksActor ? "; a node parks such an actor" : ""
             check.report(DeployFinding("`onWake` throws: \(error)\(consequence)", .undecided("onWake")))
             return nil
         }
-        if !awaitsUpgrade { actor.kind.oldRules.report(.wakeError, detail: "\(address)") }
         return parksActor ? actor.turns.failureRecord(of: error) : nil
     }
 

@@ -181,7 +181,6 @@ extension DeployCheck {
     /// Checks the data that this document names, and adds the results to it.
     package mutating func run(with registry: some Registry) async throws {
         let kinds = try RegistryReader.kinds(of: registry)
-        edition = RegistryReader.edition(of: registry)?.number
         if let samples {
             var found: Set<String> = []
             for path in samples {

@@ -17,8 +17,6 @@ struct DeploySample: Codable {
     enum Content: Codable {
         case actor(header: SavedRun, wakeAt: UInt64?, items: [Item])
         case message(encoded: Data)
-        /// No data: the program reports its edition instead of a finding. See `EditionSample`.
-        case edition
     }
 
     /// The large data that no finding depends on.
@@ -52,8 +50,6 @@ struct DeploySample: Codable {
     /// Returns the identities of the findings that `kinds` have in this data.
     func identities(in kinds: [any ActorKindDefinition]) async throws -> [String] {
         switch content {
-        case .edition:
-            return kinds.first?.edition.map { [EditionSample.identity(ofEdition: $0.number)] } ?? []
         case .message(let encoded):
             let message = try ActorMessage.decode(Array(encoded))
             let found = try await KindReader.contained { DeployCheckRun.findings(of: message, kinds) }

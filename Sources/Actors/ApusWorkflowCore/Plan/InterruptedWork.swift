@@ -1,7 +1,8 @@
 /// Infers from the shape of a history which work an interruption leaves unfinished.
 ///
-/// These rules apply where finished work stays in effect: to a run without an edition, to `run(until:)`, and
-/// to a restart or a rewind without a rollback. Any other cancelled branch is marked as a whole (W280).
+/// These rules apply where finished work stays in effect: to `run(until:)`, to a restart or a rewind without
+/// a rollback, and to a stored fork that ended without marks. Any other cancelled branch is marked as a whole
+/// (W280).
 package struct InterruptedWork {
     package typealias Node = WorkflowCore.Node
 

@@ -191,9 +191,6 @@ package struct StoredRun {
 
     /// Whether a rollback has anything to reverse. A call that returned an error has had no effect.
     package func mayHaveEffect(_ rollback: WorkflowCore.Node) -> Bool {
-        // Release 0.10 has also listed the pruned rollbacks of runs without an edition, which owe none.
-        let rollbacks = Rollbacks(in: history)
-        if record.edition == nil, rollbacks.isPruned(rollback), rollbacks.isPending(rollback) { return false }
         let operation = history.parent(of: rollback).flatMap(history.recordedOperation)
         guard case .call(_, _, .answered(let reply))? = operation else { return true }
         return !isFailure(reply)

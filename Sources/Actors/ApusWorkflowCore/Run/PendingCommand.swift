@@ -41,11 +41,6 @@ package struct PendingCommand: Hashable, Sendable {
         }
     }
 
-    var needsFormat8: Bool {
-        if case .resume = action { return true }
-        return options != RepeatOptions()
-    }
-
     func write(to writer: inout ByteWriter) {
         if options != RepeatOptions() {
             writer.byte(ActionTag.options)
@@ -87,14 +82,6 @@ package struct PendingCommand: Hashable, Sendable {
             rollbacks.insert(try reader.varint())
         }
         return PendingCommand(action, after: rollbacks, options: options)
-    }
-}
-
-extension PendingCommand {
-    /// Whether the command keeps the value of a run's error, which needs format version 9.
-    var hasErrorValue: Bool {
-        guard case .resume(let saved) = action else { return false }
-        return saved.failure?.value != nil
     }
 }
 

@@ -81,8 +81,6 @@ package struct RunRecord: Hashable, Sendable {
     package var lastAcceptedInput: UInt64 = 0
     /// Whether the run is stalled because the code computes another input for a recorded step.
     package var isStalledByInput: Bool = false
-    /// The number of the edition whose rules the run follows, or nil for the rules of release 0.9.
-    package var edition: UInt8?
     /// When the run next retries its deferred rollbacks, or nil if it has none.
     package var rollbackRetryTime: UInt64?
 
@@ -112,38 +110,13 @@ package struct RunRecord: Hashable, Sendable {
     /// Whether a failure or a cancellation has made all of the run's compensations due.
     package var isRollingBackWholeRun: Bool { !status.hasEnded && failure?.isPostponedCommand == false }
 
+    /// Selects the current rules on a node of release 0.11, which has two sets. The decoder ignores it.
+    private static let rulesMarker: UInt8 = 1
+
     private var needsVersion17: Bool { closer != nil || !endingChildren.isEmpty }
 
-    private var needsVersion16: Bool { edition != nil || rollbackRetryTime != nil }
-
-    private var needsVersion14: Bool {
-        lastOwedRollback > 0 || lastAcceptedInput > 0 || isStalledByInput
-            || pendingCommand?.needsFormat8 == true || hasErrorValue
-    }
-
-    private var hasErrorValue: Bool { failure?.value != nil || pendingCommand?.hasErrorValue == true }
-
-    private var hasErrorDescription: Bool {
-        failure?.errorDescription != nil || lineage.previous?.failure?.errorDescription != nil
-    }
-
     package func encoded() -> [UInt8] {
-        var version: UInt8 = !recentCommands.isEmpty ? 3 : parking != nil || !strikes.isEmpty ? 2 : 1
-        if lineage != RunLineage() { version = 4 }
-        if output != nil || !children.isEmpty { version = 5 }
-        if lineage.origin != nil { version = 6 }
-        if inputDigest != .empty || parent != nil || pendingCommand != nil || !startingChildren.isEmpty {
-            version = 7
-        }
-        if !openOperations.isEmpty { version = 8 }
-        if !links.isEmpty { version = 9 }
-        if !diagnosis.isEmpty { version = 10 }
-        if linkedChildCount > 0 { version = 11 }
-        if hasErrorDescription { version = 12 }
-        if isReopenedAfterCancellation { version = 13 }
-        if needsVersion14 { version = hasErrorValue ? 15 : 14 }
-        if needsVersion16 { version = 16 }
-        if needsVersion17 { version = 17 }
+        let version: UInt8 = needsVersion17 ? 17 : 16
         var writer = ByteWriter(version: version, capacity: 48)
         writer.byte(status.rawValue)
         writer.varint(statusChangedAt)
@@ -151,41 +124,30 @@ package struct RunRecord: Hashable, Sendable {
         writer.optional(failure) { $1.writeWithMarkedValue(to: &$0) }
         writer.varint(crashWakeCount)
         writer.varint(startedAt)
-        guard version > 1 else { return writer.bytes }
         writer.optional(parking) { $1.write(to: &$0) }
         writer.varint(strikes.count)
         for strike in strikes { strike.write(to: &writer) }
-        guard version > 2 else { return writer.bytes }
         writer.varint(recentCommands.count)
         for record in recentCommands { record.write(to: &writer) }
-        guard version > 3 else { return writer.bytes }
         lineage.write(to: &writer)
-        guard version > 4 else { return writer.bytes }
         writer.optional(output) { $0.blob($1) }
         writer.varint(children.count)
         for child in children { writer.string(child) }
-        if version == 6, let origin = lineage.origin { writer.varint(origin) }
-        guard version > 6 else { return writer.bytes }
         writer.optional(lineage.origin) { $0.varint($1) }
         writer.fixed(inputDigest.rawValue)
         writer.optional(parent) { $1.write(to: &$0) }
         writer.optional(pendingCommand) { $1.write(to: &$0) }
         writer.varint(startingChildren.count)
         for child in startingChildren { writer.string(child) }
-        guard version > 7 else { return writer.bytes }
         writer.varint(openOperations.count)
         for operation in openOperations { operation.write(to: &writer) }
-        if version > 8 { links.write(to: &writer) }
-        if version == 10 { diagnosis.write(to: &writer) }
-        guard version > 10 else { return writer.bytes }
-        if version > 13 {
-            writer.bool(isReopenedAfterCancellation)
-            writer.varint(owedRollbackCount)
-            writer.varint(lastOwedRollback)
-            writer.varint(lastAcceptedInput)
-            writer.bool(isStalledByInput)
-        }
-        if version > 15 { writeVersion16(to: &writer) }
+        links.write(to: &writer)
+        writer.bool(isReopenedAfterCancellation)
+        writer.varint(owedRollbackCount)
+        writer.varint(lastOwedRollback)
+        writer.varint(lastAcceptedInput)
+        writer.bool(isStalledByInput)
+        writeVersion16(to: &writer)
         if version > 16 { writeVersion17(to: &writer) }
         writer.optional(diagnosis.isEmpty ? nil : diagnosis) { $1.write(to: &$0) }
         writer.varint(linkedChildCount)
@@ -237,7 +199,7 @@ package struct RunRecord: Hashable, Sendable {
         if version > 13 { try record.readVersion14(&reader) }
         if version > 15 { try record.readVersion16(&reader) }
         if version > 16 { try record.readVersion17(&reader) }
-        if version > 10 { try record.readVersion11(&reader) }
+        if version > 10 { try record.readVersion11(&reader, of: version) }
         try reader.finish()
         return record
     }
@@ -256,12 +218,12 @@ package struct RunRecord: Hashable, Sendable {
     }
 
     private func writeVersion16(to writer: inout ByteWriter) {
-        writer.optional(edition) { $0.byte($1) }
+        writer.optional(Self.rulesMarker) { $0.byte($1) }
         writer.optional(rollbackRetryTime) { $0.varint($1) }
     }
 
     private mutating func readVersion16(_ reader: inout ByteReader) throws(WireError) {
-        edition = try reader.optional { reader throws(WireError) in try reader.byte() }
+        _ = try reader.optional { reader throws(WireError) in try reader.byte() }
         rollbackRetryTime = try reader.optional { reader throws(WireError) in try reader.varint() }
     }
 
@@ -276,12 +238,9 @@ package struct RunRecord: Hashable, Sendable {
         }
     }
 
-    private mutating func readVersion11(_ reader: inout ByteReader) throws(WireError) {
+    private mutating func readVersion11(_ reader: inout ByteReader, of version: UInt8) throws(WireError) {
         if try reader.bool() { diagnosis = try RunDiagnosis(from: &reader) }
-        let needsLaterVersion: Bool =
-            hasErrorDescription || isReopenedAfterCancellation || needsVersion14 || needsVersion16
-            || needsVersion17
-        let countMin: Int = needsLaterVersion ? 0 : 1
+        let countMin: Int = version > 11 ? 0 : 1
         guard let count = Int(exactly: try reader.varint()), count >= countMin, count <= children.count else {
             throw .invalid("the number of a run's linked children is out of range")
         }

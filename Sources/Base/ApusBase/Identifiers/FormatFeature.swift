@@ -216,8 +216,6 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
 
     // MARK: Version 10
 
-    /// A run records its edition.
-    case runEditions
     /// A child records that its parent compensated or ended it, and the parent records the child's outcome.
     case compensatedChildren
     /// Cancelling a failed run closes it.
@@ -274,7 +272,7 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
         case .recoveryPreviews, .advice, .childRollbacks, .rollbackCompletion, .errorValues,
             .releasedMessages, .savedMapChecksums, .keyFilter, .exports, .holds:
             .v9
-        case .runEditions, .compensatedChildren, .closedProblems, .prunedRollbacks, .generatedValueCounts,
+        case .compensatedChildren, .closedProblems, .prunedRollbacks, .generatedValueCounts,
             .recordedActionWaits, .slowReplicasLeave, .restoreShares:
             .v10
         case .emittedBlobs, .connectionClaims, .mappedFirstEra:

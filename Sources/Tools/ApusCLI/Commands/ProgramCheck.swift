@@ -110,40 +110,6 @@ final class ProgramCheck {
         return shared ?? []
     }
 
-    /// Notes the rules that the program's edition changes at once, unless the deployed program has it too.
-    /// - Parameter asksNodes: Whether the checked data belongs to the running nodes.
-    func compareEditions(asksNodes: Bool) async {
-        guard let edition = check.edition else { return }
-        let isDeployed: Bool? = try? await isDeployed(edition: edition, asksNodes: asksNodes)
-        if isDeployed == true { return }
-        let condition: String =
-            isDeployed == nil
-            ? "unless the deployed program already declares the edition,"
-            : "this program adds the edition, so"
-        check.editionNote = """
-            \(condition) four rules apply to all actors as soon as you deploy it: an error that step \
-            middleware throws after `next` fails the attempt, an error in `onWake` parks the actor, a model \
-            receives the body of a tool's 400 or 422 response, and a retried action matches its unnamed \
-            waits only by their order
-            """
-    }
-
-    /// Returns whether the deployed program declares an edition, or nil if that program is unknown.
-    private func isDeployed(edition: UInt8, asksNodes: Bool) async throws -> Bool? {
-        if let deployed = options.deployed {
-            var request = DeployCheck(cluster: check.cluster, kinds: [])
-            request.samples = []
-            return try run(deployed, on: request).edition == edition
-        }
-        guard asksNodes else { return nil }
-        let request = NodeAPI.verify.request(json: EditionSample.json)
-        for member in try await node.members() {
-            let found: [String] = try await member.fetchWithRetries(request, within: .seconds(10)).output
-            if found != [EditionSample.identity(ofEdition: edition)] { return false }
-        }
-        return true
-    }
-
     private func run(_ path: String, on check: DeployCheck) throws -> DeployCheck {
         let request = URL(filePath: "\(scratch)/check")
         let result = URL(filePath: "\(scratch)/check.result")
@@ -198,8 +164,7 @@ final class ProgramCheck {
                 : "\(check.incompatibleCount - undecided) incompatible"
                     + (undecided == 0 ? "" : ", \(undecided) undecided")
                     + (ignored.isEmpty ? "" : ", \(ignored.count) ignored declarations")
-            let notes: [String] = check.editionNote.map { ["note: \($0)"] } ?? []
-            Console.print(notes + warnings + ignored + problems + ["\(check.actorCount) checked: \(summary)"])
+            Console.print(warnings + ignored + problems + ["\(check.actorCount) checked: \(summary)"])
         }
         if !check.hasPassed { throw ExitCode(1) }
     }

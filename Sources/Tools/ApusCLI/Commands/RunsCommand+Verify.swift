@@ -50,7 +50,6 @@ extension RunsCommand {
                 return
             }
             try await program.perform(savedRuns: file)
-            await program.compareEditions(asksNodes: true)
             try program.report(json: common.json)
         }
     }

@@ -94,7 +94,6 @@ struct VerifyCommand: NodeCommand {
                 "the backup is incomplete; to check only its existing data, pass --accept incomplete-backup"
             )
         }
-        await program.compareEditions(asksNodes: from == nil)
         try program.report(json: common.json)
     }
 

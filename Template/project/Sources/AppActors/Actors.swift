@@ -2,8 +2,6 @@ import Apus
 
 /// The kinds of actors that the node serves. A property's name is the kind's name in URLs.
 public struct Actors: Registry {
-    let edition = Edition.v1
-
     let counter = Counter()
     let order = Order()
 

@@ -21,10 +21,10 @@ struct RecordedWaitsTests {
         #expect(ActionWaitID(encoded: [4, 5]) == nil && ActionWaitID(encoded: [2, 5]) == nil)
     }
 
-    @Test("A program that adds the edition keeps its outcomes, and one without it ignores those of 0.10")
-    func locationMattersOnlyWithoutEdition() {
+    @Test("A wait ignores an outcome that was stored without a location")
+    func outcomeWithoutLocationIsIgnored() {
         let waits = recorded([(.located(1, location: 7), true, "a"), (.ordinal(2), true, "b")])
-        #expect(waits.outcome(of: .ordinal(1)) { _ in false } == true)
+        #expect(waits.outcome(of: .located(1, location: 7)) { _ in false } == true)
         #expect(waits.outcome(of: .located(2, location: 7)) { _ in false } == nil)
     }
 

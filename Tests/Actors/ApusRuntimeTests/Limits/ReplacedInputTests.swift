@@ -98,7 +98,7 @@ struct ReplacedInputTests {
     private func outcomeOfRollback(at node: HarnessNode<Lab>) async throws -> String {
         try await node.advance(seconds: 5)
         let owed: [Payload] = try await node.document(.read(ListOwedRollbacks()))["rollbacks"]?.elements ?? []
-        // Without the edition, the run waits for the owed rollback of a reversible step.
+        // The run waits for the owed rollback of a reversible step.
         if !owed.isEmpty {
             let command = Steering(performing: .completeStep("buy/#0", result: nil))
             _ = try await node.perform("lab", "a", .steer(command))

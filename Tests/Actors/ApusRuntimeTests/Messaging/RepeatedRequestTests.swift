@@ -73,7 +73,6 @@ private struct Lease: DurableActor {
 }
 
 private struct Yard: Registry {
-    let edition: Edition = Edition.v1
     let desk: Desk = Desk()
     let lease: Lease = Lease()
 }

@@ -43,7 +43,6 @@ private struct Payout: DurableActor {
 }
 
 private struct Bank: Registry {
-    let edition: Edition = Edition.v1
     let wallet: Wallet = Wallet()
     let counter: Counter = Counter()
     let payout: Payout = Payout()

@@ -76,7 +76,6 @@ extension ActionContext<Meter> {
 }
 
 private struct Post: Registry {
-    let edition = Edition.v1
     let meter = Meter()
 }
 

@@ -39,7 +39,6 @@ private struct Payout: DurableActor {
 }
 
 private struct Shop: Registry {
-    let edition = Edition.v1
     let voucher = Voucher()
     let payout = Payout()
 }

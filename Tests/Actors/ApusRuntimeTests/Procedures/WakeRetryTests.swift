@@ -59,7 +59,6 @@ private struct Agent: DurableActor {
 }
 
 private struct Subscriptions: Registry {
-    let edition: Edition = Edition.v1
     var subscription: Subscription = Subscription(prices: PriceList())
     let agent: Agent = Agent()
 }

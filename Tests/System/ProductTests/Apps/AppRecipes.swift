@@ -21,7 +21,6 @@ struct InvoiceRun: DurableActor {
 }
 
 struct Invoicing: Registry {
-    let edition = Edition.v1
     let invoice = InvoiceRun()
     let stepMiddleware: [any StepMiddleware] = [TenantMiddleware()]
 }

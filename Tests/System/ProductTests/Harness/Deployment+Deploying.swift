@@ -2,7 +2,6 @@ import Apus
 
 /// The next release of `Program`. To change a kind in a deploy, list it here with a different type.
 struct ChangedProgram: Registry {
-    let edition: Edition = Edition.v1
     let subject: Subject
     let ticket = Ticket()
     let till = Till()

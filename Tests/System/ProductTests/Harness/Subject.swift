@@ -3,7 +3,6 @@ import Foundation
 
 /// The program under test.
 struct Program: Registry {
-    let edition: Edition = Edition.v1
     let subject: Subject
     let ticket = Ticket()
     let till = Till()

@@ -67,7 +67,6 @@ private struct Vault: DurableActor {
 }
 
 private struct Vaults: Registry {
-    let edition: Edition = Edition.v1
     let vault: Vault = Vault()
 }
 

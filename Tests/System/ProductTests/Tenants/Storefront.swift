@@ -3,7 +3,6 @@ import ApusAgents
 
 /// A shop whose runs move money when another run disappears. The first part of each key is the tenant.
 struct Storefront: Registry {
-    let edition: Edition = Edition.v1
     // Lists are sorted by kind, so a `basket` precedes its `consignment`, and a `purchase` follows it.
     let basket: Sale
     let consignment: Sale

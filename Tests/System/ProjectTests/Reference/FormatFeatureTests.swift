@@ -68,7 +68,6 @@ struct FormatFeatureTests {
         .closedProblems: "Closing a failed run",
         .compensatedChildren: "closed children",
         .slowReplicasLeave: "do not wait for a slow replica",
-        .runEditions: "recording a run's [edition]",
         .prunedRollbacks: "the rollbacks that a loop has pruned",
         .generatedValueCounts: "recording generated values",
         .recordedActionWaits: "recording the waits of actions",

@@ -35,8 +35,6 @@ struct FormatGateRuleTests {
         return source.code.indices.filter { line in
             guard source.lines[line].containsBytes(of: ".v") else { return false }
             let code = String(decoding: source.code[line], as: UTF8.self)
-            // Editions have the same names as format versions.
-            guard !code.lowercased().containsBytes(of: "edition") else { return false }
             return code.contains(numberOnRight) || code.contains(numberOnLeft)
         }
     }
@@ -58,7 +56,7 @@ struct FormatGateRuleTests {
     func ruleFindsOnlyComparisons() {
         let lines: [String] = [
             "version >= .v3", "version < .v10", "number == FormatVersion.v7.rawValue", ".v4 <= version",
-            "marked ?? .v1", "// version >= .v3", "version.supports(.streams)", "edition >= .v1",
+            "marked ?? .v1", "// version >= .v3", "version.supports(.streams)",
         ]
         let source = SourceText(path: "Sources/Example.swift", text: lines.joined(separator: "\n"))
         #expect(comparisons(in: source) == [0, 1, 2, 3])

@@ -56,7 +56,6 @@ struct ActorRun {
         if let parent { shared.core.link(to: parent, isNew: true) }
         if let sender, parent != nil { shared.core.addLink(parent: sender.description) }
         RunReset(run: run).digestInput()
-        RunReset(run: run).adoptEdition()
     }
 
     func loadHistory() throws { try execution.loadHistory() }
@@ -72,8 +71,6 @@ struct ActorRun {
     ///   with the same code would stall it again (W7).
     /// - Parameter wakeHook: Called before the workflow code starts.
     func wake(hasStalledHere: Bool, _ wakeHook: () -> Void) {
-        // An actor that was restored before its run had started has no record of an edition.
-        if status == .pending, history.entryCount == 0 { RunReset(run: run).adoptEdition() }
         settled { execution.wake(hasStalledHere: hasStalledHere, wakeHook: wakeHook) }
     }
 

@@ -18,22 +18,6 @@ struct RunReset {
         }
     }
 
-    /// Gives the run the program's edition. Call this before the run starts.
-    func adoptEdition() {
-        let edition: UInt8? = host.kind.edition?.number
-        guard edition == nil || host.formatVersion.supports(.runEditions) else {
-            run.recorder.warnOnce(
-                about: "the edition",
-                """
-                the run cannot record its edition before format version \
-                \(FormatFeature.runEditions.firstVersion.rawValue), so it compensates branches and awaits \
-                rollbacks as in release 0.9; upgrade the format version
-                """)
-            return
-        }
-        shared.core.setEdition(edition)
-    }
-
     /// Plans a command without changing the run. Throws if the command must not take effect.
     func plan(_ command: RunPlan.Command) throws -> RunPlan {
         let plan: RunPlan = try uncheckedPlan(command)
@@ -101,7 +85,6 @@ struct RunReset {
             operations.append(.set(.input, input))
         }
         digestInput()
-        adoptEdition()
         shared.generatedValues = GeneratedValueCheck.State()
         host.streams.runReplaced(host)
         host.report(.restarted)

@@ -318,7 +318,7 @@ struct ForkRunner {
         let letters: RunChange
         do {
             letters = try taken.discardReversed(
-                in: node, endingAs: outcome, includesBranches: !keepsFinishedWork(fork))
+                in: node, endingAs: outcome, includesBranches: !fork.request.isStoppable)
         } catch {
             // The run has stalled, and its replay ends this fork again.
             return
@@ -342,31 +342,12 @@ struct ForkRunner {
         }
     }
 
-    /// Whether the finished work of a fork's unused branches stays in effect.
-    private func keepsFinishedWork(_ fork: Execution) -> Bool {
-        fork.request.isStoppable || shared.core.record.edition == nil
-    }
-
-    /// Records that the branches whose results are not used are compensated as a whole (W280). Warns instead
-    /// if a run without an edition leaves their work in effect.
+    /// Records that the branches whose results are not used are compensated as a whole (W280).
     private func markUnusedBranches(of fork: Execution, endingAs outcome: HistoryOperation) -> [TurnOperation]
     {
         if fork.request.isStoppable { return [] }
         let unused: [Node] = shared.core.history.unusedBranchesWithRollbacks(of: fork.node, endingAs: outcome)
-        guard keepsFinishedWork(fork) else {
-            return unused.map { TurnOperation(shared.core.markUnused(branch: $0, at: host.now)) }
-        }
-        guard !unused.isEmpty, host.kind.edition == nil else { return [] }
-        let reversed: Set<UInt64> = plans.planEnd(of: fork.node).awaitedIDs
-        let history: WorkflowCore = shared.core.history
-        let kept: Node? = unused.first { branch in
-            !reversed.isSuperset(of: history.rollbacks(under: branch).compactMap(history.sequence))
-        }
-        if let kept {
-            host.kind.oldRules.report(
-                .unusedBranch, detail: "\"\(history.path(of: kept))\" of \(host.address)")
-        }
-        return []
+        return unused.map { TurnOperation(shared.core.markUnused(branch: $0, at: host.now)) }
     }
 
     /// Returns the stored form of the outcomes. Unfinished branches count as cancelled, and the failure
@@ -404,7 +385,7 @@ struct ForkRunner {
         let unfinished = scopes(of: fork, ended: false)
         let table = CompensationTable(host, shared)
         let marks: [TurnOperation] =
-            keepsFinishedWork(fork) ? unfinished.flatMap(table.markInterruptedWork) : []
+            fork.request.isStoppable ? unfinished.flatMap(table.markInterruptedWork) : []
         var requeued: [TurnOperation] = []
         if !unfinished.isEmpty {
             awaitDeferredRollbacks(ofHandlersIn: fork.node)

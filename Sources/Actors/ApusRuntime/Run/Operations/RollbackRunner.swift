@@ -143,12 +143,7 @@ struct RollbackRunner {
             return
         }
         if case .pruned(let pruned)? = shared.core.history.recordedOperation(at: operation) {
-            if shared.core.record.edition == nil {
-                // Release 0.10 has also listed the pruned rollbacks of such a run, which owes none.
-                host.addToCommit(table.remove(of: operation))
-            } else {
-                RollbackLedger(host, shared).owe(pruned, at: node)
-            }
+            RollbackLedger(host, shared).owe(pruned, at: node)
             let call = OpenOperation(continuation, of: host)
             host.recordStagedChanges { call.resume(.success(.fresh(()))) }
             return

@@ -167,12 +167,7 @@ struct ScopeRunner {
         guard current > retained else { return }
         if let first = shared.core.history.firstIterationToCompensate(of: loop), first < current - retained {
             warnOfPrunedCompensations(in: loop, retained: retained)
-            if shared.core.record.edition == nil {
-                host.kind.oldRules.report(
-                    .prunedRollback, detail: "\"\(recorder.path(of: loop))\" of \(host.address)")
-            } else {
-                recordPrunedCompensations(of: loop, before: current - retained)
-            }
+            recordPrunedCompensations(of: loop, before: current - retained)
         }
         let deletions = shared.core.prune(loop, before: current - retained).map(
             TurnOperation.deleteEntry)

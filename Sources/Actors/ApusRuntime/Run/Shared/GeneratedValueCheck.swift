@@ -6,8 +6,7 @@ import ApusWorkflowCore
 ///
 /// A replay may omit all values between two operations, as `cachedID ?? workflow.uuid()` does, or
 /// add values where the history has none, as in all entries of earlier releases. If an added value moves a
-/// later one, the operation after that value detects it. A run with an edition then stalls. Any other run
-/// warns, and continues.
+/// later one, the operation after that value detects it. The run then stalls.
 struct GeneratedValueCheck {
     typealias Node = WorkflowCore.Node
 
@@ -77,15 +76,6 @@ struct GeneratedValueCheck {
         if !isSkipped { try reach(name, in: scope) }
     }
 
-    /// Replays a run without an edition if moved calls may explain the changed input of a step.
-    func replayIfCallsMoved(before step: Node, in scope: Node) throws(RunClosed) {
-        guard shared.core.record.edition == nil,
-            let recorded = history.generatedValues.values(at: .start, of: step)
-        else { return }
-        let counter: ValueCounter = shared.valueCounters.counter(of: scope)
-        if counter.mayHaveMovedCalls(before: recorded) { try replayCountingInOrder(counter, in: scope) }
-    }
-
     /// Ends the values before a removed operation, as its visit would.
     func passRemoved(_ name: String, in scope: Node) {
         guard history.node(named: name, in: scope) != nil else { return }
@@ -118,15 +108,7 @@ struct GeneratedValueCheck {
         let path: HistoryPath = history.path(of: node)
         let divergence = Divergence(
             path: path, reason: .generatedValues(recorded: recorded, asked: counter.values))
-        guard shared.core.record.edition == nil else { throw stall(divergence) }
-        if counter.hasMovedCalls(before: recorded) { try replayCountingInOrder(counter, in: scope) }
-        shared.valueCounters.resume(after: recorded, in: scope, of: history)
-        if let check = host.replayCheck {
-            let reason: String = "\(divergence.mismatch), so the run may continue with other values"
-            check.report(DeployFinding(reason, .undecided(path.name), advice: divergence.advice))
-        } else {
-            host.kind.oldRules.report(.movedValue, detail: "\(host.address): \(divergence.mismatch)")
-        }
+        throw stall(divergence)
     }
 
     /// Replays the run, unless it has already counted these calls in order. The code has received wrong

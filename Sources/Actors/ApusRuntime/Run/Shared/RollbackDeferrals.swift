@@ -36,21 +36,17 @@ struct RollbackDeferrals {
 
     // MARK: Deferring
 
-    /// Whether a rollback is deferred after its failed attempt. Warns if only the edition is missing.
+    /// Whether a rollback is deferred after its failed attempt.
     func defers(_ step: StepProgress, advisedDelay: Duration?) -> Bool {
         if step.isDeferred { return true }
         let hasFailedRepeatedly: Bool = step.countedAttempts >= Self.awaitedAttemptsMax
         let hasLongDelay: Bool = advisedDelay.map { $0 > Self.awaitedDelayMax } ?? false
-        guard hasFailedRepeatedly || hasLongDelay, mayContinue(past: step) else { return false }
-        if shared.core.record.edition != nil { return true }
-        host.kind.oldRules.report(
-            .blockingRollback, detail: "\"\(history.path(of: step.node))\" of \(host.address)")
-        return false
+        return (hasFailedRepeatedly || hasLongDelay) && mayContinue(past: step)
     }
 
     /// Whether a rollback is deferred if its limit is paused.
     func mayDefer(_ step: StepProgress) -> Bool {
-        step.isDeferred || (shared.core.record.edition != nil && mayContinue(past: step))
+        step.isDeferred || mayContinue(past: step)
     }
 
     /// Whether the workflow itself waits for a rollback, rather than a command or a redelivery.

@@ -34,9 +34,7 @@ struct RunDestruction {
 
     /// Whether another branch awaits an owed rollback. A failed handler makes its deferred ones pending.
     private var isOtherBranchRetrying: Bool {
-        guard record.owedRollbackCount > 0, record.edition != nil, !shared.core.forks.isEmpty else {
-            return false
-        }
+        guard record.owedRollbackCount > 0, !shared.core.forks.isEmpty else { return false }
         let table = CompensationTable(host, shared)
         return history.rollbacks(under: .root).contains { node in
             table.isOfReversibleStep(node) && RollbackLedger(host, shared).owes(node)

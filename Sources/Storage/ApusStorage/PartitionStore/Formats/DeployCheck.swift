@@ -42,10 +42,6 @@ package struct DeployCheck: Codable, Sendable {
     package var samples: [String]?
     /// The identities of the findings that the deployed program has too. They do not fail the check.
     package var deployedFindings: Set<String>?
-    /// The number of the program's edition, if it declares one.
-    package var edition: UInt8?
-    /// The rules that the deploy changes for all actors. The command sets this member for its report.
-    package var editionNote: String?
     /// A file of saved runs, to which each batch of `files` adds the parents and children that have pending
     /// rollbacks. A batch without files then checks those children.
     package var familyRuns: String?

@@ -78,7 +78,6 @@ struct StepInputs {
         }
         // The epoch can end while the user's decoder runs.
         try recorder.requireOpen(scope)
-        try recorder.generatedValues.replayIfCallsMoved(before: node, in: scope)
         throw recorder.stall(Divergence(path: recorder.path(of: node), reason: reason))
     }
 }
