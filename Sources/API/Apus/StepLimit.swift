@@ -138,13 +138,6 @@ public struct StepLimit: Hashable, Sendable {
 
     package var keys: [String] { additionalLimits.isEmpty ? [key] : requests.map(\.key) }
 
-    /// A description of the feature that makes this limit require format version 4, or nil if it uses no such
-    /// feature. Error messages include this text.
-    package var version4Feature: String? {
-        if !additionalLimits.isEmpty { return "a step with several limits" }
-        return demand.costs.count > 1 ? "a limit with several rates" : nil
-    }
-
     /// Why the limit is invalid; nil if it is valid.
     package var validationError: String? {
         if let task, !Lease.isValid(name: task) {

@@ -25,10 +25,8 @@ package struct HostSettings: Sendable {
     /// The maximum number of steps that wait for a limit or for node capacity, divided evenly among the
     /// shards. Beyond that, new actors are rejected with `node.overloaded`.
     package var waitingStepsMax = 5_000_000
-    /// The lower maximum that applies before format version 5, when every waiting step is in memory.
-    package var unpagedStepsMax: Int = 1_000_000
-    /// The number of waiting steps that a shard, and its limits, keep in memory. From format version 5,
-    /// further steps are only on disk, which doubles their cost. The default has room for the widest join.
+    /// The number of waiting steps that a shard, and its limits, keep in memory. Further steps are only on
+    /// disk, which doubles their cost. The default has room for the widest join.
     package var residentWaitersMax: Int = 10_000
     /// How long the lease of a remote step lasts without a request from its worker. A worker must start an
     /// offered job within a third of this time.
@@ -51,9 +49,8 @@ package struct HostSettings: Sendable {
     /// The size up to which a queue accepts messages from other actors beyond its capacity. Further messages
     /// return to their senders.
     package var queueBacklogBytesMax: Int = 10 << 30
-    /// The lower maximum that applies before format version 7, when every message is in memory. Further
-    /// messages wait for the upgrade.
-    package var unpagedQueueBytesMax: Int = 64 << 20
+    /// The lower maximum that applies while a node that stores the actor is low on disk space.
+    package var lowDiskQueueBytesMax: Int = 64 << 20
     /// The size of the messages that an actor keeps in memory. A larger mailbox is paged.
     package var queueWindowBytesMax: Int = 1 << 20
     /// The number of an actor's deduplication and idempotency keys above which they leave memory.

@@ -182,12 +182,8 @@ package final class ClusterService: ActorService {
             return finishAttempt(attempt, .notSent, request.stream, stripe)
         }
         let version = maps.formatVersion
-        let definition = request.operation.definition
-        let firstVersion = request.operation.firstVersion(given: definition)
-        let needed = max(firstVersion, definition.reply == .streamed ? .v3 : .v1)
-        if version < needed {
-            let feature = definition.reply == .streamed ? "a streamed reply" : "this operation"
-            let error = ActorError.upgradePending(feature, needs: needed)
+        if let feature = request.operation.definition.feature, !version.supports(feature) {
+            let error = ActorError.upgradePending("this operation", needs: feature)
             return finishAttempt(attempt, .answered(.failure(error)), nil, stripe)
         }
         let id = exchange.assumeIsolated { exchange in

@@ -51,9 +51,6 @@ struct CapacityOptions: SettingGroup {
         settings.fit(memoryBytes: min(memoryBytesMax ?? .max, ProcessMemory().limitBytes))
         settings.followsMemoryLimit = memoryBytesMax == nil
         if let runningStepsMax { settings.runningStepsMax = runningStepsMax }
-        if let waitingStepsMax {
-            settings.waitingStepsMax = waitingStepsMax
-            settings.unpagedStepsMax = waitingStepsMax
-        }
+        if let waitingStepsMax { settings.waitingStepsMax = waitingStepsMax }
     }
 }

@@ -8,8 +8,6 @@ import ApusBase
 package struct CronExpression: Hashable, Sendable {
     /// The original text of the expression, with whitespace collapsed to single spaces.
     package let text: String
-    /// Whether the expression uses syntax that nodes before format version 3 cannot parse.
-    package let isExtended: Bool
     // Bit `n` is set if minute or hour `n` matches.
     let minutes: UInt64
     let hours: UInt64
@@ -41,7 +39,6 @@ package struct CronExpression: Hashable, Sendable {
         monthDays = fields[2]
         months = fields[3]
         weekdays = fields[4]
-        isExtended = fields.contains(where: \.isExtended) || plain.contains(", ")
         requiresBothDayFields = Self.isWildcard(words[2]) || Self.isWildcard(words[4])
         guard matchesSomeDate else { throw Fault("none of its months has that day", in: text) }
     }

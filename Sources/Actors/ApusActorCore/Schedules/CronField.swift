@@ -7,8 +7,6 @@ enum CronField {
         /// A bit set in which bit `n` is set if the field matches the value `n`.
         var bits: UInt64 = 0
         var relativeDays: Set<RelativeDay> = []
-        /// Whether the field uses syntax that nodes before format version 3 cannot parse.
-        var isExtended = false
 
         func contains(_ value: Int) -> Bool { bits >> value & 1 == 1 }
     }
@@ -65,7 +63,6 @@ enum CronField {
             }
         }
         if self == .weekday { values.bits = (values.bits | values.bits >> 7) & 0x7F }
-        if !values.relativeDays.isEmpty { values.isExtended = true }
         return values
     }
 
@@ -112,7 +109,6 @@ enum CronField {
                     "step \"\(sides[1].prefix(20))\" must be from 1 to \(distinctValueCount)\(advice)")
             }
             step = number
-            if step > range.upperBound { values.isExtended = true }
         }
         var first = range.lowerBound
         var last = range.lowerBound + distinctValueCount - 1
@@ -136,7 +132,6 @@ enum CronField {
                 names.isEmpty ? "" : " or \(names[0].prefix(3)) to \(names[names.count - 1].prefix(3))"
             return try number(text, in: range, alternative: named)
         }
-        if text.count > 3 { values.isExtended = true }
         return index + range.lowerBound
     }
 

@@ -22,12 +22,6 @@ extension ScheduleRule {
                 """)
     }
 
-    /// Whether nodes before format version 3 can parse the expression and find the time zone.
-    package var isSupportedBeforeVersion3: Bool {
-        guard case .cron(let expression, let name) = self else { return true }
-        return !expression.isExtended && (name == "UTC" || FoundationZone(name) != nil)
-    }
-
     /// Returns `due` adjusted to the time zone's current rules, keeping its local date and time. `fired` is
     /// the due time of the schedule's last firing, which must not be repeated.
     fileprivate func correctedDueTime(_ due: Timestamp, now: Timestamp, fired: Timestamp?) -> Timestamp {

@@ -113,9 +113,7 @@ package struct ScheduleTable: Sendable {
     /// A schedule with an unchanged rule keeps its next due time. A replaced schedule that was due still
     /// fires. During a pause, only a schedule with `missed: .all` does so, after the pause has ended.
     /// - Parameter earlier: the schedules before `onWake`.
-    package mutating func preserveDueTimes(
-        of earlier: [[UInt8]: Schedule], at now: Timestamp, includingWorkID: Bool = false
-    ) -> [Change] {
+    package mutating func preserveDueTimes(of earlier: [[UInt8]: Schedule], at now: Timestamp) -> [Change] {
         var changes: [Change] = []
         for old in earlier.values.sorted(by: { $0.isDue(before: $1) }) {
             guard var declared = schedules[Self.id(old.name)], declared != old else { continue }
@@ -125,7 +123,7 @@ package struct ScheduleTable: Sendable {
                 declared.nextDueTime = old.nextDueTime
             } else if old.nextDueTime <= now, keepsBacklog || !statuses.isPaused(old.name) {
                 store(old)
-                changes += queueDueFirings(of: old.name, at: now, includingWorkID: includingWorkID)
+                changes += queueDueFirings(of: old.name, at: now)
             }
             store(declared)
             changes.append(.put(id: Self.id(old.name), declared.encoded()))
@@ -135,9 +133,7 @@ package struct ScheduleTable: Sendable {
 
     /// Converts a schedule's overdue occurrences to stored firings that `processNextDue` runs later, so that
     /// they survive the schedule's replacement.
-    private mutating func queueDueFirings(
-        of name: String, at now: Timestamp, includingWorkID: Bool
-    ) -> [Change] {
+    private mutating func queueDueFirings(of name: String, at now: Timestamp) -> [Change] {
         // `ScheduleStatuses.holds` needs a start after the pause and the due time, which can equal `now`.
         let start: Timestamp = statuses.isPaused(name) ? now + .microseconds(1) : now
         var changes: [Change] = []
@@ -148,7 +144,7 @@ package struct ScheduleTable: Sendable {
                 break
             }
             room -= 1
-            switch takeDueTime(of: schedule, at: now, includingWorkID: includingWorkID) {
+            switch takeDueTime(of: schedule, at: now) {
             case .pass(let passed): changes += passed
             case .fire(var firing, let advanced):
                 firing.startedAt = start
@@ -251,9 +247,8 @@ package struct ScheduleTable: Sendable {
         case pass([Change])
     }
 
-    /// Starts or skips the earliest due firing, or returns nil if none is due. `includingWorkID` sets a new
-    /// firing's `keyIncludesWorkID`.
-    package mutating func processNextDue(at now: Timestamp, includingWorkID: Bool = false) -> DueResult? {
+    /// Starts or skips the earliest due firing, or returns nil if none is due.
+    package mutating func processNextDue(at now: Timestamp) -> DueResult? {
         let due = firstDue(at: now)
         if let open = firstInterruptedFiring, open.dueTime <= due?.nextDueTime ?? now {
             // Repeat a firing whose outcome was not recorded.
@@ -261,7 +256,7 @@ package struct ScheduleTable: Sendable {
             return .fire(open, [])
         }
         guard let schedule = due else { return nil }
-        let result: DueResult = takeDueTime(of: schedule, at: now, includingWorkID: includingWorkID)
+        let result: DueResult = takeDueTime(of: schedule, at: now)
         if case .fire(let firing, _) = result {
             firingList.append(firing)
             firingList.beginAttempt(of: firing, at: now)
@@ -270,9 +265,7 @@ package struct ScheduleTable: Sendable {
     }
 
     /// Advances a due schedule. The caller adds the firing to the list.
-    private mutating func takeDueTime(
-        of schedule: Schedule, at now: Timestamp, includingWorkID: Bool
-    ) -> DueResult {
+    private mutating func takeDueTime(of schedule: Schedule, at now: Timestamp) -> DueResult {
         var time = schedule.nextDueTime
         var following = schedule.rule.next(after: schedule.nextDueTime)
         if schedule.missedPolicy != .all, let second = following, second <= now {
@@ -283,7 +276,7 @@ package struct ScheduleTable: Sendable {
         if schedule.missedPolicy == .none, now.since(time) > Self.missedThreshold {
             return .pass(changes + removeStatusIfEnded(schedule.name))
         }
-        let firing: Firing = makeFiring(of: schedule, dueAt: time, at: now, includingWorkID: includingWorkID)
+        let firing: Firing = makeFiring(of: schedule, dueAt: time, at: now)
         if schedule.overlap == .skip, isRunning(schedule.name), !waitsForPreviousFiring(schedule) {
             if schedule.isOneTime { warnings.append(.skippedOneTime(schedule: schedule.name)) }
             return .pass(changes + end(firing, .skipped, at: now))
@@ -302,12 +295,10 @@ package struct ScheduleTable: Sendable {
         return firing.startedAt.since(firing.dueTime) > last.startedAt.since(last.dueTime)
     }
 
-    private func makeFiring(
-        of schedule: Schedule, dueAt time: Timestamp, at now: Timestamp, includingWorkID: Bool
-    ) -> Firing {
+    private func makeFiring(of schedule: Schedule, dueAt time: Timestamp, at now: Timestamp) -> Firing {
         Firing(
             number: firingList.nextNumber, schedule: schedule.name, action: schedule.action,
-            input: schedule.input, dueTime: time, startedAt: now, keyIncludesWorkID: includingWorkID)
+            input: schedule.input, dueTime: time, startedAt: now, keyIncludesWorkID: true)
     }
 
     private mutating func advance(_ schedule: Schedule, to next: Timestamp?) -> [Change] {

@@ -72,11 +72,6 @@ struct KindAdmission {
             throw ActorError(
                 .forbidden, "action \"\(name)\" is internal; only schedules and other actors can call it")
         }
-        // Before format version 3, a client request forwarded by another node has no context and looks like a
-        // call from an actor. Until the upgrade, accept only calls from `StoredCalls`.
-        guard request.isStoredCall || shard.store.formatVersion.supports(.internalActions) else {
-            throw .upgradePending("calling an internal action", needs: .internalActions)
-        }
     }
 
     /// Throws unless the sender of a message to an internal queue is another actor.

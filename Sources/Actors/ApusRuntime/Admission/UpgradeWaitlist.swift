@@ -1,7 +1,6 @@
 import ApusBase
 import ApusExecutor
 import ApusProtocol
-import ApusWorkflowCore
 
 /// Tracks the work on a shard that is blocked until the cluster's format version is upgraded.
 ///
@@ -14,16 +13,12 @@ struct UpgradeWaitlist {
         var resumesRun = false
         /// Whether `onWake` failed and must run again.
         var repeatsWakeHook = false
-        /// The number of times that the actor's code has crashed. It is kept here because format version 1
-        /// cannot store it.
-        var crashCount = 0
-        var quarantine: Parking?
     }
 
     /// How often the version is checked while the list is not empty, in microseconds.
     private static let checkInterval: UInt64 = 1_000_000
 
-    private(set) var actors: [Shard.TimerKey: Entry] = [:]
+    private var actors: [Shard.TimerKey: Entry] = [:]
     private var calls: [() -> Void] = []
     /// The lowest format version that any entry requires, or nil if the list is empty.
     private(set) var awaitedVersion: FormatVersion?

@@ -10,7 +10,6 @@ import ApusStorage
 /// remain.
 final class AttributeBackfill: BackgroundTask {
     static let purpose: String = "index the attributes in"
-    static let firstVersion: FormatVersion = FormatFeature.search.firstVersion
 
     private unowned let partition: OwnedPartition
     var nextScan: UInt64?

@@ -24,8 +24,6 @@ protocol BackgroundTask: AnyObject, SendableMetatype {
 
     /// Completes the phrase "cannot … partition 3".
     static var purpose: String { get }
-    /// The format version for which the task waits.
-    static var firstVersion: FormatVersion { get }
     /// The readers of a cursor that runs user code, which must not delay other tasks.
     var ownReaders: ReaderQuota? { get }
     /// When a complete scan is next due, in microseconds since 1970.
@@ -44,7 +42,6 @@ protocol BackgroundTask: AnyObject, SendableMetatype {
 }
 
 extension BackgroundTask {
-    static var firstVersion: FormatVersion { .v1 }
     var ownReaders: ReaderQuota? { nil }
     var dueTime: UInt64? { nextScan }
     func access(for item: Cursor.Item) -> ActorAccess? { nil }

@@ -48,7 +48,6 @@ final class StateUpdater: BackgroundTask {
     }
 
     static let purpose: String = "update the states in"
-    static let firstVersion: FormatVersion = FormatFeature.stateMigrations.firstVersion
     private static let actorsPerPage: Int = 64
     /// The longest pause of the shard's background work for one migration.
     private static let pauseMax: Duration = .seconds(5)

@@ -32,8 +32,6 @@ final class Walk<Work: BackgroundTask>: AnyWalk, @unchecked Sendable {
     /// Whether the visits of this page have written a record or may have loaded an actor.
     private var hasChanges: Bool = false
     private var backoff: ScanBackoff = ScanBackoff()
-    /// When the task checks the format version again; nil unless it is waiting for an upgrade.
-    private var upgradeCheckTime: UInt64?
     private(set) var isStepping: Bool = false
 
     init(_ task: Work, in partition: OwnedPartition) {
@@ -46,20 +44,12 @@ final class Walk<Work: BackgroundTask>: AnyWalk, @unchecked Sendable {
     var dueTime: UInt64 {
         if isStepping { return .max }
         if cursor != nil { return 0 }
-        return upgradeCheckTime ?? task.dueTime ?? .max
+        return task.dueTime ?? .max
     }
 
     func step() {
-        guard shard.store.formatVersion >= Work.firstVersion else {
-            upgradeCheckTime = (shard.reading.wall + .seconds(1)).rawValue
-            return
-        }
         isStepping = true
-        if upgradeCheckTime != nil {
-            // The scan must see the actors that were written before the upgrade.
-            upgradeCheckTime = nil
-            partition.whenCommittedAndApplied(partition.position, endStep)
-        } else if items.isEmpty {
+        if items.isEmpty {
             readPage()
         } else {
             visitNext()

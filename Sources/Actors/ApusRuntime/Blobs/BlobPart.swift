@@ -47,7 +47,6 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
     var deadline: Timestamp? { wakeTime }
 
     func restore(_ host: any PartHost) throws {
-        guard host.admission.version.supports(.blobs) else { return }
         let storage = host.storage
         let prefix = BlobRecord.Prefix.pending
         sharedState.withLock { $0.storage = storage }
@@ -128,10 +127,6 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
             guard case .store(let content) = change else { return total + 256 }
             return total + 2_048 + content.bytes.count + content.bytes.count / 1_024
         }
-    }
-
-    func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
-        if !effects.blobs.isEmpty, !host.admission.version.supports(.blobs) { throw .blobsNeedUpgrade }
     }
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
@@ -307,8 +302,4 @@ extension BlobRecord {
     fileprivate func isComplete(andHeldBy holders: Set<String>) -> Bool {
         stage == .held && holder.map(holders.contains) == true
     }
-}
-
-extension ActorError {
-    static let blobsNeedUpgrade: ActorError = .upgradePending("storing a blob", needs: .blobs)
 }

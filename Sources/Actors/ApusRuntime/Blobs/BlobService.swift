@@ -73,7 +73,6 @@ struct BlobService {
         }
         do throws(ActorError) {
             if case .write(let write) = use {
-                guard actor.admission.version.supports(.blobs) else { throw .blobsNeedUpgrade }
                 // Reject blob writes when disk space is low, because they could exhaust the disk reserve.
                 // Other writes from running steps and actions are still allowed.
                 if actor.shard.store.isLowOnDisk(actor.partition.id) { throw .lowOnDisk }

@@ -51,9 +51,6 @@ final class ConnectionHub {
         }
         guard rules != nil else { throw ActorError.connectionsUnsupported(kind: address.kind.name) }
         guard use.command != .expire else { return false }
-        guard shard.store.formatVersion.supports(.connections) else {
-            throw ActorError.upgradePending("connecting to an actor", needs: .connections)
-        }
         let call = try ConnectionCall(use, request, version: shard.store.formatVersion)
         let group = try group(at: address)
         let isOpen = group?.table[call.key] != nil
@@ -192,9 +189,7 @@ final class ConnectionHub {
     /// connections are already registered.
     private func loadMarkedActors() throws {
         if unloadedActors == nil {
-            let markers =
-                !shard.store.formatVersion.supports(.connections)
-                ? [] : try shard.store.items(of: .partition, in: partition.id, space: .connectedActor)
+            let markers = try shard.store.items(of: .partition, in: partition.id, space: .connectedActor)
             unloadedActors = Set(try markers.map { ActorID(rawValue: try TurnOperation.itemNumber($0.id)) })
         }
         for id in Array((unloadedActors ?? []).prefix(64)) {

@@ -232,7 +232,6 @@ extension ActorReply {
 }
 
 extension ActorError {
-    static let tasksNeedUpgrade: ActorError = .upgradePending("a remote step", needs: .remoteSteps)
     static let wrongJobTarget: ActorError = .badRequest(
         """
         send `work` to the kind \(ActorAddress.taskKind) with a task name of \(Lease.nameRule), and the \

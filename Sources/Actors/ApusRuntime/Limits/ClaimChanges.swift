@@ -153,8 +153,8 @@ struct ClaimChanges {
     ) -> UInt64 {
         guard let limit = key.flatMap(ActorAddress.init(limit:)) else { return noRequestNumber }
         // Demands and all messages to tasks use the limit flow. Any other message uses the flow of the
-        // claim's request, so that the claim's messages stay in order. The request flow is used only before
-        // format version 4, so its numbers have no era and are below the offset.
+        // claim's request, so that the claim's messages stay in order. Only claims from before format
+        // version 4 use the request flow, so its numbers have no era and are below the offset.
         let wasRequestedInLimitFlow = claim.record.number > LimitMessage.flowOffset
         let usesLimitFlow =
             switch message {

@@ -234,6 +234,6 @@ extension StepClaim {
 extension Shard {
     /// Whether a further step waits only on disk if `count` steps are already waiting.
     func pagesWaiters(beyond count: Int) -> Bool {
-        count >= settings.residentWaitersMax && store.formatVersion.supports(.pagedWaiters)
+        count >= settings.residentWaitersMax
     }
 }

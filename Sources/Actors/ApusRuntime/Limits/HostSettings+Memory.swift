@@ -6,13 +6,11 @@ extension HostSettings {
     /// Set `shards` first.
     package mutating func fit(memoryBytes: Int) {
         memoryBytesMax = memoryBytes
-        // Budget a quarter of the memory each for running steps, waiting steps and in-memory actors.
+        // Budget a quarter of the memory each for running steps and in-memory actors, and leave one spare.
         let share = memoryBytes / 4
         let bytesPerRunningStep = 32 << 10
-        let bytesPerWaitingStep = 512
         let bytesPerActor = 8 << 10
         runningStepsMax = min(runningStepsMax, max(1, share / bytesPerRunningStep))
-        unpagedStepsMax = min(unpagedStepsMax, max(1, share / bytesPerWaitingStep))
         liveActorsMax = min(liveActorsMax, max(1, share / bytesPerActor / shards))
         // Records get half of the remaining quarter, and outboxes half of the rest.
         backlogBytesMax = min(backlogBytesMax, share / 2)

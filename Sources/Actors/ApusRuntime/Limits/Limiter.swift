@@ -120,12 +120,6 @@ final class Limiter {
 
     /// Handles a request to the address of a limit or a task: a worker's `work` request, or an operator's.
     func perform(_ request: ShardRequest) throws(ActorError) {
-        let address = request.request.target
-        // Older nodes cannot read the queue of a task, so a task can only be described before the upgrade.
-        let changesTask = address.taskName != nil && request.definition != .describe
-        if changesTask, !shard.store.formatVersion.supports(.remoteSteps) {
-            throw .tasksNeedUpgrade
-        }
         if case .job(let jobRequest) = request.request.operation {
             try connectWorker(jobRequest, replyingTo: request)
         } else {
@@ -156,9 +150,6 @@ final class Limiter {
 
     /// Overrides a limit's rule, or resets the limit if `input` is null. A repeated request changes nothing.
     private func overrideOrReset(_ input: Payload, for request: ActorRequest) throws(ActorError) {
-        guard shard.store.formatVersion.supports(.limits) else {
-            throw .upgradePending("a limit", needs: .limits)
-        }
         let rule = input == .null ? nil : try LimitRule(document: input)
         let bodyHash = XXH64.hash(input.bytes)
         let keyHash = idempotencyKeyHash(of: request)
@@ -179,10 +170,9 @@ final class Limiter {
         }
     }
 
-    /// Returns nil if the request has no idempotency key, or if the format version cannot store receipts.
+    /// Returns nil if the request has no idempotency key.
     private func idempotencyKeyHash(of request: ActorRequest) -> UInt64? {
-        guard case .key(let text)? = request.identity, shard.store.formatVersion.supports(.extendedLimits)
-        else { return nil }
+        guard case .key(let text)? = request.identity else { return nil }
         return XXH64.hash(Array(text.utf8))
     }
 

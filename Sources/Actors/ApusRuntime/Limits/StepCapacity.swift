@@ -50,9 +50,7 @@ final class StepCapacity {
 
     /// This shard's share of `HostSettings.runningStepsMax`.
     private let runningMax: Int
-    private let pagedWaitingMax: Int
-    private let unpagedWaitingMax: Int
-    private let store: any HostStore
+    private let waitingMax: Int
     /// The current limit on running attempts. It can be lower than `runningMax` while memory is short.
     private var runningLimit: Int
     private(set) var isShortOfMemory = false
@@ -74,16 +72,10 @@ final class StepCapacity {
     var dirtyPartitions: [OwnedPartition] = []
     let deferredStarts = DeferredStarts()
 
-    init(_ settings: HostSettings, store: any HostStore) {
-        self.store = store
+    init(_ settings: HostSettings) {
         runningMax = max(1, settings.runningStepsMax / settings.shards)
-        pagedWaitingMax = max(1, settings.waitingStepsMax / settings.shards)
-        unpagedWaitingMax = min(pagedWaitingMax, max(1, settings.unpagedStepsMax / settings.shards))
+        waitingMax = max(1, settings.waitingStepsMax / settings.shards)
         runningLimit = runningMax
-    }
-
-    private var waitingMax: Int {
-        store.formatVersion.supports(.pagedWaiters) ? pagedWaitingMax : unpagedWaitingMax
     }
 
     private var waiterCount: Int { limitWaiterCount + nodeWaiterCount }

@@ -105,7 +105,7 @@ final class StepClaims {
         if let limit { claim.group = limit.group }
         if limit?.task != nil { claim.record.job = JobRecord(secret: Lease.makeSecret(for: actor)) }
         if let first = requests.first {
-            addChange(.acquire(slotRequest(for: claim, demand: first.demand)), of: claim)
+            addChange(.acquire(claim.record.slotRequest(for: first.demand)), of: claim)
         } else {
             addChange(.store, of: claim)
         }
@@ -131,14 +131,6 @@ final class StepClaims {
         (try? partition.outbox.checkRoom(for: limits.map { ($0, Self.limitMessageBytes) })) != nil
     }
 
-    /// Returns the message that queues a claim at its first limit, in a format that every node can read.
-    private func slotRequest(for claim: StepClaim, demand: LimitDemand) -> LimitMessage {
-        if shard.store.formatVersion.supports(.extendedLimits) {
-            return claim.record.slotRequest(for: demand)
-        }
-        return .acquire(step: claim.record.step, rule: demand.rule, cost: demand.firstCost)
-    }
-
     /// Adds a claim to memory without storing it. Pass `sequence` for a claim that was loaded.
     func insert(_ record: ClaimRecord, sequence: UInt64? = nil) -> StepClaim {
         let claim = StepClaim(record, sequence: sequence ?? capacity.nextSequence, in: partition)
@@ -155,16 +147,7 @@ final class StepClaims {
         claim.isInherited = false
         guard claim.phase == .waitingForLimit else { return }
         claim.group = limit.group
-        if shard.store.formatVersion.supports(.extendedLimits) {
-            addChange(.redeclare(limit.requests), of: claim)
-            return
-        }
-        // Older nodes cannot read the message, so send it after the upgrade if the claim still waits.
-        shard.upgradeWaitlist.add(until: FormatFeature.extendedLimits.firstVersion) {
-            if claim.phase == .waitingForLimit {
-                claim.partition.claims.addChange(.redeclare(limit.requests), of: claim)
-            }
-        }
+        addChange(.redeclare(limit.requests), of: claim)
     }
 
     /// Resumes the run's steps that were deferred behind a claim, which has now left the backlog.

@@ -17,9 +17,6 @@ struct ActorCommit {
     private var state: StoredState
     /// The size of `operations`.
     private(set) var byteCount = 0
-    /// The version 2 feature that the actor's stored data already uses. It is set only while the cluster is
-    /// at format version 1.
-    var storedFeature: RecordAdmission.Feature?
     /// Whether a record was rejected. If so, the in-memory state no longer matches storage, and this
     /// activation must not write further records.
     var isDiscarded = false
@@ -83,23 +80,19 @@ struct ActorCommit {
         of actor: ActorID?, _ last: [TurnOperation], _ entry: HistoryEntry?, _ run: inout RunCore,
         wake: WakeTime?, version: FormatVersion, _ scratch: inout ByteWriter
     ) throws(ActorError) -> TurnBody {
-        let mayEditState = version.supports(.stateEdits)
         entry?.encode(to: &scratch)
         // Reserve room for a typical step record: the entry plus the actor and item identifiers.
         var body =
             entry == nil ? TurnBody(actor: actor) : TurnBody(actor: actor, expecting: scratch.count + 20)
-        for operation in operations { append(operation, to: &body, mayEditState) }
-        for operation in last { append(operation, to: &body, mayEditState) }
+        for operation in operations { append(operation, to: &body) }
+        for operation in last { append(operation, to: &body) }
         if let entry { body.appendPut(.history, number: entry.sequence, scratch.bytes) }
-        if run.isChanged {
-            if !version.supports(.openOperations) { run.clearOpenOperations() }
-            body.append(.set(.run, run.record.encoded()))
-        }
+        if run.isChanged { body.append(.set(.run, run.record.encoded())) }
         if let wake, wake != self.wake || awaitsDeploy != storedAwaitsDeploy {
             let isImmediate = awaitsDeploy && !wake.isNow && run.record.status != .stalled
             body.append(.wake(at: (isImmediate ? .atOnce : wake).storedValue))
         }
-        try RecordAdmission(version: version, storedFeature: storedFeature).admit(&body)
+        try RecordAdmission(version: version).admit(body)
         operations.removeAll(keepingCapacity: true)
         byteCount = 0
         if run.isChanged {
@@ -111,11 +104,9 @@ struct ActorCommit {
         return body
     }
 
-    private mutating func append(
-        _ operation: TurnOperation, to body: inout TurnBody, _ mayEditState: Bool
-    ) {
+    private mutating func append(_ operation: TurnOperation, to body: inout TurnBody) {
         guard case .set(.state, let state) = operation else { return body.append(operation) }
-        for part in self.state.operations(for: state, mayEdit: mayEditState) { body.append(part) }
+        for part in self.state.operations(for: state) { body.append(part) }
     }
 
     /// Builds a record for an actor that is not in memory. If `entry` is given, the record also schedules an

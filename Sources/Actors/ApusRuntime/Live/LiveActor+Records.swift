@@ -41,7 +41,7 @@ extension LiveActor {
 
     var admission: RecordAdmission {
         assert(shard.isOnShard)
-        return RecordAdmission(version: shard.store.formatVersion, storedFeature: commit.storedFeature)
+        return RecordAdmission(version: shard.store.formatVersion)
     }
 
     /// Appends a record even if only the wake time has changed.

@@ -126,9 +126,8 @@ final class LiveActor: @unchecked Sendable {
 
     /// Whether user code is disabled in this activation.
     var isParked: Bool { lifecycle.rejectsCode }
-    /// Why user code is disabled, if an operator parked the actor or it is quarantined. Format version 1
-    /// cannot store a quarantine, so there it lasts only until the upgrade or the next restart.
-    var explicitParking: Parking? { run.record.parking ?? shard.upgradeWaitlist.actors[timerKey]?.quarantine }
+    /// Why user code is disabled, if an operator parked the actor or it is quarantined.
+    var explicitParking: Parking? { run.record.parking }
     /// Like `explicitParking`, but also set if this process cannot use some of the actor's data.
     var parking: Parking? { explicitParking ?? partition.actors.statusOverride(of: id) }
 

@@ -19,8 +19,6 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
 
     /// The maximum encoded size of one turn's database change.
     static let changeBytesMax = 10 << 20
-    static let stagingUnavailable = ActorError.upgradePending(
-        "a database change of more than \(changeBytesMax >> 20) MiB", needs: .splitRecords)
     /// The minimum free stack space required to run a statement, which prevents a stack overflow inside
     /// SQLite.
     private static let stackBytesMin = 128 << 10
@@ -55,9 +53,6 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     private var isInTransaction = false
     /// The deleted bytes that `executeSecurely` has overwritten in the current transaction.
     private var overwrittenBytes: Int = 0
-    /// Whether the current bulk transaction must fit in one record, because the format version does not
-    /// support multi-record database changes.
-    private var lacksStaging = false
 
     /// Creates a database without opening it. `isSimulated` disables statement timeouts and makes random
     /// values deterministic.
@@ -232,7 +227,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     /// several records. A smaller change is returned later by `endTransaction`.
     /// - Parameter threshold: The size above which the change is staged, or nil if it must fit in one record.
     func runBulk<Value: Sendable>(
-        _ purpose: BulkOptions.Purpose, stagingOver threshold: Int?,
+        _ purpose: BulkOptions.Purpose, stagingOver threshold: Int,
         _ body: (ActorDatabase) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> (Value, StagedChange?) {
         try withDatabase(.write, in: turnNumber) { (database) throws(DatabaseError) in
@@ -240,8 +235,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
             let options = BulkOptions(purpose) { [unowned self] in isBulkCancelled.load(ordering: .relaxed) }
             database.beginBulk(options, at: transactionContext)
             let value = try body(database)
-            lacksStaging = threshold == nil
-            guard let threshold, let staged = try database.stage(ifLargerThan: threshold) else {
+            guard let staged = try database.stage(ifLargerThan: threshold) else {
                 return (value, nil)
             }
             isInTransaction = false
@@ -288,22 +282,13 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         return try lock.withLock { _ in
             guard isInTransaction, let database else { return nil }
             isInTransaction = false
-            defer { lacksStaging = false }
             guard isKept else {
                 database.rollback()
                 return nil
             }
-            let committed: DatabaseChange?
-            do throws(DatabaseError) {
-                committed = try database.commit()
-            } catch {
-                if lacksStaging, error.reason == .limit { throw Self.stagingUnavailable }
-                throw error
-            }
-            guard let change = committed?.encoded() else { return nil }
+            guard let change = try database.commit()?.encoded() else { return nil }
             guard change.count <= Self.changeBytesMax else {
                 database.revertCommit()
-                if lacksStaging { throw Self.stagingUnavailable }
                 throw DatabaseError(
                     .limit,
                     """

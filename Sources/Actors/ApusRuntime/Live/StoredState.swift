@@ -24,10 +24,9 @@ struct StoredState {
     }
 
     /// Returns the operations that store a new state.
-    /// - Parameter mayEdit: false if it must be stored in full.
-    mutating func operations(for state: [UInt8], mayEdit: Bool) -> [TurnOperation] {
+    mutating func operations(for state: [UInt8]) -> [TurnOperation] {
         defer { bytes = state }
-        if mayEdit, let edit = edit(to: state) {
+        if let edit = edit(to: state) {
             let number = UInt64(edits.count)
             edits.count += 1
             edits.byteCount += edit.bytes.count

@@ -93,7 +93,6 @@ final class ChildRollbacks {
 
     private func report(of run: RunRecord, at child: ActorAddress) throws -> ChildRollbackReport? {
         let store: any HostStore = partition.shard.store
-        guard store.formatVersion.supports(.compensatedChildren) else { return nil }
         if let actor = partition.actors.occupant(of: child) {
             return try DescribedActor.live(actor).rollbackReport(of: run)
         }

@@ -382,7 +382,7 @@ final class Inbox {
         var messages =
             try undeliveredCache[sender]?.messages
             ?? UndeliveredMessages(StoredItems(store: shard.store, actor: sender, partition: partition.id))
-        let operations = messages.add(message, format: shard.store.formatVersion)
+        let operations = messages.add(message)
         let record = ActorCommit.record(of: sender, nil, operations + [markApplied(place)])
         undeliveredCache[sender] = (messages, shard.append(record, to: partition))
         shard.counters.messagesUndelivered += 1
@@ -399,8 +399,6 @@ final class Inbox {
     }
 
     private func receiveResponse(_ message: ActorMessage, _ place: InboxPosition) throws -> DeliveryOutcome {
-        // Another node may learn of the new format version before this one.
-        if message.isReturnedToHolder, shard.store.formatVersion < .v6 { return .failed }
         if let actor = try recipient(of: message) {
             guard actor.lifecycle.isActive, actor.turnSite == nil else { return .busy(actor) }
             switch message.content {
@@ -429,7 +427,7 @@ final class Inbox {
     private func drop(_ message: ActorMessage, _ place: InboxPosition) -> DeliveryOutcome {
         if message.isReturnedToHolder { return .failed }
         if partition.undeliveredTransfer.append(message, at: place) { return .performed }
-        if case .returned = message.content, shard.store.formatVersion >= .v6 {
+        if case .returned = message.content {
             let redirected: ActorMessage = UndeliveredHolder.redirect(message)
             shard.logger.warning(
                 "\(message.target) no longer exists; \(redirected.target) keeps its undelivered message")
@@ -438,15 +436,6 @@ final class Inbox {
             return .performed
         }
         shard.counters.answersDropped += 1
-        if case .returned(let queue, _, _, _) = message.content {
-            let (noun, name) = UndeliveredMessage.destination(queue)
-            shard.counters.messagesUndelivered += 1
-            shard.logger.error(
-                """
-                cannot deliver a message from \(message.target) to \(noun) "\(name)" of \(message.sender), \
-                and the sender no longer exists
-                """)
-        }
         partition.record([markApplied(place)])
         return .performed
     }

@@ -73,9 +73,7 @@ final class Outbox {
             let destination = shard.ring.partition(of: message.target)
             let (count, bytes) = wanted[destination] ?? (0, 0)
             wanted[destination] = (count + 1, bytes + message.byteCount)
-            let flow: MessageFlow =
-                message.target.isLimit && shard.store.formatVersion.supports(.extendedLimits)
-                ? .limit : .request
+            let flow: MessageFlow = message.target.isLimit ? .limit : .request
             guard core.hasRoom(for: count + 1, bytes + message.byteCount, to: destination, flow: flow) else {
                 throw .outboxFull(message.target)
             }
@@ -97,8 +95,7 @@ final class Outbox {
 
     /// The era of the messages that this epoch posts.
     private var era: MessageEra {
-        guard shard.store.formatVersion.supports(.messageEras) else { return .zero }
-        return MessageEra(of: partition.epoch, first: max(core.firstEra, shard.store.firstEra))
+        MessageEra(of: partition.epoch, first: max(core.firstEra, shard.store.firstEra))
     }
 
     /// Adds a message to the outbox.
@@ -108,7 +105,6 @@ final class Outbox {
         var message = message
         message.hasUnregisteredTarget =
             !message.isResponse && !message.target.isLimit && shard.kinds[message.target.kind.name] == nil
-            && shard.store.formatVersion.supports(.unregisteredTargets)
         let destination = shard.ring.partition(of: message.target)
         let (number, operation) = core.post(
             message, to: destination, at: partition.position.next, era: era,
@@ -132,10 +128,9 @@ final class Outbox {
         if case .failure = result, reply.count > ActorMessage.payloadBytesMax {
             reply = ReplyRecord.encode(.failure(.tooLarge("the error", limit: ActorMessage.payloadBytesMax)))
         }
-        let keepsOptions = shard.store.formatVersion.supports(.undeliveredMessages)
         let content: ActorMessage.Content =
             if case .send(let queue, let body, let delivery) = message.content {
-                .returned(queue: queue, body: body, error: reply, keepsOptions ? delivery : MessageDelivery())
+                .returned(queue: queue, body: body, error: reply, delivery)
             } else if message.isOneWay, case .call(let action, let input) = message.content {
                 .returned(queue: UndeliveredMessage.actionPrefix + action, body: input, error: reply)
             } else {

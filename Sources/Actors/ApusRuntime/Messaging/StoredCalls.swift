@@ -57,10 +57,7 @@ final class StoredCalls {
     /// - Returns: false if nothing was stored, and the sender must receive the error.
     func storeIfIncompatible(_ message: ActorMessage, _ place: InboxPosition, after error: ActorError) -> Bool
     {
-        // Require format version 4, because older nodes do not redeliver stored messages or set
-        // `hasUnregisteredTarget`.
-        guard shard.store.formatVersion >= .v4,
-            deferIfUndeclared(message, place, because: incompatibility(of: message, after: error))
+        guard deferIfUndeclared(message, place, because: incompatibility(of: message, after: error))
         else { return false }
         store(message, place)
         return true

@@ -2,7 +2,7 @@ import Apus
 import ApusActorCore
 import ApusBase
 
-/// A built-in actor that keeps the undelivered messages of senders that no longer exist (format version 6).
+/// A built-in actor that keeps the undelivered messages of senders that no longer exist.
 ///
 /// It has the key of those senders, so that the key restrictions of tokens still apply.
 package struct UndeliveredHolder: DurableActor {

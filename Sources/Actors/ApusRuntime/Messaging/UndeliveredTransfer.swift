@@ -80,7 +80,7 @@ final class UndeliveredTransfer {
         let message = UndeliveredMessage(
             time: partition.now(shard.reading).rawValue, target: returned.sender, queue: queue, body: body,
             error: error, delivery: delivery)
-        var operations = list.messages.add(message, format: shard.store.formatVersion)
+        var operations = list.messages.add(message)
         operations.removeAll { $0 == UndeliveredMessages.attentionMark }
         operations.append(partition.inbox.markApplied(place))
         list.position = shard.append(ActorCommit.record(of: list.tombstone, nil, operations), to: partition)

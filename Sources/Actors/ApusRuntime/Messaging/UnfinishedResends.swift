@@ -5,7 +5,7 @@ import ApusProtocol
 import Logging
 
 /// A resend of undelivered messages that needs several records. It is stored as a call from the sender to
-/// itself, so the partition's next owner continues it (format version 7).
+/// itself, so the partition's next owner continues it.
 struct Resend: Sendable {
     private static let action: String = "apus:finish-resend"
 
@@ -53,8 +53,7 @@ final class UnfinishedResends {
 
     /// Returns the operations that store a resend, for the record of its first batch.
     func insertion(of resend: Resend) -> [TurnOperation] {
-        guard shard.store.formatVersion.supports(.storedResends) else { return [] }
-        return [.ofPartition(.put(.call, id: place(of: resend.sender).id, resend.message.encoded()))]
+        [.ofPartition(.put(.call, id: place(of: resend.sender).id, resend.message.encoded()))]
     }
 
     func deletion(of resend: Resend) -> TurnOperation {

@@ -288,8 +288,7 @@ final class ActionPart: ActorPart, ActionOwner {
         if turn.destroysActor, action.scheduledAt == nil { ActionWarnings(action, host).turnDestroyedActor() }
         // Use the time at which the idempotency key was bound, so that the result expires with the key.
         let time = action.keyBoundAt ?? host.now.rawValue
-        var result = ActionTurn(time: time, value: value.bytes, waits: action.progress.takeEndedWaits())
-        if !host.admission.version.supports(.recordedActionWaits) { result.waits = [] }
+        let result = ActionTurn(time: time, value: value.bytes, waits: action.progress.takeEndedWaits())
         let extra: [TurnOperation] =
             action.identity.map { [recordedTurns.add(result, named: id, to: $0)] } ?? []
         host.touch()

@@ -25,9 +25,7 @@ final class AttributePart: ActorPart {
     /// Loads the stored attributes even if the kind declares none, so that `refresh` can delete them. During
     /// a rolling deploy, a node whose code declares attributes would otherwise trust stale values.
     func restore(_ host: any PartHost) throws {
-        if host.admission.version.supports(.search) {
-            storedRecord = try host.storage.item(AttributeRecord.itemID, in: .attributes)
-        }
+        storedRecord = try host.storage.item(AttributeRecord.itemID, in: .attributes)
     }
 
     /// Derives the attributes again if the stored values came from a different schema. Runs user code.
@@ -38,9 +36,7 @@ final class AttributePart: ActorPart {
         // Do not recompute the attributes if that code has already trapped on this state, so that the actor
         // can still be loaded and repaired.
         if record?.signature == schema.trapSignature, !hasNewState { return false }
-        guard host.admission.version.supports(.search),
-            hasNewState || record?.signature != (schema.isEmpty ? nil : schema.signature)
-        else {
+        guard hasNewState || record?.signature != (schema.isEmpty ? nil : schema.signature) else {
             return false
         }
         storedRecord = host.runUserCode(.state) {
@@ -73,7 +69,6 @@ final class AttributePart: ActorPart {
                 objects changed or moved; see "\(SetAsideValues.name)" in the actor's state
                 """)
         }
-        guard host.admission.version.supports(.setAsideFilter) else { return [] }
         let id = AttentionReason.setAsideValues.itemID
         return [exist ? .put(.attention, id: id, AttentionReason.itemValue) : .delete(.attention, id: id)]
     }
@@ -82,10 +77,10 @@ final class AttributePart: ActorPart {
         effects.attributes.map { 32 + $0.count } ?? 0
     }
 
-    /// Stores changed attributes. Before format version 3 they are skipped, and the backfill adds them later.
+    /// Stores changed attributes.
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
         if let exist = effects.hasSetAsideValues { turn.operations += reportSetAsideValues(exist, host) }
-        if let reasons = effects.attention, host.admission.version.supports(.attentionFilter) {
+        if let reasons = effects.attention {
             for reason in AttentionReason.chatReasons
             where reasons.contains(reason) != attention?.contains(reason) {
                 turn.operations.append(
@@ -95,8 +90,7 @@ final class AttributePart: ActorPart {
             }
             attention = reasons
         }
-        guard let new = effects.attributes, new != storedRecord, host.admission.version.supports(.search)
-        else { return }
+        guard let new = effects.attributes, new != storedRecord else { return }
         storedRecord = new
         turn.operations.append(Self.operation(new))
     }

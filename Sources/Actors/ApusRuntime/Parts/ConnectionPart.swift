@@ -41,7 +41,6 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
     var deadline: Timestamp? { isTimerSuspended ? nil : wakeTime }
 
     func restore(_ host: any PartHost) throws {
-        guard host.admission.version.supports(.connections) else { return }
         let table = try ConnectionTable(items: host.storage.items(in: .connection).map { ($0.id, $0.body) })
         lockedTable.withLock { $0 = table }
         wasUsed = table.hasRecords

@@ -56,11 +56,9 @@ final class DatabasePart: ActorPart {
         return try host.turns.perform(.hook(name), body)
     }
 
-    /// Returns the size above which a migration, import or script is split into several records, or nil if
-    /// the format version does not support that.
-    private func stagingThreshold(_ host: any PartHost) -> Int? {
-        guard host.admission.version.supports(.splitRecords) else { return nil }
-        return 8 * host.settings.stagedPagesPerRecord * PageDelta.pageBytes
+    /// Returns the size above which a migration, import or script is split into several records.
+    private func stagingThreshold(_ host: any PartHost) -> Int {
+        8 * host.settings.stagedPagesPerRecord * PageDelta.pageBytes
     }
 
     // MARK: Migrations
@@ -185,7 +183,7 @@ final class DatabasePart: ActorPart {
     }
 
     private func respond(
-        to use: DatabaseRequest, stagingOver threshold: Int?, _ host: any PartHost
+        to use: DatabaseRequest, stagingOver threshold: Int, _ host: any PartHost
     ) throws -> Response {
         switch use.command {
         case .describe: return Response(json: try DatabaseJSON.encode(try connection.describe()))
@@ -210,11 +208,8 @@ final class DatabasePart: ActorPart {
     }
 
     private func receive(
-        _ piece: DatabaseDocuments.Chunk, stagingOver threshold: Int?, _ host: any PartHost
+        _ piece: DatabaseDocuments.Chunk, stagingOver threshold: Int, _ host: any PartHost
     ) throws -> Response {
-        guard threshold != nil || piece.size <= LiveDatabase.changeBytesMax else {
-            throw LiveDatabase.stagingUnavailable
-        }
         let isComplete = try connection.receive(piece)
         let received = piece.offset + piece.bytes.count
         guard isComplete else {

@@ -1,12 +1,10 @@
 /// The reason why a default dead-letter queue rejects messages.
 enum DeadLetterRejection {
-    case oldFormat
     case lowDiskSpace
     case full
 
     func cause(in queue: String) -> String {
         switch self {
-        case .oldFormat: "queue \"\(queue)\" needs format version 7"
         case .lowDiskSpace: "queue \"\(queue)\" is full while disk space is low"
         case .full: "queue \"\(queue)\" is full (--max-queue-size)"
         }
@@ -14,7 +12,6 @@ enum DeadLetterRejection {
 
     var remedy: String {
         switch self {
-        case .oldFormat: "finish the upgrade"
         case .lowDiskSpace: "free disk space"
         case .full: "redeliver some of its messages"
         }

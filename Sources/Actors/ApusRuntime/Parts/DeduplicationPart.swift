@@ -166,8 +166,7 @@ final class DeduplicationPart: ActorPart {
     }
 
     /// Compares a request with the request that first used its idempotency key.
-    /// - Parameter running: the unfinished request with that key. Before format version 3, the key of a
-    ///   running action is known in memory only.
+    /// - Parameter running: the unfinished request with that key.
     func checkKey(
         of request: ActorRequest, running: ActorRequest?, _ host: any PartHost
     ) throws(ActorError) -> IdempotencyKeyCheck {
@@ -273,7 +272,7 @@ final class DeduplicationPart: ActorPart {
         let outcome: DeduplicationCore.Outcome = outcome()
         let changes = core.record(
             identity, outcome, acknowledged: request.identity?.acknowledgedSequence ?? 0,
-            fingerprint: isMessageKey ? nil : storableFingerprint(of: request, host), at: host.now.rawValue
+            fingerprint: isMessageKey ? nil : request.storableFingerprint, at: host.now.rawValue
         ) { host.isUnfinished($0) }
         if identity.isKey { unloadIfFull(host) }
         guard isMessageKey else { return changes.map(TurnOperation.init) }
@@ -298,7 +297,7 @@ final class DeduplicationPart: ActorPart {
     /// Returns the operations that reserve the request's idempotency key, so that no different request can
     /// use it. No response is stored.
     func bindKey(of request: ActorRequest, _ host: any PartHost) throws(ActorError) -> [TurnOperation] {
-        guard let key = request.clientKey, let fingerprint = storableFingerprint(of: request, host) else {
+        guard let key = request.clientKey, let fingerprint = request.storableFingerprint else {
             return []
         }
         try load(key, host)
@@ -318,18 +317,17 @@ final class DeduplicationPart: ActorPart {
         return core.entry(for: identity).flatMap { $0.outcome == nil ? $0.recordedAt : nil }
     }
 
-    private func storableFingerprint(of request: ActorRequest, _ host: any PartHost) -> RequestFingerprint? {
-        guard request.clientKey != nil, host.admission.version.supports(.requestFingerprints) else {
-            return nil
-        }
-        return request.fingerprint(
-            numbers: host.admission.version.supports(.numericFingerprints) ? .byValue : .asWritten)
-    }
-
     // MARK: Retention
 
     /// The keys outlive the actor in its tombstone.
     static func expiryBlocker(on actor: DescribedActor) -> ExpiryBlocker? { nil }
+}
+
+extension ActorRequest {
+    /// The fingerprint to store with the request's idempotency key, or nil if it has no key.
+    fileprivate var storableFingerprint: RequestFingerprint? {
+        clientKey == nil ? nil : fingerprint(numbers: .byValue)
+    }
 }
 
 extension RequestIdentityID {

@@ -140,9 +140,6 @@ struct MessageIntake {
             return error
         }
         guard byteCount >= host.backlogBytesMax else { return nil }
-        if byteCount < host.settings.queueBacklogBytesMax, !host.hasRunEnded {
-            return .upgradePending("a queue of more than \(host.backlogBytesMax) bytes", needs: .pagedQueues)
-        }
         error.message = "queue \"\(queue)\" has reached its maximum size of \(host.backlogBytesMax) bytes"
         return error
     }

@@ -28,10 +28,6 @@ final class OutboxPart: ActorPart {
 
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
         guard !effects.posts.isEmpty else { return }
-        if !host.admission.version.supports(.callsFromTurns), effects.posts.contains(where: \.isCall) {
-            throw .upgradePending(
-                "calling, creating or destroying another actor in a turn", needs: .callsFromTurns)
-        }
         try checkSizes(of: effects.posts)
     }
 
@@ -95,7 +91,7 @@ final class OutboxPart: ActorPart {
         host.increment(\.messagesUndelivered)
         var messages = undeliveredMessages(host)
         unappliedMessages[messages.numbers.upperBound] = message
-        let operations = messages.add(message, format: host.admission.version)
+        let operations = messages.add(message)
         cachedUndelivered = messages
         releaseMessagesAfterApply(host)
         return operations
@@ -128,9 +124,7 @@ final class OutboxPart: ActorPart {
         // If the messages cannot be read now, assume that there are some.
         let isLoaded = (try? loadUndelivered(host)) != nil
         guard !isLoaded || cachedUndelivered?.numbers.isEmpty == false else { return }
-        // An older node would delete the tombstone at its early wake time.
-        leavesUndelivered =
-            host.admission.version.supports(.undeliveredTransfers) && !host.address.kind.isUndeliveredHolder
+        leavesUndelivered = !host.address.kind.isUndeliveredHolder
         if isLoaded, !leavesUndelivered {
             host.logger.warning("\(host.address) was destroyed with its undelivered messages")
         }
@@ -138,7 +132,6 @@ final class OutboxPart: ActorPart {
 
     /// Whether the actor has undelivered messages that the attention filter reports.
     func needsAttention(_ host: any PartHost) throws(ActorError) -> Bool {
-        guard host.admission.version.supports(.undeliveredMessages) else { return false }
         try loadUndelivered(host)
         return cachedUndelivered?.numbers.isEmpty == false
     }
@@ -203,7 +196,7 @@ extension TurnHost {
         // An actor that is being created has no ID yet. Its ID will be the position of the next record.
         let actorID = id == .partition ? ActorID(rawValue: logPosition.next.rawValue) : id
         var message = ActorMessage(sender: address, target: target, actorID: actorID, content: content)
-        if let trace, admission.version.supports(.traces) { message.encodedTrace = trace.encodedItem() }
+        if let trace { message.encodedTrace = trace.encodedItem() }
         return message
     }
 }

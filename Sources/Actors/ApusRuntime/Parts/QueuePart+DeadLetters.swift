@@ -46,17 +46,6 @@ extension QueuePart {
     private func deadLetter(
         _ messages: [TakenMessage], in queue: String, because cause: DeliveryFailure, _ host: any TurnHost
     ) -> [TurnOperation] {
-        if deadLetterRejection(by: queue, host) == .oldFormat {
-            let cause: String = DeadLetterRejection.oldFormat.cause(in: queue)
-            for message in messages {
-                host.logger.warning(
-                    """
-                    message \(message.number) in queue "\(message.queue)" of \(host.address) failed its last \
-                    attempt and was deleted, because \(cause); declare `deadLetter:` to keep such messages
-                    """)
-            }
-            return []
-        }
         logDeadLetters(count: messages.count, in: queue, host)
         // Ignore all limits, because the messages were already acknowledged. A run that can wait for room
         // has stalled before this point (A30).
@@ -76,7 +65,6 @@ extension QueuePart {
     /// bounded, because it uses space that the program has not asked for.
     func deadLetterRejection(by queue: String, _ host: any PartHost) -> DeadLetterRejection? {
         if host.kind.queues[queue] != nil { return nil }
-        guard host.admission.version.supports(.defaultDeadLetters) else { return .oldFormat }
         let bytes: Int = mailbox.byteCount(in: queue)
         if bytes < host.backlogBytesMax { return nil }
         return bytes < host.settings.queueBacklogBytesMax ? .lowDiskSpace : .full

@@ -122,16 +122,13 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     ) -> QueuedMessage? {
         var key = message.options.deduplicationKey
         if case .key(let idempotencyKey) = identity { key = idempotencyKey }
-        if !host.admission.version.supports(.messageOrigins) { key = nil }
         let now = host.now
         reserveNumbers(host)
         return mailbox.enqueue(
             message.body, to: message.queue, capacity: message.rules.capacity, at: now.rawValue,
             requester: requester, visibleAt: message.delay > .zero ? (now + message.delay).rawValue : 0,
             priority: message.options.priority, keyHash: key.map { XXH64.hash(Array($0.utf8)) } ?? 0,
-            sender: host.admission.version.supports(.messageOrigins) ? message.sender : nil,
-            origin: host.admission.version.supports(.messageOrigins) ? origin : nil,
-            failure: host.admission.version.supports(.deadLetterErrors) ? failure : nil)
+            sender: message.sender, origin: origin, failure: failure)
     }
 
     func storeKey(_ key: String?, of message: QueuedMessage, _ host: any PartHost) -> [TurnOperation] {
@@ -433,10 +430,10 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 }
 
 extension PartHost {
-    /// The size of a full queue. Without paging, and within the disk reserve, it is much lower.
+    /// The size of a full queue. Within the disk reserve, it is much lower.
     var backlogBytesMax: Int {
-        if admission.version.supports(.pagedQueues), !isLowOnDisk { return settings.queueBacklogBytesMax }
-        return min(settings.queueBacklogBytesMax, settings.unpagedQueueBytesMax)
+        guard isLowOnDisk else { return settings.queueBacklogBytesMax }
+        return min(settings.queueBacklogBytesMax, settings.lowDiskQueueBytesMax)
     }
 }
 

@@ -39,9 +39,7 @@ final class RetentionPart: ActorPart {
 
     /// Returns the operation that advances the stored time, if that time has passed.
     private func noteUse(_ host: any PartHost) -> TurnOperation? {
-        guard let period = host.kind.shortestRetention, host.admission.version.supports(.retention) else {
-            return nil
-        }
+        guard let period = host.kind.shortestRetention else { return nil }
         let now = host.now
         lastUse = now
         guard storedUse.map({ $0 < now }) ?? true else { return nil }
@@ -79,18 +77,8 @@ final class RetentionPart: ActorPart {
         return .put(.retention, id: RetentionItem.exemptionID, RetentionItem.encode(host.now.rawValue))
     }
 
-    func requireFormat(_ host: any PartHost) throws(ActorError) {
-        guard host.admission.version.supports(.retention) else {
-            throw .upgradePending("keeping an actor", needs: .retention)
-        }
-    }
-
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {
         effects.isRetentionExempt == nil ? 0 : 32
-    }
-
-    func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
-        if effects.isRetentionExempt != nil { try requireFormat(host) }
     }
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {

@@ -65,7 +65,6 @@ final class SchedulePart: ActorPart {
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
         var names: Set<[UInt8]> = []
         for case .set(let schedule, _) in effects.schedules {
-            try host.admission.require(.storage, for: "setting a schedule")
             try ActorError.checkSize(
                 schedule.input.count, "the input of a scheduled action", limit: Self.inputBytesMax)
             do {
@@ -89,10 +88,6 @@ final class SchedulePart: ActorPart {
             if zone != stored?.timeZone { try rule.rejectAbbreviation() }
         } catch {
             throw ActorError(.scheduleInvalid, error.description)
-        }
-        guard host.admission.version.supports(.extendedSchedules) || rule.isSupportedBeforeVersion3 else {
-            throw .upgradePending(
-                "the schedule \"\(rule.description)\" in time zone \(zone)", needs: .extendedSchedules)
         }
         guard rule.usesBuiltInZone, !Self.hasWarnedOfBuiltInZone.exchange(true, ordering: .relaxed) else {
             return
@@ -183,8 +178,7 @@ final class SchedulePart: ActorPart {
         let earlier = table.schedules
         guard var turn = perform() else { return nil }
         guard turn.hasSchedules else { return turn }
-        let changes = table.preserveDueTimes(
-            of: earlier, at: host.now, includingWorkID: host.admission.version.supports(.workDigests))
+        let changes = table.preserveDueTimes(of: earlier, at: host.now)
         turn.operations += changes.operations
         logWarnings(host)
         return turn
@@ -192,7 +186,7 @@ final class SchedulePart: ActorPart {
 
     /// Returns the operations that store which schedules `onWake` declares. Call it before the next turn.
     func noteWakeHook(_ turn: RecordableTurn, _ host: any PartHost) -> [TurnOperation] {
-        guard !isEmpty, host.admission.version.supports(.scheduleStatuses) else { return [] }
+        guard !isEmpty else { return [] }
         return table.noteDeclaredOnWake(turn.hasSchedules ? lastDeclaredNames : []).operations
     }
 
@@ -241,12 +235,7 @@ final class SchedulePart: ActorPart {
             postponedUntil = host.now + .seconds(1)
             return
         }
-        guard
-            let due = table.processNextDue(
-                at: time, includingWorkID: host.admission.version.supports(.workDigests))
-        else {
-            return
-        }
+        guard let due = table.processNextDue(at: time) else { return }
         host.touch()
         logWarnings(host)
         switch due {
@@ -330,7 +319,6 @@ final class SchedulePart: ActorPart {
     func end(_ firing: Firing, _ outcome: Firing.Outcome, _ host: any PartHost) -> [TurnOperation] {
         let now: Timestamp = host.now
         let operations: [TurnOperation] = table.end(firing, outcome, at: now).operations
-        guard host.admission.version.supports(.scheduleStatuses) else { return operations }
         let status: [TurnOperation] = update { $0.noteOutcome(of: firing, outcome, at: now) }
         logWarnings(host)
         return operations + status

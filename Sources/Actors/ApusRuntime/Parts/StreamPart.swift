@@ -69,7 +69,6 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
     }
 
     func restore(_ host: any PartHost) throws {
-        guard host.admission.version.supports(.streams) else { return }
         var registry = StreamRegistry()
         try registry.load(Self.fetch(from: host.storage)) { host.jobs }
         guard !registry.streams.isEmpty else { return }
@@ -91,9 +90,6 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
 
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
         guard !effects.streams.isEmpty else { return }
-        guard host.admission.version.supports(.streams) else {
-            throw .upgradePending("writing to a stream", needs: .streams)
-        }
         try sharedState.withLock { $0.registry }.check(effects.streams)
     }
 

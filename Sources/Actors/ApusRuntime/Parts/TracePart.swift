@@ -19,7 +19,7 @@ final class TracePart: ActorPart {
     /// Sets the trace context in which a new actor is created, and returns the operations that store it.
     func create(in trace: TraceContext?, _ host: any PartHost) -> [TurnOperation] {
         origin = trace
-        guard let trace, host.admission.version.supports(.traces) else { return [] }
+        guard let trace else { return [] }
         return [.put(.trace, id: [], trace.encodedItem())]
     }
 

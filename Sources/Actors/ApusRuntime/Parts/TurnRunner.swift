@@ -86,7 +86,6 @@ struct TurnRunner {
                 return result
             }
             guard let effects else { return (value, RecordableTurn(isQuery: true)) }
-            if change != nil { try host.admission.require(.storage, for: "writing to the actor's database") }
             var bytes = (effects.state?.count ?? 0) + host.pendingByteCount + others + (change?.count ?? 0)
             var turn = RecordableTurn(destroysActor: effects.destroysActor)
             if let state = effects.state {
@@ -189,14 +188,9 @@ struct TurnRunner {
     /// Converts an error for storage. User-defined errors are converted with trap protection.
     func failureRecord(of error: any Error) -> FailureRecord {
         let isBuiltIn = error is StepFailure || error is ActorError || error is CancellationError
-        var failure =
-            isBuiltIn
+        return isBuiltIn
             ? FailureRecord(withDescriptionOf: error)
             : host.runUserCode(.value) { FailureRecord(withDescriptionOf: error) }
-        // Format version 1 stores only the type and the message of an error.
-        if !host.admission.allows(.runs) { failure.value = nil }
-        if !host.admission.version.supports(.errorDescriptions) { failure.errorDescription = nil }
-        return failure
     }
 
     /// Converts an error for the caller. Unexpected errors are logged and replaced by a generic error (A14).

@@ -17,15 +17,6 @@ struct Activation: ActorProcedure {
             queues: parts.queues, connections: parts.connections)
     }
 
-    /// Throws if the kind has state migrations and the format version is below 4. An older node would drop
-    /// the stored migration count, which would make the migrations run twice.
-    private func requireFormatOfMigrations() throws(ActorError) {
-        guard !actor.kind.stateCoding.migrations.isEmpty,
-            !shard.store.formatVersion.supports(.stateMigrations)
-        else { return }
-        throw .upgradePending("a state migration", needs: .stateMigrations)
-    }
-
     // MARK: Creation
 
     /// Creates the actor, writing its input, its run and the effects of `onCreate` and `onWake` in one
@@ -36,7 +27,6 @@ struct Activation: ActorProcedure {
         let time = actor.now
         let input = run.input
         let trace = shard.caller?.trace
-        try requireFormatOfMigrations()
         run.create(parent: caller?.parent, by: caller?.sender)
         let instance = actor.runUserCode(.state, makeInstance)
         actor.instance = instance
@@ -141,9 +131,6 @@ struct Activation: ActorProcedure {
         // Read this first, because a successful migration clears the previous activation's failure.
         let backoff: WakeRetry.Backoff? = actor.wakeRetry.backoff
         let hasStagedChange = try parts.database.pages.stagingMarker() != nil
-        if !shard.store.formatVersion.supports(.versionedStorage) {
-            actor.commit.storedFeature = try storedFeature(stored)
-        }
         parts.awaitsRestore = true
         loadInstance(stored)
         parts.awaitsRestore = false
@@ -165,21 +152,6 @@ struct Activation: ActorProcedure {
         }
     }
 
-    /// Returns the format version 2 feature that the actor's stored data already uses, if any. An earlier
-    /// release wrote such data even in version 1 clusters.
-    private func storedFeature(_ stored: StoredActor) throws -> RecordAdmission.Feature? {
-        if try stored.stateEdits.count > 0 || parts.database.pages.pageCount() > 0
-            || !actor.storage.items(in: .schedule).isEmpty
-        {
-            return .storage
-        }
-        let history = try actor.storage.items(in: .history).map {
-            TurnOperation.put(.history, id: $0.id, $0.body)
-        }
-        let all = history + [.set(.run, stored.run ?? [])]
-        return all.contains { RecordAdmission.format(of: $0) != nil } ? .runs : nil
-    }
-
     /// Decodes the state. On failure, the actor is parked in memory only, so a new deployment can retry.
     private func loadInstance(_ stored: StoredActor) {
         if let parking = actor.explicitParking {
@@ -192,15 +164,11 @@ struct Activation: ActorProcedure {
             return installParkedInstance(rejection, state: stored.state)
         }
         do {
-            try requireFormatOfMigrations()
             actor.instance = try actor.runUserCode(.state) {
                 let instance = makeInstance()
                 try instance.restore(state: stored.state)
                 return instance
             }
-        } catch let error as ActorError where error.awaitedVersion != nil {
-            actor.deferUntilUpgrade(after: error)
-            installParkedInstance(error, state: stored.state)
         } catch {
             let advice =
                 error is DecodingError ? "use Defaulted, restore the type, or add a state migration" : nil
@@ -233,10 +201,8 @@ struct Activation: ActorProcedure {
                 shard.logger.error("\(address): \(reason)")
                 markUnreadable(.failedMigration, reason)
             }
-            actor.deferUntilUpgrade(after: error)
-            let rejection = known.flatMap { $0.awaitedVersion == nil ? nil : $0 } ?? .databaseUnreadable
-            installParkedInstance(rejection, state: actor.instance.encodedState)
-            done(rejection)
+            installParkedInstance(.databaseUnreadable, state: actor.instance.encodedState)
+            done(.databaseUnreadable)
         }
     }
 

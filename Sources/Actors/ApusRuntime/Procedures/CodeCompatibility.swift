@@ -118,9 +118,7 @@ struct CodeCompatibility: ActorProcedure {
     /// Reports the SQL migrations that were edited after this actor applied them. The actor keeps running.
     /// - Returns: the operations to record once the pending migrations have succeeded.
     func reviewMigrations(isNewActor: Bool) throws -> [TurnOperation] {
-        guard !actor.kind.migrations.isEmpty, shard.store.formatVersion.supports(.migrationChecksums) else {
-            return []
-        }
+        guard !actor.kind.migrations.isEmpty else { return [] }
         let checksums = actor.kind.migrationChecksums
         let stored = isNewActor ? nil : try actor.storage.item([], in: .migration)
         var (problems, updated) = checksums.compare(with: stored, applied: .max)

@@ -97,7 +97,7 @@ struct CodeFaults: ActorProcedure {
                 "\(address) is no longer in memory; this failure does not count toward its quarantine")
             return true
         }
-        guard countStrike(reason) && shard.settings.rules.contains(.quarantinesFaults) || isLast else {
+        guard run.addStrike(reason) && shard.settings.rules.contains(.quarantinesFaults) || isLast else {
             // Store the strike even if the actor is being unloaded, because its next activation runs the same
             // code.
             actor.record([]) {}
@@ -105,17 +105,6 @@ struct CodeFaults: ActorProcedure {
         }
         quarantine(reason)
         return true
-    }
-
-    /// Counts a trap or a hang, and returns whether the actor must now be quarantined. The count is kept in
-    /// memory if the format version cannot store it.
-    private func countStrike(_ reason: String) -> Bool {
-        guard !actor.admission.allows(.runs) else { return run.addStrike(reason) }
-        shard.upgradeWaitlist.add(actor.timerKey, address, until: FormatFeature.runManagement.firstVersion) {
-            $0.crashCount += 1
-        }
-        let crashCount = shard.upgradeWaitlist.actors[actor.timerKey]?.crashCount ?? 0
-        return crashCount >= RunCore.strikesMax
     }
 
     /// Quarantines an actor whose trap has blocked a Swift actor, so that it does not block the next process

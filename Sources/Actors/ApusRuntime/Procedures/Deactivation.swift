@@ -149,14 +149,7 @@ struct Deactivation: ActorProcedure {
         run.interruptJobs()
         let rejection = ActorError.parked(address, parking)
         let isByHand = parking.cause == .byHand
-        if actor.admission.allows(.runs) {
-            run.park(parking)
-        } else {
-            shard.upgradeWaitlist.add(
-                actor.timerKey, address, until: FormatFeature.runManagement.firstVersion
-            ) { $0.quarantine = parking }
-            actor.lifecycle.blockCode(rejection)
-        }
+        run.park(parking)
         actor.record(change)
         shard.logger.error("\(rejection.message)")
         if !isByHand { shard.counters.quarantines += 1 }

@@ -23,19 +23,12 @@ struct ExitReview: ActorProcedure {
             .filter { reason in !run.record.strikes.contains { $0.reason == reason } }
     }
 
-    /// Whether there are strikes to record. Format version 1 cannot store a strike, only a quarantine.
-    private var hasNewStrikes: Bool {
-        let count = newStrikes.count
-        if count >= ExitSuspects.strikesMax { return true }
-        return count > 0 && actor.admission.allows(.runs)
-    }
-
     /// Returns the reason why the actor must be loaded without its code, if any, and arranges its next
     /// attempt.
     func rejectCode() -> ActorError? {
         if partition.hold.isActive { return .onHold }
         guard let exits = shard.settings.exits else { return nil }
-        if hasNewStrikes || Self.isPaused(address, on: shard) { return .pausedAfterExit }
+        if !newStrikes.isEmpty || Self.isPaused(address, on: shard) { return .pausedAfterExit }
         guard !exits.admit(mark) else { return nil }
         // The waitlist reloads the actor every second, because this version is already active.
         shard.upgradeWaitlist.add(actor.timerKey, address, until: shard.store.formatVersion) { _ in }
@@ -45,22 +38,21 @@ struct ExitReview: ActorProcedure {
     /// Records the new strikes, and then quarantines or reloads the actor.
     /// - Returns: false if there were no new strikes.
     func recordStrikes() -> Bool {
-        guard hasNewStrikes, actor.explicitParking == nil, !actor.lifecycle.isCommandOnly else {
+        guard !newStrikes.isEmpty, actor.explicitParking == nil, !actor.lifecycle.isCommandOnly else {
             return false
         }
         let reasons = newStrikes
-        let isStored = actor.admission.allows(.runs)
         for reason in reasons {
             shard.logger.critical("\(address) \(reason)")
-            if isStored { _ = run.addStrike(reason) }
+            _ = run.addStrike(reason)
         }
-        let count = isStored ? run.record.strikes.count { $0.reason.hasPrefix(Self.strikePrefix) } : .max
+        let count = run.record.strikes.count { $0.reason.hasPrefix(Self.strikePrefix) }
         if count >= ExitSuspects.strikesMax, let reason = reasons.last {
             actor.faults.quarantine("\(address) repeatedly \(reason)")
         } else {
             actor.deactivation.reload()
         }
-        if isStored { actor.whenCommitted { shard.settings.exits?.removeStrikes(of: mark) } }
+        actor.whenCommitted { shard.settings.exits?.removeStrikes(of: mark) }
         return true
     }
 

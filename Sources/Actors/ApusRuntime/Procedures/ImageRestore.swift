@@ -54,7 +54,6 @@ struct ImageRestore: ActorProcedure {
 
     /// Creates an empty, parked actor without running its code.
     func createEmpty(replacing tombstone: Tombstone?, for source: String) throws {
-        try actor.admission.require(.storage, for: "restoring an actor")
         run.park(parking(restoring: source))
         try actor.activation.writeFirstRecord(at: actor.now, replacing: tombstone, wake: .never) {
             [.set(.state, Array("{}".utf8))]
@@ -145,7 +144,7 @@ struct ImageRestore: ActorProcedure {
         }
         // Delete the search attributes. They are recomputed from the restored state once the actor is
         // unparked.
-        let attributes = actor.admission.version.supports(.search) ? [AttributePart.operation(nil)] : []
+        let attributes = [AttributePart.operation(nil)]
         return returned + outdated + deletions + attributes
             + [.set(.state, head.state), .set(.input, head.input)]
     }

@@ -47,7 +47,6 @@ struct ManagementCommand {
             return actor.replyToRead(request, with: .success(.output(violation.document)))
         }
         do {
-            try actor.admission.require(.runs, for: "the \(steering.name) command")
             try checkOptions()
             if steering.renewsRetention { actor.parts.retention.markUsedByCommand(actor) }
             if !hasBegun, let statusViolation {
@@ -258,7 +257,6 @@ struct ManagementCommand {
 
     private func setRetentionExempt(_ isKept: Bool) throws -> String? {
         let retention = actor.parts.retention
-        try retention.requireFormat(actor)
         guard try retention.isExempt(actor) != isKept else {
             return isKept ? "the actor is already kept" : "the actor is not kept"
         }

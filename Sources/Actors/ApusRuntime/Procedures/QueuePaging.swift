@@ -14,8 +14,7 @@ struct QueuePaging: ActorProcedure {
     /// - Throws: If a read of the mailbox has failed, because the record may depend on an incomplete result.
     func indexChanges(for operations: [TurnOperation]) throws(ActorError) -> [TurnOperation] {
         // A replay check stores nothing, and a new actor has no identifier under which it could read.
-        let mayPage =
-            actor.isCreated && shard.store.formatVersion.supports(.pagedQueues) && actor.replayCheck == nil
+        let mayPage = actor.isCreated && actor.replayCheck == nil
         do {
             return try queues.index([actor.commit.operations, operations].joined(), mayPage: mayPage, actor)
         } catch {

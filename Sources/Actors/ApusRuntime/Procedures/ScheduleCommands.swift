@@ -47,8 +47,6 @@ struct ScheduleCommands {
                 steering.isPreview
                 ? "use `apus schedules pause` instead"
                 : "use `apus schedules pause` after the actor has hibernated and a call has woken it"
-        } else if !actor.admission.version.supports(.scheduleStatuses) {
-            detail += "; if `onWake` declares it, it returns when the actor next wakes"
         }
         if steering.isPreview {
             let exists: Bool = part.table[name] != nil || hasEndedWithFailure || !quarantinedFirings.isEmpty

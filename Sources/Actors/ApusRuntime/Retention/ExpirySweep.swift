@@ -57,9 +57,7 @@ final class ExpirySweep: BackgroundTask {
 
     private func prepare() throws {
         let periods = shard.kinds.compactMapValues(\.shortestRetention)
-        if shard.store.formatVersion.supports(.retention) {
-            rules = try loadRules(for: periods.keys.sorted())
-        }
+        rules = try loadRules(for: periods.keys.sorted())
         if let shortest = periods.values.min() {
             scheduleScan(by: (now + min(shortest, Self.delayMax)).rawValue)
         }

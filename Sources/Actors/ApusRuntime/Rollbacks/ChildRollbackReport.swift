@@ -9,7 +9,7 @@ struct ChildRollbackReport {
 
     var payload: Payload { Payload.object(["rollbackState": state.rawValue, "detail": detail]) }
 
-    /// Returns the state in a child's response. Before format version 10, the response is null.
+    /// Returns the state in a child's response. A response from before format version 10 is null.
     static func state(in response: [UInt8]) -> RollbackState {
         Payload(response)["rollbackState"]?.string.flatMap(RollbackState.init) ?? .unknown
     }

@@ -105,8 +105,7 @@ extension ReadAdvice: ActorReader {
         var run: StoredRun = try actor.storedRun(record, history)
         let contents: QueueContents = try actor.queues()
         let kind = try actor.kind
-        PlannedQueues(of: kind, format: actor.store.formatVersion, at: actor.now) { contents.mailbox }
-            .attach(to: &run)
+        PlannedQueues(of: kind, at: actor.now) { contents.mailbox }.attach(to: &run)
         let actions = RepeatedActions(kinds: actor.partition.shard.kinds)
         var advice: Output = try contents.reading { Self.advice(for: run, of: kind, actions) }
         advice.failedRequestQueues = kind.queuesWithReplies.map(kind.deadLetters.queue(for:)).nonEmpty
@@ -123,9 +122,7 @@ extension ReadAdvice: ActorReader {
             advice.heldMessages[index].queue = kind.storedNames.queue(advice.heldMessages[index].queue)
         }
         advice.hasUnfinishedWork = try !actor.consequencesOfDeleting(run).isEmpty || actor.isRetentionExempt()
-        if actor.store.formatVersion.supports(.closedProblems) {
-            advice.canClose = record.status == .failed && record.closer == nil
-        }
+        advice.canClose = record.status == .failed && record.closer == nil
         if run.permitsChildRecovery, child.map(run.hasStarted) ?? (advice.awaitedChildren != nil) {
             advice.permitsChildRecovery = true
         }

@@ -160,8 +160,7 @@ struct PlanText {
     }
 
     /// Warns of the rollbacks that can be owed after a restart or a rewind has discarded their history.
-    func lostRetries(given rollbacks: Rollbacks, _ options: RepeatOptions, at format: FormatVersion) -> String
-    {
+    func lostRetries(given rollbacks: Rollbacks, _ options: RepeatOptions) -> String {
         func isDiscarded(_ reference: RollbackReference) -> Bool {
             plan.rewind?.recovery.deletedSequences.contains(reference.id) ?? true
         }
@@ -170,13 +169,6 @@ struct PlanText {
         let atRisk: [RollbackReference] = plan.awaited.filter(isDiscarded).filter { reference in
             if options.abandons { return true }
             return plan.rewind == nil && rollbacks.isOfConsumer(reference)
-        }
-        guard format.supports(.owedRollbacks) else {
-            let warning: String = """
-                before format version 8, these rollbacks will not be listed or retried, so finish them by \
-                hand before you redeliver their messages
-                """
-            return Self.joined([Self.clause(warning, lost), Self.clause("if they fail \(warning)", atRisk)])
         }
         return Self.joined([
             Self.clause(

@@ -6,19 +6,14 @@ import ApusWorkflowCore
 /// Answers a plan's questions about an actor's queues. It lists the moved messages only if a plan asks.
 final class PlannedQueues {
     private let kind: any ActorKindDefinition
-    private let format: FormatVersion
     private let now: Timestamp
     /// A stored copy would make the next change of a live mailbox copy it.
     private let mailbox: () -> MailboxCore
     private lazy var movedNumbers: [UInt64: UInt64] = Dictionary(
         mailbox().movedMessages.map { ($0.origin, $0.number) }, uniquingKeysWith: max)
 
-    init(
-        of kind: any ActorKindDefinition, format: FormatVersion, at now: Timestamp,
-        mailbox: @escaping () -> MailboxCore
-    ) {
+    init(of kind: any ActorKindDefinition, at now: Timestamp, mailbox: @escaping () -> MailboxCore) {
         self.kind = kind
-        self.format = format
         self.now = now
         self.mailbox = mailbox
     }
@@ -31,8 +26,7 @@ final class PlannedQueues {
             // A chat's signals only wake its run, so an operator has nothing to redeliver.
             if self.kind.queues[message.queue] is any CleanupHook { return false }
             // Outside a loop, a plain message is part of the run's own input, and stays in its history.
-            if isInLoop, self.format.supports(.defaultDeadLetters) { return true }
-            return self.kind.requiresCompletion(message)
+            return isInLoop || self.kind.requiresCompletion(message)
         }
         run.mayHaveExpired = { message, releasedAt in
             let queue: String = self.kind.storedNames.queue(message.queue)
@@ -40,8 +34,7 @@ final class PlannedQueues {
                 releasedAt < self.kind.expiryCutoff(ofQueue: $0, at: self.now)
             }
         }
-        // Before format version 7, a failed message could vanish without having been deleted.
-        run.mayBeAnswered = { !self.format.supports(.defaultDeadLetters) || self.kind.expectsReply(to: $0) }
+        run.mayBeAnswered = { self.kind.expectsReply(to: $0) }
     }
 
     private func place(of firstNumber: UInt64) -> PlannedMessage.Place {

@@ -12,20 +12,11 @@ extension ActorHost: ActorSearching {
 
     package func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
         let compiled = try CompiledSearch(search, attributeSchemas)
-        if !search.attributeNames.isEmpty, !store.formatVersion.supports(.search) {
-            throw .upgradePending("searching by attribute", needs: .search)
-        }
         let attention = try search.filter.attentionReason().map {
             AttentionFilter(reason: $0, kinds: shards[0].kinds, now: shards[0].time.clock.reading().wall)
         }
-        if let reason = attention?.reason, store.formatVersion < reason.firstVersion {
-            throw .needsUpgrade(reason)
-        }
-        if search.groupsByTarget {
-            guard attention?.reason == .undelivered else {
-                throw .validation("grouping by target needs the filter attention=undelivered", field: "group")
-            }
-            guard store.formatVersion.supports(.targetGroups) else { throw .targetGroupsNeedUpgrade }
+        if search.groupsByTarget, attention?.reason != .undelivered {
+            throw .validation("grouping by target needs the filter attention=undelivered", field: "group")
         }
         let owned: [PartitionID] = try await readablePartitions()
         let usesRuns = search.usesRuns

@@ -75,12 +75,8 @@ extension Shard {
             if HoldRelease.matches(request.request) { return partition.hold.release(request) }
             return try partition.limiter.perform(request)
         }
-        let needed = request.request.operation.firstVersion(given: request.definition)
-        guard needed == .v1 || store.formatVersion >= needed else {
-            let definition: OperationDefinition = request.definition
-            let isOption: Bool = store.formatVersion >= definition.firstVersion
-            let feature: String = isOption ? "this option of \(definition.name)" : "this operation"
-            throw ActorError.upgradePending(feature, needs: needed)
+        if let feature = request.definition.feature, !store.formatVersion.supports(feature) {
+            throw ActorError.upgradePending("this operation", needs: feature)
         }
         switch request.request.operation {
         case .describe:

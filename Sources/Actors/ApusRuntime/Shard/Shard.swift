@@ -58,7 +58,7 @@ final class Shard: @unchecked Sendable {
         time = ShardTime(clock)
         courier = Courier(settings)
         partitions = PartitionTable(on: executor)
-        liveActors = LiveActors(StepCapacity(settings, store: store))
+        liveActors = LiveActors(StepCapacity(settings))
         let seed = settings.steppedSeed.map { ~$0 &+ UInt64(index) }
         generator = SplitMix64(seed: seed ?? UInt64.random(in: .min ... .max))
     }

@@ -202,8 +202,7 @@ struct MessageFates {
         let position = StoredPosition(run.record, history)
         return unsettled(in: scopes).filter { delivery in
             guard history.processedMark(of: delivery.next) == nil else { return false }
-            let path: HistoryPath = history.path(of: delivery.scope)
-            return !position.hasFinished(path) && run.finishedBranches.isDisjoint(with: path.prefixes)
+            return !position.hasFinished(history.path(of: delivery.scope))
         }
     }
 

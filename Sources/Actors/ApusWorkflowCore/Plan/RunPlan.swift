@@ -144,8 +144,6 @@ package struct StoredRun {
     package let isFailure: ([UInt8]) -> Bool
     /// The stored owed rollbacks. A failed rollback in the history is owed even if it is not listed.
     package var owed: [OwedWork] = []
-    /// Finished branches that the history does not mark, as before format version 8.
-    package var finishedBranches: Set<HistoryPath> = []
     /// Returns the queued messages that wait for another attempt.
     package var retries: () -> [TakenMessage] = { [] }
     /// Whether a queue has the message with this number.

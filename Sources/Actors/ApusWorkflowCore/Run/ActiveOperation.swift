@@ -137,14 +137,6 @@ extension RunRecord {
     }
 }
 
-extension RunCore {
-    /// Clears the record's open operations and diagnosis, which older format versions cannot store.
-    package mutating func clearOpenOperations() {
-        record.openOperations = []
-        record.diagnosis = RunDiagnosis()
-    }
-}
-
 /// Builds the list of active operations that a run record stores.
 struct ActiveOperationList {
     let steps: TicketTable<StepProgress>

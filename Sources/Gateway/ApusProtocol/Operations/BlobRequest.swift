@@ -22,34 +22,32 @@ package enum BlobRequest: Hashable, Sendable {
     static let definitions: [OperationDefinition] = [
         .init(
             "blob-write", nil, "Upload a part of a blob", example: exampleWrite, scope: .call,
-            activation: .creates, repetition: .idempotent, needsCode: true, label: "upload", since: .blobs
+            activation: .creates, repetition: .idempotent, needsCode: true, label: "upload"
         ) { .blob(.write(try BlobWrite($0, from: .client))) },
         .init(
             "blob-restore", nil, "Upload a part of a blob from a backup", example: exampleWrite,
-            scope: .operate, activation: .wakes, repetition: .idempotent, label: "restore blob", since: .blobs
+            scope: .operate, activation: .wakes, repetition: .idempotent, label: "restore blob"
         ) { .blob(.write(try BlobWrite($0, from: .trusted))) },
         .init(
             "blob-abort", nil, "Delete an incomplete upload", example: "{\(exampleID)}", scope: .call,
-            activation: .wakes, repetition: .idempotent, label: "upload", since: .blobs
+            activation: .wakes, repetition: .idempotent, label: "upload"
         ) { .blob(.abort(id: try $0.name("id", of: "a blob"))) },
         .init(
-            "blob-get", nil, "Describe a blob", example: "{\(exampleID)}", scope: .call, label: "download",
-            since: .blobs
+            "blob-get", nil, "Describe a blob", example: "{\(exampleID)}", scope: .call, label: "download"
         ) { .blob(.get(id: try $0.name("id", of: "a blob"))) },
         .init(
             "blob-read", nil, "Download a part of a blob", example: #"{\#(exampleID),"offset":0}"#,
-            scope: .call, label: "download", since: .blobs
+            scope: .call, label: "download"
         ) {
             let offset = Int(clamping: try $0.integer("offset") ?? 0)
             return .blob(.read(id: try $0.name("id", of: "a blob"), offset: offset, isBinary: false))
         },
         .init(
-            "blob-list", "GET /blobs", "List the blobs", example: #"{"after":"0"}"#, reply: .verbatim,
-            since: .blobs
+            "blob-list", "GET /blobs", "List the blobs", example: #"{"after":"0"}"#, reply: .verbatim
         ) { .blob(.list(after: try $0.string("after") ?? "")) },
         .init(
             "blob-delete", "DELETE /blobs/{id}", "Delete a blob", example: "{\(exampleID)}", scope: .operate,
-            activation: .wakes, repetition: .idempotent, reply: .verbatim, label: "delete blob", since: .blobs
+            activation: .wakes, repetition: .idempotent, reply: .verbatim, label: "delete blob"
         ) { .blob(.delete(id: try $0.name("id", of: "a blob"))) },
     ]
 

@@ -36,6 +36,6 @@ extension OperationDefinition {
     package static let delete: OperationDefinition = .init(
         "delete", "POST /delete", "Delete the actor unless it is kept or has changed",
         example: #"{"ifMatch":"failing=false","includeKept":false}"#, scope: .operate, activation: .wakes,
-        repetition: .needsIdentity, reply: .verbatim, label: "destroy", since: .conditionalDeletion
+        repetition: .needsIdentity, reply: .verbatim, label: "destroy"
     ) { .delete(try CommandCondition($0, skipsKept: $0.flag("includeKept") != true)) }
 }

@@ -6,7 +6,7 @@ import ApusBase
 package struct ExportRows: ReadOperation {
     package static let definition: OperationDefinition = .init(
         "export-rows", "POST /export/rows", "Run a SQL query without waking the actor",
-        example: #"{"sql":"SELECT 1"}"#, reply: .verbatim, since: .exports
+        example: #"{"sql":"SELECT 1"}"#, reply: .verbatim
     ) { arguments in
         guard let sql = try arguments.string("sql") else {
             throw ActorError.validation("sql must be a string", field: "sql")
@@ -25,7 +25,7 @@ package struct ExportRows: ReadOperation {
 package struct ExportDatabaseChunk: ReadOperation {
     package static let definition: OperationDefinition = .init(
         "export-database", "GET /export/database", "Read a chunk of the database without waking the actor",
-        example: #"{"offset":0}"#, reply: .verbatim, since: .exports
+        example: #"{"offset":0}"#, reply: .verbatim
     ) { arguments in
         let offset = Int(clamping: try arguments.integer("offset") ?? 0)
         return .read(Self(offset: offset, version: try arguments.string("version")))
@@ -50,7 +50,7 @@ package struct ExportDatabaseChunk: ReadOperation {
 package struct ExportContents: ReadOperation {
     package static let definition: OperationDefinition = .init(
         "export-contents", "GET /export/contents", "List all other stored values, in pages", scope: .operate,
-        reply: .verbatim, since: .exports
+        reply: .verbatim
     ) { .read(Self(after: try $0.string("after"))) }
 
     /// The type of the records that describe a blob.

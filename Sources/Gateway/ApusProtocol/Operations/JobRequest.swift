@@ -51,7 +51,7 @@ package enum JobRequest: Hashable, Sendable {
         .init(
             "work", "POST /work", "Receive the jobs of a task, at `/v2/actors/apus-task/{task}`",
             example: #"{"worker":"w-1","slots":2}"#, scope: .work, repetition: .idempotent, reply: .streamed,
-            label: "work", since: .remoteSteps
+            label: "work"
         ) {
             guard let worker = try $0.string("worker"), Lease.isValid(name: worker) else {
                 throw ActorError.validation("worker must be \(Lease.nameRule)", field: "worker")
@@ -87,7 +87,7 @@ package enum JobRequest: Hashable, Sendable {
     ) -> OperationDefinition {
         .init(
             "job-" + name, "POST /job/" + name, summary, example: "{\(exampleLease)\(members)}", scope: .work,
-            activation: .wakes, repetition: .idempotent, label: "job", since: .remoteSteps
+            activation: .wakes, repetition: .idempotent, label: "job"
         ) {
             guard let lease = try $0.string("lease").flatMap({ Lease($0) }) else {
                 throw ActorError.invalidLease

@@ -2,8 +2,7 @@ import ApusBase
 
 package struct ListOwedRollbacks: ReadOperation {
     package static let definition: OperationDefinition = .init(
-        "owed-rollbacks", "GET /owed-rollbacks", "List the owed rollbacks", example: #"{"after":0}"#,
-        since: .owedRollbacks
+        "owed-rollbacks", "GET /owed-rollbacks", "List the owed rollbacks", example: #"{"after":0}"#
     ) { .read(Self(after: try $0.integer("after") ?? 0)) }
 
     package struct Output: WireDocument {
@@ -39,8 +38,7 @@ package struct ListOwedRollbacks: ReadOperation {
 /// The preview of `delete`.
 package struct ReadDeletionPlan: ReadOperation {
     package static let definition: OperationDefinition = .init(
-        "deletion-plan", "GET /deletion-plan", "Describe the unfinished work that a deletion would lose",
-        since: .owedRollbacks
+        "deletion-plan", "GET /deletion-plan", "Describe the unfinished work that a deletion would lose"
     ) { _ in .read(Self()) }
 
     package struct Output: WireDocument {

@@ -53,10 +53,9 @@ package final class OperationDefinition: Sendable, Hashable {
     package let runsUserCode: Bool
     /// The name in the audit log and in metrics.
     package let label: String
-    /// The cluster format version that the operation requires. Below this version, the actor's owner rejects
-    /// the operation, because an older node would forward it as an ordinary action without checking its
-    /// scope.
-    package let firstVersion: FormatVersion
+    /// The format feature that the operation requires, if any. Without it, the actor's owner rejects the
+    /// operation, because an older node would forward it as an ordinary action without checking its scope.
+    package let feature: FormatFeature?
     package let parse: Parser
 
     /// Creates a definition. The defaults describe a read that does not wake the actor.
@@ -76,7 +75,7 @@ package final class OperationDefinition: Sendable, Hashable {
         self.reply = reply
         self.runsUserCode = needsCode
         self.label = label
-        self.firstVersion = since?.firstVersion ?? .v1
+        self.feature = since
         // This includes reads that wake the actor, because the input of a SQL query can make it a write.
         let mayManage: Bool = activation == .wakes && [.operate, .cancel, .read].contains(scope)
         self.parse = { arguments throws(ActorError) in

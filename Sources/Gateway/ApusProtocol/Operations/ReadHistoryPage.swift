@@ -10,7 +10,7 @@ package struct ReadHistoryPage: ReadOperation {
 
     package static let definition: OperationDefinition = .init(
         "history-page", "GET /history?paged=true", "Read a history or an exported run in pages",
-        example: #"{"limit":100}"#, reply: .verbatim, since: .pagedHistories
+        example: #"{"limit":100}"#, reply: .verbatim
     ) {
         let subject: Subject =
             switch (try $0.string("run"), try $0.string("form")) {

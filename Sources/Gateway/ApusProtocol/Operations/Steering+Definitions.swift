@@ -36,7 +36,7 @@ extension Steering {
         },
         define(
             "purge-queue", "Delete the oldest messages of a queue", #"{"queue":"orders"}"#,
-            repetition: .needsIdentity, since: .queuePurges
+            repetition: .needsIdentity
         ) { .purge(queue: try queue($0)) },
         define(
             "redeliver", "Move dead letters back", #"{"queue":"failed","message":1,"to":"orders"}"#,
@@ -44,23 +44,20 @@ extension Steering {
         // An older node would ignore `body`, so the CLI and other nodes send a correction under this name.
         define(
             "redeliver-corrected", "Move a dead letter back with another body",
-            #"{"queue":"failed","message":1,"to":"orders","body":1}"#, repetition: .needsIdentity,
-            since: .correctedRedelivery, redelivery),
+            #"{"queue":"failed","message":1,"to":"orders","body":1}"#, repetition: .needsIdentity, redelivery),
         define(
-            "resend-undelivered", "Resend undelivered messages", repetition: .needsIdentity,
-            since: .undeliveredMessages
+            "resend-undelivered", "Resend undelivered messages", repetition: .needsIdentity
         ) {
             _ in .resendUndelivered
         },
         define(
-            "discard-undelivered", "Delete undelivered messages", repetition: .needsIdentity,
-            since: .undeliveredMessages
+            "discard-undelivered", "Delete undelivered messages", repetition: .needsIdentity
         ) {
             _ in .discardUndelivered
         },
         define(
             "resolve-rollback", "Record an owed rollback as done by hand", #"{"id":1,"reason":"refunded"}"#,
-            repetition: .needsIdentity, since: .owedRollbacks
+            repetition: .needsIdentity
         ) {
             let id: UInt64? = try $0.integer("id")
             let selectsAll: Bool = try $0.flag("all") ?? false
@@ -81,31 +78,29 @@ extension Steering {
 
     private static let settlementDefinitions: [OperationDefinition] = [
         define(
-            "fail-step", "Fail a retrying step", #"{"step":"charge"}"#, repetition: .needsIdentity,
-            since: .stepSettlement
+            "fail-step", "Fail a retrying step", #"{"step":"charge"}"#, repetition: .needsIdentity
         ) { .failStep(try $0.string("step")) },
         define(
             "complete-step", "Complete a retrying step", #"{"step":"charge","result":1}"#,
-            repetition: .needsIdentity, since: .stepSettlement
+            repetition: .needsIdentity
         ) { try .completeStep($0.string("step"), result: $0.member("result")) },
         define(
             "skip-message", "Skip the message that a consumer holds", #"{"queue":"orders","message":1}"#,
-            repetition: .needsIdentity, since: .messageSkips
+            repetition: .needsIdentity
         ) { try .skipMessage($0.integer("message"), queue: $0.string("queue")) },
     ]
 
     private static let scheduleDefinitions: [OperationDefinition] = [
-        define("pause-schedule", "Pause a schedule", #"{"schedule":"daily"}"#, since: .scheduleStatuses) {
+        define("pause-schedule", "Pause a schedule", #"{"schedule":"daily"}"#) {
             .pauseSchedule(try schedule($0))
         },
         define(
-            "resume-schedule", "Resume a paused schedule", #"{"schedule":"daily"}"#, since: .scheduleStatuses
+            "resume-schedule", "Resume a paused schedule", #"{"schedule":"daily"}"#
         ) {
             .resumeSchedule(try schedule($0))
         },
         define(
-            "run-schedule", "Fire a schedule now", #"{"schedule":"daily"}"#, repetition: .needsIdentity,
-            since: .scheduleStatuses
+            "run-schedule", "Fire a schedule now", #"{"schedule":"daily"}"#, repetition: .needsIdentity
         ) { .runSchedule(try schedule($0)) },
     ]
 
@@ -118,17 +113,6 @@ extension Steering {
     /// The value that encodes `true` for an option that an older node must not ignore. Such a node rejects a
     /// string in `preview` or `rollback`, but can perform a command whose flag it does not know.
     private static let requiredOption: String = "required"
-
-    /// The oldest format version at which every node understands the command's options.
-    fileprivate var firstVersionOfOptions: FormatVersion {
-        if options.contains(.rollback) { return FormatFeature.commandOptions.firstVersion }
-        guard options.contains(.preview) else { return .v1 }
-        switch actorCommand {
-        case .rewind: return .v1
-        case .recover: return FormatFeature.recoveryPreviews.firstVersion
-        default: return FormatFeature.commandOptions.firstVersion
-        }
-    }
 
     var optionMembers: JSONMembers {
         var members: JSONMembers = [
@@ -206,16 +190,5 @@ extension Steering {
 
     private static func queue(_ input: OperationArguments) throws -> String {
         try input.name("queue", of: "one of the actor's queues")
-    }
-}
-
-extension ActorRequest.Operation {
-    /// The oldest format version that supports this operation with its options.
-    package var firstVersion: FormatVersion { firstVersion(given: definition) }
-
-    /// Like `firstVersion`, for a caller that has already looked up the operation's definition.
-    package func firstVersion(given definition: OperationDefinition) -> FormatVersion {
-        guard case .steer(let steering) = self else { return definition.firstVersion }
-        return max(definition.firstVersion, steering.firstVersionOfOptions)
     }
 }

@@ -3,7 +3,7 @@ import ApusBase
 /// Reads which commands can help a run. Its owner derives the answer from the plans of those commands.
 package struct ReadAdvice: ReadOperation {
     package static let definition: OperationDefinition = .init(
-        "advice", nil, "Report which commands can help the run", since: .advice
+        "advice", nil, "Report which commands can help the run"
     ) { .read(Self(child: try $0.string("child"))) }
 
     package struct Output: WireDocument {

@@ -121,13 +121,11 @@ package struct UndeliveredMessages: Sendable {
     }
 
     /// Adds a message, and returns the operations that store it.
-    package mutating func add(_ message: UndeliveredMessage, format: FormatVersion) -> [TurnOperation] {
-        var message = message
-        if format < .v6 { message.delivery = MessageDelivery() }
+    package mutating func add(_ message: UndeliveredMessage) -> [TurnOperation] {
         let number = numbers.upperBound
         numbers = numbers.lowerBound..<number + 1
         let put = TurnOperation.put(.undelivered, id: TurnOperation.itemID(number), message.encoded())
-        return format < .v6 ? [put] : [put, Self.attentionMark]
+        return [put, Self.attentionMark]
     }
 
     /// Removes the oldest messages, and returns the operations that delete them.

@@ -105,7 +105,7 @@ struct ActorRun {
     func addCommand(_ steering: CommandRecord) { shared.core.addCommand(steering) }
     /// Adds an actor to the run's list of callers. The change is written with the next record.
     func add(caller: ActorAddress) {
-        guard caller != host.address, host.formatVersion.supports(.runLinks) else { return }
+        guard caller != host.address else { return }
         shared.core.addLink(caller: caller.description)
     }
     func park(_ parking: Parking) { shared.core.park(parking) }

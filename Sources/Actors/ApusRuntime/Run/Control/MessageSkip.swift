@@ -93,9 +93,7 @@ struct MessageSkip {
     func cancel(_ number: UInt64, in queue: String, with error: ActorError) throws -> RunCommandResult {
         if let result = try commands.cancelTakenMessage(number, in: queue, with: error) { return result }
         let absence: String = "message \(number) is not in queue \"\(queue)\""
-        guard !record.hasWorkflowEnded, host.formatVersion.supports(.messageSkips) else {
-            return .unchanged(detail: absence)
-        }
+        guard !record.hasWorkflowEnded else { return .unchanged(detail: absence) }
         let stored: StoredRun = try run.plans.storedRun()
         let isInLoop: Bool = held(number, in: queue, by: stored).contains {
             stored.history.loop(of: $0.scope) != nil

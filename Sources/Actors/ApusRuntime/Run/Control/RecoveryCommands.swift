@@ -32,9 +32,7 @@ struct RecoveryCommands {
         let stored: StoredRun = try run.plans.storedRun()
         var plan: RunPlan = stored.plan(.recover(by: request.steering.by))
         // A changed input ends a retry of owed rollbacks without a stall, so the option also applies to them.
-        if acceptsInputs, plan.awaited.isEmpty || !host.formatVersion.supports(.owedRollbacks) {
-            return endStallByInput(resume: resume)
-        }
+        if acceptsInputs, plan.awaited.isEmpty { return endStallByInput(resume: resume) }
         if status.hasEnded, shared.core.record.forbidsRepetition(by: request.steering) {
             if !plan.awaited.isEmpty || isQuarantined {
                 // Only retry the rollbacks, and end the quarantine.
@@ -47,14 +45,6 @@ struct RecoveryCommands {
         }
         if let refusal = PlanText(plan).refusal(given: rollbacks) { throw refusal }
         if retriesOnlyDeferredRollbacks(plan) { return retryDeferredRollbacks(plan, actions) }
-        let needed: FormatVersion = formatToRetry(isRecovered: plan.recovery != nil)
-        if !plan.awaited.isEmpty, host.formatVersion < needed {
-            // If the format is too old for the rollbacks, the command still does its other work.
-            guard plan.recovery != nil || isQuarantined else {
-                throw ActorError.upgradePending("retrying the rollback of this run", needs: needed)
-            }
-            plan.awaited = []
-        }
         let clauses: [String] = releaseClauses + describe(plan)
         guard !clauses.isEmpty else { return try finishWithoutReopening(plan) }
         let detail: String =
@@ -101,23 +91,9 @@ struct RecoveryCommands {
         return .unchanged(detail: "the run is \(status.name) and does not need recovery")
     }
 
-    /// Whether the run has ended with a complete rollback, which a retry can simply continue.
-    private var hasEndedWithRollback: Bool {
-        status.hasEnded && shared.core.record.failure != nil
-            && shared.core.history.lastRollback(under: .root) == nil
-    }
-
-    private func formatToRetry(isRecovered: Bool) -> FormatVersion {
-        if !status.hasEnded, shared.core.record.failure != nil { return .v1 }
-        guard hasEndedWithRollback, !isRecovered else { return FormatFeature.owedRollbacks.firstVersion }
-        return status == .cancelled ? FormatFeature.cancelledRunRecovery.firstVersion : .v1
-    }
-
     /// Makes failed rollbacks pending again, and makes the next replay run them.
     func retry(_ failed: [RollbackReference]) {
-        // Before format version 8, an ended run cannot save its status, and so ends a second time.
-        let endsAgain: Bool = hasEndedWithRollback && !host.formatVersion.supports(.owedRollbacks)
-        let continuesRollback: Bool = endsAgain || shared.core.record.isRollingBackWholeRun
+        let continuesRollback: Bool = shared.core.record.isRollingBackWholeRun
         if !shared.core.isClosed, request.hasCode { shared.core.updateStatus() }
         run.interruptions.suspend()
         run.ledger.adoptEarlierFailures()

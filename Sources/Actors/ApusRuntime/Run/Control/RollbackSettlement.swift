@@ -61,11 +61,6 @@ struct RollbackSettlement {
         let condition: String = staysPaused ? " when you resume the run" : " next"
         let detail: String = outcome + condition + ", and `runs owed` lists it if that fails" + interruptions
         func claim() throws {
-            // An older node would reverse the effect again.
-            guard host.formatVersion.supports(.rollbackCompletion) else {
-                throw ActorError.upgradePending(
-                    "completing a rollback that is not retrying", needs: .rollbackCompletion)
-            }
             try commands.requireInterruptibleSteps()
             try request.claimActor(true)
         }

@@ -30,16 +30,10 @@ struct RunClosing {
 
     /// Closes a child run. The response to a parent is always recorded, and that record has this change.
     func closeForParent(as closer: RunCloser = .parent) {
-        if host.formatVersion.supports(.compensatedChildren) { shared.core.markClosed(by: closer) }
+        shared.core.markClosed(by: closer)
     }
 
     private func closeProblem() -> RunCommandResult {
-        guard host.formatVersion.supports(.closedProblems) else {
-            let needed: FormatVersion = FormatFeature.closedProblems.firstVersion
-            return .unchanged(
-                detail:
-                    "the run is already failed; closing its problem needs format version \(needed.rawValue)")
-        }
         guard record.closer == nil else { return .unchanged(detail: "the failed run is already closed") }
         let debt: String = record.owedRollbackCount > 0 ? "; its rollbacks stay owed" : ""
         if request.steering.isPreview {

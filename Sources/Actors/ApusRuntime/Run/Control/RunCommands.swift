@@ -298,10 +298,6 @@ struct RunCommands {
         let isPostponed: Bool = plan.isPostponed || plan.refusal != nil
         func claim() throws {
             try requireInterruptibleSteps()
-            if isPostponed, !host.formatVersion.supports(.postponedCommands) {
-                throw ActorError.upgradePending(
-                    "a rollback before a rewind or a restart", needs: .postponedCommands)
-            }
             try claimActor(needsCode: true)
         }
         if isPreview { return preview("the run would be \(outcome)", of: plan, check: claim) }
@@ -341,8 +337,7 @@ struct RunCommands {
     // MARK: Describing the outcome
 
     private func lostRetries(_ plan: RunPlan) -> String {
-        PlanText(plan).lostRetries(
-            given: Rollbacks(in: shared.core.history), repeatOptions, at: host.formatVersion)
+        PlanText(plan).lostRetries(given: Rollbacks(in: shared.core.history), repeatOptions)
     }
 
     private func describe(_ plan: RunPlan, interrupting steps: InterruptedSteps) -> String {
@@ -370,12 +365,10 @@ struct RunCommands {
             return state == .waiting || entry.operation.recordedResult == ChildStart.startedResponse
         }
         guard mayStartChild else { return "" }
-        return host.formatVersion.supports(.runLinks)
-            ? """
+        return """
             ; any child run is not rolled back, and is restarted when this run starts it again, unless it \
             predates release 0.3
             """
-            : "; any child run that exists already keeps its input and its result"
     }
 }
 

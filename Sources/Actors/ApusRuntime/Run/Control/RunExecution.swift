@@ -207,8 +207,7 @@ struct RunExecution: ExecutionControl {
             return
         }
         let released = run.taken.apply(run.plans.planFailure().messages, because: error)
-        var failure = host.turns.failureRecord(of: error)
-        if !host.formatVersion.supports(.errorValues) { failure.value = nil }
+        let failure = host.turns.failureRecord(of: error)
         let step = (error as? StepFailure)?.step
         if shared.core.history.rollbacks(under: .root).isEmpty {
             shared.core.end(.failed, failure: failure, thrownBy: step, at: host.now)
@@ -405,9 +404,7 @@ struct RunExecution: ExecutionControl {
         }
         run.interruptions.suspend()
         shared.core.stall(reason, isQuarantined: isQuarantined, at: host.now)
-        if case .input? = (cause as? Divergence)?.reason, host.formatVersion.supports(.acceptedInputs) {
-            shared.core.markStalledByInput()
-        }
+        if case .input? = (cause as? Divergence)?.reason { shared.core.markStalledByInput() }
         host.logger.error("the run of \(host.address) is stalled: \(reason)")
         host.report(.stalled(cause: cause))
         host.recordStagedChanges()

@@ -13,31 +13,18 @@ struct RunReset {
 
     /// Mixes the run's input into its idempotency keys. Call this before the run starts.
     func digestInput() {
-        if let input = run.state.input, host.formatVersion.supports(.workDigests) {
-            shared.core.setDigest(input: input)
-        }
+        if let input = run.state.input { shared.core.setDigest(input: input) }
     }
 
     /// Plans a command without changing the run. Throws if the command must not take effect.
     func plan(_ command: RunPlan.Command) throws -> RunPlan {
         let plan: RunPlan = try uncheckedPlan(command)
         if let refusal = PlanText(plan).refusal(given: Rollbacks(in: shared.core.history)) { throw refusal }
-        if case .cancel = command { return plan }
-        for letter in plan.messages(.deadLetter) {
-            let queue: String = host.kind.deadLetters.queue(for: letter.message.queue)
-            guard host.queues.deadLetterRejection(by: queue, host) == .oldFormat else { continue }
-            throw ActorError.upgradePending(
-                "keeping the message of an interrupted consumer", needs: .defaultDeadLetters)
-        }
         return plan
     }
 
     func uncheckedPlan(_ command: RunPlan.Command) throws -> RunPlan {
-        var stored: StoredRun = try run.plans.storedRun()
-        if !host.formatVersion.supports(.processedBranches) {
-            stored.finishedBranches = run.forks.finishedBranches
-        }
-        return stored.plan(command)
+        try run.plans.storedRun().plan(command)
     }
 
     /// Closes the current execution, and rewinds or restarts the run. The plan must await no rollback.

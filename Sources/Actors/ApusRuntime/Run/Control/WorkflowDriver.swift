@@ -286,9 +286,6 @@ final class WorkflowDriver: RunDriver {
     @concurrent func fork(_ request: ForkRequest) async throws -> [BranchResult] {
         try await audit?.check(request.name, in: request.scope)
         let end = try await run.scheduler.performOperation { [self] in
-            var request = request
-            // The encodings need the same version of history entries as generated values.
-            if !host.formatVersion.supports(.generatedValueCounts) { request.items?.randomEncodings = [] }
             try run.forks.start(request, resuming: $0)
         }
         // Compensate the steps that the fork interrupted, because their outcomes will never be known.

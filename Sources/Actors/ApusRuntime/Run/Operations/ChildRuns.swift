@@ -59,8 +59,7 @@ struct ChildRuns {
     /// Adds a child to the run record. This needs no immediate write, because after a crash the child is
     /// found by replay or in `startingChildren`.
     private func adopt(_ child: String, progress: Progress) {
-        let isLinked = progress == .answered && host.formatVersion.supports(.runLinks)
-        let isAdopted = shared.core.adopt(child: child, isKnownLinked: isLinked)
+        let isAdopted = shared.core.adopt(child: child, isKnownLinked: progress == .answered)
         // At the child limit, stall the run only for a new child. A replay also reaches children that have
         // already ended and been pruned.
         if !isAdopted, progress == .new { recorder.stall(Self.tooManyChildren) }
@@ -105,10 +104,6 @@ struct ChildRuns {
         }
         let path: HistoryPath = recorder.path(of: name, in: scope)
         let request: ChildCall.Request = try request(for: start, at: path)
-        // Older formats cannot link a child to its parent, and use a plain call.
-        guard host.formatVersion.supports(.runLinks) else {
-            return .ready(Start(call: start, progress: .new))
-        }
         if endsWithParent { shared.core.expect(child: start.target.description) }
         var call = start
         call.action = ChildCall.action
@@ -119,7 +114,6 @@ struct ChildRuns {
     /// Chooses the request of a new start. Stalls the run if its rollback cannot be recorded.
     private func request(for start: OutgoingCall, at path: HistoryPath) throws -> ChildCall.Request {
         guard start.childStart?.rollsBack == true else { return .start(input: start.input) }
-        try recorder.requireFormat(.childRollbacks, for: "starting a child run with a rollback")
         // The rollback and its call are recorded below the start.
         guard path.components.count + 2 <= HistoryPath.depthMax else {
             throw recorder.stall("\"\(path)\" is nested too deeply to record its rollback")

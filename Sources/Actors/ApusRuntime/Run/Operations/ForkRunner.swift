@@ -81,11 +81,6 @@ struct ForkRunner {
     var tasks: [Task<Void, Never>] { Array(state.branches.values) }
     var taskCount: Int { state.branches.count }
 
-    /// The branches that have ended while their forks continue.
-    var finishedBranches: Set<HistoryPath> {
-        Set(state.activeForks.values.flatMap { scopes(of: $0, ended: true) }.map { recorder.path(of: $0) })
-    }
-
     /// Returns the scopes of the branches that have ended, or of those that are still running.
     private func scopes(of fork: Execution, ended: Bool) -> [Node] {
         let outcomes = shared.core.forks[fork.node]?.outcomes ?? []
@@ -141,7 +136,7 @@ struct ForkRunner {
         guard Set(branchNames).isSuperset(of: found) else {
             throw stall(at: node, recorded: found, asked: branchNames)
         }
-        if let items = request.items, host.formatVersion.supports(.itemIdentities) {
+        if let items = request.items {
             // Record the item order before any step runs, so that items keep their idempotency keys.
             let entry = shared.core.recordItems(items, of: node)
             if let entry { host.record([TurnOperation(entry)]) }
@@ -265,7 +260,7 @@ struct ForkRunner {
             return
         }
         do {
-            if case .failure = result { try taken.requireRoomForFailure(of: scope) }
+            if case .failure = result { try taken.requireRoomForDeadLetters(of: scope, mayRedeliver: true) }
         } catch {
             // The run has stalled, and its replay ends this branch again.
             return
@@ -279,7 +274,7 @@ struct ForkRunner {
 
     /// Stores that a branch has processed its messages, which only the end of its fork would show otherwise.
     private func markProcessed(in branch: Node) {
-        guard !host.kind.queues.isEmpty, host.formatVersion.supports(.processedBranches) else { return }
+        guard !host.kind.queues.isEmpty else { return }
         let marks: [HistoryEntry] = shared.core.markProcessed(in: branch, at: host.now)
         if !marks.isEmpty { host.record(marks.map(TurnOperation.init)) }
     }
@@ -312,8 +307,7 @@ struct ForkRunner {
             endReplay(of: fork)
             return
         }
-        let records = Self.records(
-            of: fork, outcomes: outcomes, keepsValues: host.formatVersion.supports(.errorValues))
+        let records = Self.records(of: fork, outcomes: outcomes)
         let outcome: HistoryOperation = fork.request.rule.isRace ? .race(records) : .join(records)
         let letters: RunChange
         do {
@@ -352,10 +346,8 @@ struct ForkRunner {
 
     /// Returns the stored form of the outcomes. Unfinished branches count as cancelled, and the failure
     /// messages share one size limit. The first failures also keep their values.
-    private static func records(
-        of fork: Execution, outcomes: [BranchOutcome?], keepsValues: Bool
-    ) -> [BranchRecord] {
-        var spareBytes: Int = keepsValues ? errorValueBytesMax : 0
+    private static func records(of fork: Execution, outcomes: [BranchOutcome?]) -> [BranchRecord] {
+        var spareBytes: Int = errorValueBytesMax
         let messageBytes = max(failureBytesPerBranchMin, failureBytesMax / max(1, outcomes.count))
         return zip(fork.request.branches, outcomes).map { branch, outcome in
             var stored: BranchOutcome = (outcome ?? .cancelled).truncated(to: messageBytes)

@@ -79,19 +79,17 @@ struct RunCalls {
             // Use the recorded deadline or lack of one, unless a deploy has removed the timeout (W107).
             let deadline = timeout == nil ? nil : recordedDeadline
             if outgoing.awaitsRun, awaitedRuns.mayBeWithdrawn(at: node) {
-                sent = try renew(sent, as: outgoing, until: deadline, at: node, in: scope)
+                sent = renew(sent, as: outgoing, until: deadline, at: node, in: scope)
             } else if deadline != recordedDeadline {
                 host.record([recorder.addEntry(.call(sent, deadline: deadline, .waiting), at: node)])
             }
             awaitResponse(to: sent, needsRun: needsRun, until: deadline, at: node, resuming: call)
         default:
-            let message = try makeMessage(for: outgoing, at: node, in: scope)
+            let message = makeMessage(for: outgoing, at: node, in: scope)
             post(message, at: node, resuming: call) { sent, operation in
                 var sent =
                     outgoing.rollback == nil ? sent : recording(outgoing.action, outgoing.input, in: sent)
-                if let start = outgoing.childStart, host.formatVersion.supports(.callArguments) {
-                    sent.request = start.request
-                }
+                if let start = outgoing.childStart { sent.request = start.request }
                 if outgoing.awaitsRun { sent.request = awaitedRuns.requestToRecord }
                 let deadline = timeout.map { (host.now + $0).rawValue }
                 let entry = recorder.addEntry(.call(sent, deadline: deadline, .waiting), at: node)
@@ -108,17 +106,15 @@ struct RunCalls {
     /// Adds the argument of a compensated operation, which its rollback can read.
     private func recording(_ name: String, _ argument: [UInt8], in sent: SentMessage) -> SentMessage {
         var sent: SentMessage = sent
-        if host.formatVersion.supports(.callArguments) {
-            sent.request = SentMessage.Request(name: name, argument: argument)
-        }
+        sent.request = SentMessage.Request(name: name, argument: argument)
         return sent
     }
 
     /// Replaces a wait that its target may no longer have. The new wait keeps the recorded target.
     private func renew(
         _ old: SentMessage, as outgoing: OutgoingCall, until deadline: UInt64?, at node: Node, in scope: Node
-    ) throws -> SentMessage {
-        var message = try makeMessage(for: outgoing, at: node, in: scope)
+    ) -> SentMessage {
+        var message = makeMessage(for: outgoing, at: node, in: scope)
         if let target = ActorAddress(path: old.target) { message.target = target }
         let withdrawal = awaitedRuns.withdraw([old])
         let posted = host.post(message)
@@ -129,18 +125,12 @@ struct RunCalls {
         return sent
     }
 
-    /// Builds the message of a new call. Stalls the run if the format version does not support the call.
-    private func makeMessage(for outgoing: OutgoingCall, at node: Node, in scope: Node) throws -> ActorMessage
-    {
-        if let options = OutgoingCall.request(in: outgoing.action)?.options {
-            let hasDefaultOptions = options == MessageOptions()
-            let needed: FormatFeature = hasDefaultOptions ? .queueRequests : .requestOptions
-            try recorder.requireFormat(needed, for: "a request to another actor's queue")
-        }
+    /// Builds the message of a new call.
+    private func makeMessage(for outgoing: OutgoingCall, at node: Node, in scope: Node) -> ActorMessage {
         let content = ActorMessage.Content.call(action: outgoing.action, input: outgoing.input)
         var message = host.message(content, to: outgoing.target, in: recorder.traces.trace(at: node))
         let callsAction = !outgoing.needsRun && outgoing.action != ChildCall.action
-        if callsAction, host.formatVersion.supports(.workDigests) {
+        if callsAction {
             // The hash lets the receiver recognize the work if a restored run repeats the call.
             message.workHash = StableNames.seed(
                 run: recorder.executionName(in: scope), path: recorder.path(of: node),

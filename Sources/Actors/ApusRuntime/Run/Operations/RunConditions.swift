@@ -23,7 +23,7 @@ struct RunConditions {
         case .wait(_, let outcome):
             call.resume(.success(outcome == .met))
             return
-        default: try recorder.requireFormat(.conditionWaits, for: "waiting for a condition")
+        default: break
         }
         try begin(request, at: node, recorded: recorded, until: deadline, resuming: call)
     }

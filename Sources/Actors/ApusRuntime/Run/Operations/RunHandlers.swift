@@ -49,8 +49,7 @@ struct RunHandlers {
             if let replies { host.record(replies) }
             return nil
         }
-        try recorder.requireFormat(.defaultDeadLetters, for: "keeping the failed message of a consumer")
-        try taken.requireRoomForFailure(of: scope)
+        try taken.requireRoomForDeadLetters(of: scope, mayRedeliver: true)
         var record = host.turns.failureRecord(of: failure)
         record.value = nil
         try recorder.requireOpen(scope)

@@ -176,7 +176,6 @@ struct ScopeRunner {
 
     /// Lists the pending compensations of the iterations that are about to be pruned (W282).
     private func recordPrunedCompensations(of loop: Node, before end: UInt64) {
-        guard host.formatVersion.supports(.prunedRollbacks) else { return }
         let earlier: PrunedRollbacks = shared.core.history.prunedRollbacks(of: loop) ?? PrunedRollbacks()
         if earlier.hasMore { return }
         var pruned: PrunedRollbacks = earlier
@@ -220,7 +219,7 @@ struct ScopeRunner {
         recorder.warnings.scopeFailed(scope)
         // During a replay for a rollback, the command's plan decides on the messages.
         let isRollingBack: Bool = shared.core.rollbackCause != nil
-        if !isRollingBack { try taken.requireRoomForFailure(of: scope) }
+        if !isRollingBack { try taken.requireRoomForDeadLetters(of: scope, mayRedeliver: true) }
         if let loop = shared.core.history.loop(of: scope) {
             switch shared.core.history.recordedOperation(at: loop) {
             // Record a loop that fails in its first iteration, so that a replay does not treat it as new.
@@ -285,7 +284,6 @@ struct ScopeRunner {
     /// - Returns: The previous digest.
     func addToDigest(_ bytes: [UInt8], in scope: Node) throws -> InputDigest {
         try recorder.requireOpen(scope)
-        try recorder.requireFormat(.agents, for: "a tool call of an agent")
         let outer = shared.core.history.inputDigest(in: shared.core.history.branch(of: scope))
         replaceDigest(outer, by: outer.adding(bytes), in: scope)
         return outer

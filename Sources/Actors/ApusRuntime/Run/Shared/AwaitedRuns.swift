@@ -36,7 +36,6 @@ struct AwaitedRuns {
 
     /// Posts the withdrawals of calls. The caller must write the operations in the next record.
     func withdraw(_ calls: [SentMessage]) -> [TurnOperation] {
-        guard !calls.isEmpty, host.formatVersion.supports(.waitWithdrawals) else { return [] }
         var operations: [TurnOperation] = []
         var byteCount = 0
         for call in calls.prefix(Self.countMax) where byteCount < Self.bytesMax {
@@ -53,13 +52,12 @@ struct AwaitedRuns {
     /// is reported only for a `start` with a pending rollback.
     var requestToRecord: SentMessage.Request? {
         let isSaga: Bool = shared.core.history.lastRollback(under: .root) != nil
-        return isSaga && host.formatVersion.supports(.compensatedChildren) ? .awaitRun : nil
+        return isSaga ? .awaitRun : nil
     }
 
     /// Whether the call at `node` was sent before a command that can reopen a cancelled wait.
     func mayBeWithdrawn(at node: WorkflowCore.Node) -> Bool {
-        guard host.formatVersion.supports(.waitWithdrawals), let entry = shared.core.history.entry(at: node)
-        else { return false }
+        guard let entry = shared.core.history.entry(at: node) else { return false }
         let commands = shared.core.record.recentCommands.filter { $0.time >= entry.recordedAt }
         // A full list may have dropped such a command.
         if commands.count == CommandRecord.countMax { return true }

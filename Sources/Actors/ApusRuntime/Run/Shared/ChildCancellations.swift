@@ -23,12 +23,11 @@ struct ChildCancellations {
     }
 
     private var recorder: RunRecorder { RunRecorder(host, shared) }
-    private var closesChildren: Bool { host.formatVersion.supports(.compensatedChildren) }
 
     /// Unregisters a child whose end the run has awaited. The end of the run must still close a failed child,
     /// which therefore stays registered, unless that would keep the actor from expiring.
     func release(_ child: String, hasFailed: Bool) {
-        if hasFailed, closesChildren {
+        if hasFailed {
             guard host.kind.retention.idle != nil, shared.core.record.children.contains(child) else { return }
             if shared.cancellations.releasedChildren.count < RunCore.childrenMax {
                 shared.cancellations.releasedChildren.insert(child)
@@ -51,7 +50,7 @@ struct ChildCancellations {
         let unlinked = post(
             .call(action: steering.action, input: steering.document.bytes), to: children.unlinked)
         let linked = post(content(of: .cancel), to: children.linked + ending.sorted())
-        if closesChildren { shared.core.expectEnds(of: linked.map(\.message)) }
+        shared.core.expectEnds(of: linked.map(\.message))
         return (unlinked + linked).map(\.operation)
     }
 
@@ -61,7 +60,7 @@ struct ChildCancellations {
         let record: RunRecord = shared.core.record
         let linked: Set<String> = shared.cancellations.releasedChildren.union(
             record.children.suffix(record.linkedChildCount))
-        guard closesChildren, !linked.isEmpty, record.isReversingAllWork else { return [] }
+        guard !linked.isEmpty, record.isReversingAllWork else { return [] }
         let failed: [String] = shared.core.history.entries.compactMap { entry in
             guard case .call(let sent, _, .answered(let reply)) = entry.operation else { return nil }
             return ReplyRecord.isRunFailure(reply) ? sent.target : nil
@@ -76,7 +75,7 @@ struct ChildCancellations {
 
     /// Closes those of `children` that have failed or were cancelled against advice and bulk commands.
     func close(_ children: [String]) -> [TurnOperation] {
-        guard closesChildren, !children.isEmpty else { return [] }
+        guard !children.isEmpty else { return [] }
         return post(content(of: .close), to: children).map(\.operation)
     }
 

@@ -97,8 +97,7 @@ struct GeneratedValueCheck {
         if !isAligned {
             try handleMismatch(of: counter, with: recorded ?? GeneratedValues(), at: node, in: scope)
         }
-        guard recorded == nil, counter.values.count > 0, host.formatVersion.supports(.generatedValueCounts)
-        else { return }
+        guard recorded == nil, counter.values.count > 0 else { return }
         shared.core.add(counter.values, at: point, of: node)
     }
 

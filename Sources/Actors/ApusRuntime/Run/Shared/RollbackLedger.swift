@@ -9,7 +9,7 @@ import Logging
 /// Stores the rollbacks that an actor owes (W155). Each change joins the actor's next record, which must
 /// also have the rollback's history entry.
 ///
-/// Before format version 8, only the history shows a failed rollback.
+/// Only the history shows a rollback that failed before format version 8.
 struct RollbackLedger {
     typealias Node = WorkflowCore.Node
 
@@ -36,7 +36,6 @@ struct RollbackLedger {
 
     /// Stores the rollbacks at `nodes` as owed, or replaces their errors.
     func owe(_ nodes: [Node], because failure: FailureRecord) {
-        guard host.formatVersion.supports(.owedRollbacks) else { return }
         let builder: OwedRollbackBuilder = builder
         for (node, work) in zip(nodes, rollbacks.work(of: nodes)) {
             store(builder.build(node, as: work, failure: failure, at: host.now.rawValue))
@@ -172,7 +171,7 @@ struct RollbackLedger {
 
     /// Stores the rollbacks that failed before format version 8, while the history still has them.
     func adoptEarlierFailures() {
-        guard host.formatVersion.supports(.owedRollbacks), host.replayCheck == nil else { return }
+        guard host.replayCheck == nil else { return }
         for owed in builder.buildFailed(except: contains) { store(owed) }
     }
 

@@ -63,8 +63,7 @@ struct RunPlans {
 
     private func withQueues(_ history: WorkflowCore) -> StoredRun {
         var run: StoredRun = withoutQueues(history)
-        PlannedQueues(of: host.kind, format: host.formatVersion, at: host.now) { host.queues.mailbox }
-            .attach(to: &run)
+        PlannedQueues(of: host.kind, at: host.now) { host.queues.mailbox }.attach(to: &run)
         return run
     }
 }

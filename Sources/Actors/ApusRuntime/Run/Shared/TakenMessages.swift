@@ -28,7 +28,7 @@ struct TakenMessages {
     func record(_ messages: [TakenMessage], at node: Node, deadline: UInt64?) {
         // Only tests switch this rule off.
         let removed = host.settings.rules.contains(.atomicDequeue) ? messages : []
-        if host.formatVersion.supports(.workDigests) { shared.core.addToDigest(messages, at: node) }
+        shared.core.addToDigest(messages, at: node)
         let entry = recorder.addEntry(.next(deadline: deadline, taken: messages), at: node)
         host.record([entry] + removed.map { .deleteMessage($0.number) })
     }
@@ -118,14 +118,6 @@ struct TakenMessages {
         if let message { try requireRoom(forDeadLetter: message) }
     }
 
-    /// Like `requireRoomForDeadLetters`, for the messages of `next` and `batch`. They have no default
-    /// dead-letter queue before format version 7.
-    func requireRoomForFailure(of scope: Node) throws(RunClosed) {
-        if host.formatVersion.supports(.defaultDeadLetters) {
-            try requireRoomForDeadLetters(of: scope, mayRedeliver: true)
-        }
-    }
-
     /// Expires old dead letters, and stalls the run if the dead-letter queue of a message is still full.
     private func requireRoom(forDeadLetter message: TakenMessage) throws(RunClosed) {
         let queue = host.kind.deadLetters.queue(for: message.queue)
@@ -152,8 +144,7 @@ struct TakenMessages {
     /// Returns the operation that records the release of a received message, or nil if it is already
     /// recorded.
     private func markReleased(_ message: TakenMessage, at node: Node, index: Int) -> TurnOperation? {
-        let needsDistinction: Bool =
-            host.formatVersion.supports(.releasedMessages) && host.kind.expectsReply(to: message)
+        let needsDistinction: Bool = host.kind.expectsReply(to: message)
         let number: UInt64 = message.number
         return settle(
             at: node, index: index,
@@ -283,8 +274,6 @@ struct TakenMessages {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
         for (node, index, message) in shared.core.history.takenMessages(in: scope) {
-            guard host.formatVersion.supports(.defaultDeadLetters) || host.kind.requiresCompletion(message)
-            else { continue }
             let settled = markReleased(message, at: node, index: index)
             guard let settled else { continue }
             operations.append(settled)

@@ -232,13 +232,11 @@ struct RemoteSteps {
         return keptOrigin(of: step) == nil ? replaced : log.input
     }
 
-    /// Describes a step's next job, or returns nil if the format version cannot store that.
+    /// Describes a step's next job, or returns nil if the step has no job.
     private func origin(of step: StepExecution, on worker: String) -> JobOrigin? {
-        guard host.formatVersion.supports(.jobDetails), let task = step.request.job?.task,
-            let hash = inputHash(of: step)
-        else { return nil }
+        guard let task = step.request.job?.task, let hash = inputHash(of: step) else { return nil }
         let isSingleAttempt = step.request.retry.retries == 0
-        let input: [UInt8]? = host.formatVersion.supports(.stepInputs) ? step.jobInput?.json.bytes : nil
+        let input: [UInt8]? = step.jobInput?.json.bytes
         return JobOrigin(
             task: task, inputHash: hash, input: input, isSingleAttempt: isSingleAttempt, worker: worker)
     }
@@ -321,8 +319,7 @@ struct RemoteSteps {
         step.span = claim.jobState?.span.take()
         var pause: ClaimChanges.Pause?
         if let delay, let key = step.request.limit?.key { pause = (key: key, duration: delay) }
-        let needsOldFormat = reason.isReportedByWorker && !host.formatVersion.supports(.jobDetails)
-        host.claims?.remove(claim, as: .endJob(needsOldFormat ? .finished : reason, pause: pause))
+        host.claims?.remove(claim, as: .endJob(reason, pause: pause))
     }
 
     /// Removes the claim and then records the outcome, so that no other request of the lease is accepted.

@@ -21,13 +21,6 @@ struct StepEmitter {
         guard steps.isRunning(step, attempt: number), step.lastStreamClosedAttempt < number else {
             return call.failAtEpochEnd()
         }
-        guard host.formatVersion.supports(.streams) else {
-            // Stall the run until the format is upgraded. A retry would repeat the step's side effects and
-            // fail again.
-            let error = ActorError.upgradePending("writing to a stream", needs: .streams)
-            recorder.stall(error.stallReason, cause: error)
-            return call.failAtEpochEnd()
-        }
         steps.heartbeat(of: step, attempt: number)
         let writer =
             step.streamWriter
@@ -56,11 +49,6 @@ struct StepEmitter {
         steps.heartbeat(of: step, attempt: number)
         guard case .write(var write) = request else {
             return BlobService.perform(request, at: address, for: host, call)
-        }
-        guard host.formatVersion.supports(.blobs) else {
-            let error = ActorError.blobsNeedUpgrade
-            recorder.stall(error.stallReason, cause: error)
-            return call.failAtEpochEnd()
         }
         let holder: String = "\(step.ticket)"
         write.origin = .attempt(holder: holder)

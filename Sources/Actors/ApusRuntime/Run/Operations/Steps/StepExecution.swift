@@ -194,7 +194,7 @@ final class StepExecution: @unchecked Sendable {
     /// Passes the logged lines to the run, which stores them with the step's next entry.
     func flushLog() {
         let lines: LogTail? = unflushedLines.withLock { $0.take() }
-        guard let lines, host.formatVersion.supports(.stepLogs) else { return }
+        guard let lines else { return }
         shared.core.addLogLines(lines, to: ticket, at: host.now)
     }
 

@@ -131,12 +131,9 @@ struct StepFailures {
             host.handleEvent { fail(step, with: failure, timedOut: timedOut, after: result) }
             return
         }
-        var failure = failure
         var state = StepState.failed(failure, timedOut: timedOut)
         if let result, step.request.rollback != nil || canRepeatCommit(of: step) {
-            // Keep the result for the compensation or a recovery. Before format version 7, such an entry
-            // cannot store the error's value, so drop that now, and a replay throws an identical error.
-            if !host.formatVersion.supports(.commitRecovery) { failure.value = nil }
+            // Keep the result for the compensation or a recovery.
             state = .uncommitted(value: result.bytes, failure)
         }
         guard let progress = shared.core.steps[step.ticket] else { return }
@@ -161,7 +158,7 @@ struct StepFailures {
     /// Whether a recovery could commit the step's result. A failure discards its stream output and blobs.
     private func canRepeatCommit(of step: StepExecution) -> Bool {
         let hasBlobs: Bool = step.blobHolder.map(host.blobs.hasBlobs(heldBy:)) ?? false
-        return host.formatVersion.supports(.commitRecovery) && step.streamWriter == nil && !hasBlobs
+        return step.streamWriter == nil && !hasBlobs
     }
 
     /// Identifies a failed step or compensation to `onFailure`.

@@ -10,12 +10,6 @@ struct StepInputs {
     private var shared: SharedRunState { context.shared }
     private var recorder: RunRecorder { RunRecorder(host, shared) }
 
-    /// Returns the JSON to record. Before format version 7, a step runs without recording its input.
-    func json(of request: StepRequest) -> [UInt8]? {
-        guard let input = request.input, host.formatVersion.supports(.stepInputs) else { return nil }
-        return input.json
-    }
-
     /// Logs that a remote step keeps the input of its first job, although the code computes another one.
     func reportIfChanged(_ job: RemoteJob, from origin: JobOrigin, of step: StepExecution) {
         guard let recorded = origin.input else { return }

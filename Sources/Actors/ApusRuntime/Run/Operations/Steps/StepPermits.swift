@@ -92,13 +92,7 @@ struct StepPermits {
         let checksPause: Bool = pauseCheck.applies(to: step)
         let hadClaim: Bool =
             checksPause && existingClaim(of: path, keys: limit?.keys ?? [], ticket: step.ticket) != nil
-        let access: Access
-        do {
-            access = try requestAccess(for: path, limit: limit, ticket: step.ticket)
-        } catch {
-            // The run has stalled, which ends the step.
-            return
-        }
+        let access: Access = requestAccess(for: path, limit: limit, ticket: step.ticket)
         switch access {
         case .granted(let claim):
             if let claim { host.claims?.start(claim) }
@@ -137,7 +131,7 @@ struct StepPermits {
         }
         let path = Self.truncatedPath(
             HistoryPath(recorder.path(of: scope).components + [.name(name)]))
-        let access = try requestAccess(for: path, limit: limit, ticket: nil)
+        let access = requestAccess(for: path, limit: limit, ticket: nil)
         if case .granted = access {
             call.succeed()
             return
@@ -167,10 +161,7 @@ struct StepPermits {
 
     /// Decides whether a step may start now. If it must wait and has no claim yet, adds one, unless the
     /// backlog or the outbox is full. `ticket` is nil for a reservation, whose step is not open yet.
-    /// - Throws: After stalling the run, if the limit needs a newer format.
-    private func requestAccess(
-        for step: String, limit: StepLimit?, ticket: RunCore.Ticket?
-    ) throws(RunClosed) -> Access {
+    private func requestAccess(for step: String, limit: StepLimit?, ticket: RunCore.Ticket?) -> Access {
         // A host without claims does not limit its steps.
         guard let claims = host.claims else { return .granted(nil) }
         let keys = limit?.keys ?? []
@@ -182,19 +173,12 @@ struct StepPermits {
         // Replace a claim whose limit keys differ from the step's. Either the limit is new, or the limit's
         // partition lost the request. Remove the old claim last, so that the step always has a stored claim.
         defer { if let known { claims.remove(known) } }
-        return try addClaimIfNeeded(for: step, limit: limit, to: claims)
+        return addClaimIfNeeded(for: step, limit: limit, to: claims)
     }
 
     /// Queues a step that has no matching claim. A step without a limit starts at once if the node has room.
-    private func addClaimIfNeeded(
-        for step: String, limit: StepLimit?, to claims: StepClaims
-    ) throws(RunClosed) -> Access {
-        if let limit {
-            try requireFormat(of: limit)
-        } else if claims.capacity.hasRoom || !host.formatVersion.supports(.limits) {
-            // Older formats cannot store claims, so node capacity is not enforced.
-            return .granted(nil)
-        }
+    private func addClaimIfNeeded(for step: String, limit: StepLimit?, to claims: StepClaims) -> Access {
+        if limit == nil, claims.capacity.hasRoom { return .granted(nil) }
         let key = Self.deferralKey(for: limit?.keys ?? [])
         let isDeferred = deferBehindOwnClaim(for: key)
         if isDeferred { return .deferred(key: key) }
@@ -214,18 +198,6 @@ struct StepPermits {
 
     /// Combines a step's limit keys into its key in `deferredSteps`.
     private static func deferralKey(for keys: [String]) -> ExactString { keys.joined(separator: "\n").exact }
-
-    /// Stalls the run until the format version supports every feature of the limit.
-    private func requireFormat(of limit: StepLimit) throws(RunClosed) {
-        if limit.task != nil, !host.formatVersion.supports(.remoteSteps) {
-            throw recorder.stall(ActorError.tasksNeedUpgrade.stallReason, cause: ActorError.tasksNeedUpgrade)
-        }
-        if limit.isLimitedTask {
-            try recorder.requireFormat(.limitedRemoteSteps, for: "a remote step with a limit")
-        }
-        try recorder.requireFormat(.limits, for: "a step with a limit")
-        if let feature = limit.version4Feature { try recorder.requireFormat(.extendedLimits, for: feature) }
-    }
 
     /// Returns whether a step must wait behind another claim of this run because the backlog is full. That
     /// claim triggers `resumeDeferred` when it leaves the backlog. It must have the same key, so that a

@@ -150,7 +150,7 @@ struct StepRunner {
         let (ticket, decision) = shared.core.open(
             node, in: request.scope, retry: request.retry, isRollback: request.isRollback,
             compensatesFailure: request.compensatesFailure, isRenamed: request.formerName != nil,
-            input: inputs.json(of: request), recorded: recorded, isPostponed: isPostponed,
+            input: request.input?.json, recorded: recorded, isPostponed: isPostponed,
             needsPermit: permits.areNeeded(for: request, isPostponed: isPostponed), at: host.now)
         let step = register(request, at: node, ticket: ticket, resuming: continuation)
         if recorded != nil { compensations.addIfAttempted(step, recorded: recorded) }
