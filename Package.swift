@@ -222,7 +222,9 @@ let package = Package(
         .systemLibrary(name: "CApusZlib", path: "Sources/Base/CApusZlib", providers: [.apt(["zlib1g-dev"])]),
 
         // The actor runtime and the workflow engine
-        module("ApusActorCore", in: "Actors", ["ApusBase", "ApusProtocol", deque, heap], engine),
+        module(
+            "ApusActorCore", in: "Actors", ["ApusBase", "ApusProtocol", "ApusWorkflowCore", deque, heap],
+            engine),
         module(
             "ApusActorData", in: "Actors",
             ["Apus", "ApusActorCore", "ApusBase", "ApusProtocol", "ApusStorage", "ApusWorkflowCore"], engine),

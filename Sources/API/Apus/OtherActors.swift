@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
@@ -65,25 +66,27 @@ public struct ActionCall<Output: Codable & Sendable>: Sendable {
 /// A call to another actor's action, for the host to deliver.
 package struct OutgoingCall: Sendable {
     package var target: ActorAddress
-    package var action: String
-    package var input: [UInt8]
+    package var content: ActorMessage.Content
+    /// The JSON that the program has passed.
+    package let input: [UInt8]
     /// Nil for the input of a built-in action.
     package var inputType: Any.Type?
     package var rollback: TurnCompensation?
     /// Set if the call starts a child run.
     package var childStart: ChildStart?
 
-    /// Creates a call to a built-in action.
-    init(_ action: String, _ input: [UInt8], of target: ActorAddress) {
+    /// The name under which the call is stored.
+    package var action: String { content.storedCall?.name ?? "" }
+
+    /// Creates a built-in operation.
+    init(_ content: ActorMessage.Content, of target: ActorAddress) {
         self.target = target
-        self.action = action
-        self.input = input
+        self.content = content
+        input = content.storedCall?.argument ?? []
     }
 
     init<Output>(_ call: ActionCall<Output>, of target: ActorAddress) throws {
-        self.target = target
-        action = try call.name.get()
-        input = try call.input.get()
+        self.init(.call(action: try call.name.get(), input: try call.input.get()), of: target)
         inputType = call.inputType
     }
 }
@@ -91,9 +94,10 @@ package struct OutgoingCall: Sendable {
 /// A message for another actor's queue, or a call whose result is discarded.
 package struct OutgoingPost: Sendable {
     package var target: ActorAddress
-    /// The name of the queue, or of the action if `isCall` is true.
+    /// The name of the queue, or of the action if `call` is set.
     package var queue: String
-    package var isCall: Bool = false
+    /// The call, or nil for a message to a queue.
+    package var call: ActorMessage.Content?
     /// Whether a rollback whose turn makes this call waits for the response.
     package var isAwaitedByRollback: Bool = true
     package var body: [UInt8]
@@ -106,10 +110,12 @@ package struct OutgoingPost: Sendable {
     /// The largest body that the target's queue accepts, as the sender's code declares it.
     package var bodyBytesMax: Int = .max
 
+    package var isCall: Bool { call != nil }
+
     init(oneWay call: OutgoingCall) {
         (target, queue, body) = (call.target, call.action, call.input)
         (delay, options) = (.zero, MessageOptions())
-        isCall = true
+        self.call = call.content
     }
 
     init<Queues: Declarations, Body, Reply>(

@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 
@@ -23,7 +24,7 @@ extension Turn {
     ) {
         post {
             let input = try input.map { try PayloadCoding.encode($0) } ?? Payload.null.bytes
-            return OutgoingCall(OperationDefinition.getOrCreate.action, input, of: try .of(kind, key))
+            return OutgoingCall(.create(input: input), of: try .of(kind, key))
         }
     }
 
@@ -35,7 +36,7 @@ extension Turn {
     public mutating func destroy<R: Registry, Other: DurableActor>(
         _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...
     ) {
-        post { OutgoingCall(OperationDefinition.destroy.action, Payload.null.bytes, of: try .of(kind, key)) }
+        post { OutgoingCall(.destroy, of: try .of(kind, key)) }
     }
 
     private mutating func post(_ call: () throws -> OutgoingCall) {

@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 
@@ -95,41 +96,10 @@ extension Workflow {
 }
 
 extension OutgoingCall {
-    /// The action name prefix that marks a call as a queue request. The queue's name follows the prefix.
-    /// Requires format version 3.
-    private static let requestPrefix = "apus:request:"
-
-    /// The prefix of a request with options, followed by `DELAY/PRIORITY/KEY/QUEUE` (format version 4).
-    private static let optionsPrefix: String = "apus:request-with:"
-
     init(_ request: OutgoingPost) {
-        let (options, millis) = (
-            request.options, (UInt64(clamping: request.delay.wholeMicroseconds) + 999) / 1_000
-        )
-        let key = ActorKey.percentEncoded(options.deduplicationKey ?? "")
-        let prefix =
-            millis == 0 && options == MessageOptions()
-            ? Self.requestPrefix : "\(Self.optionsPrefix)\(millis)/\(options.priority)/\(key)/"
-        self.init(prefix + request.queue, request.body, of: request.target)
+        var options: MessageOptions = request.options
+        options.delayMillis = (UInt64(clamping: request.delay.wholeMicroseconds) + 999) / 1_000
+        self.init(.request(queue: request.queue, body: request.body, options), of: request.target)
         inputType = request.bodyType
-    }
-
-    /// Returns the queue name if `action` encodes a queue request, and nil otherwise.
-    package static func queue(requestedBy action: String) -> String? { request(in: action)?.queue }
-
-    package static func request(in action: String) -> (queue: String, options: MessageOptions)? {
-        if action.hasPrefix(requestPrefix) {
-            return (String(action.dropFirst(requestPrefix.count)), MessageOptions())
-        }
-        guard action.hasPrefix(optionsPrefix) else { return nil }
-        let parts = action.dropFirst(optionsPrefix.count).split(
-            separator: "/", maxSplits: 3, omittingEmptySubsequences: false)
-        guard parts.count == 4, let millis = UInt64(parts[0]), let priority = UInt8(parts[1]) else {
-            return nil
-        }
-        let key = parts[2].isEmpty ? nil : parts[2].percentDecoded
-        return (
-            String(parts[3]), MessageOptions(delayMillis: millis, priority: priority, deduplicationKey: key)
-        )
     }
 }

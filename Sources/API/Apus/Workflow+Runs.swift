@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
@@ -83,9 +84,8 @@ private enum RunEnd {
         within timeout: Duration?
     ) async throws -> [UInt8]? {
         // Pass the timeout, so that the target can discard the wait after it expires.
-        let limit = timeout.map { Array(String($0.wholeMicroseconds / 1_000 + 1_000).utf8) }
-        let call = OutgoingCall(
-            OperationDefinition.awaitRun.action, limit ?? Payload.null.bytes, of: target)
+        let limit: UInt64? = timeout.map { UInt64(clamping: $0.wholeMicroseconds / 1_000 + 1_000) }
+        let call = OutgoingCall(.awaitRun(timeoutMillis: limit), of: target)
         let output: [UInt8]?
         do {
             output = try await workflow.driver.call(name, in: workflow.scope, call, within: timeout)
@@ -103,13 +103,13 @@ private enum RunEnd {
 extension OutgoingCall {
     fileprivate init<Input: Encodable>(starting child: ActorAddress, input: Input?, rollsBack: Bool) throws {
         let json: [UInt8] = try input.map { try PayloadCoding.encode($0) } ?? Payload.null.bytes
-        self.init(OperationDefinition.getOrCreate.action, json, of: child)
+        self.init(.create(input: json), of: child)
         inputType = Input.self
         childStart = ChildStart(input: json, rollsBack: rollsBack)
     }
 
     fileprivate init(cancelling target: ActorAddress, _ rollback: Bool, by sender: ActorAddress) {
         let steering = Steering(.cancel(rollback: rollback), by: sender.description)
-        self.init(steering.action, steering.document.bytes, of: target)
+        self.init(.cancelRun(command: steering.document.bytes), of: target)
     }
 }

@@ -188,9 +188,10 @@ struct RunComponentTests {
                 .wake(at: nil)
             })
         host.settle()
-        let actions = host.postedMessages.map {
-            if case .call(let action, _) = $0.content { action } else { "" }
+        let contents: [ActorMessage.Content] = host.postedMessages.map(\.content)
+        guard contents.count == 2, case .startChild = contents[0], case .endChild = contents[1] else {
+            Issue.record("expected the start and the end of a child, not \(contents)")
+            return
         }
-        #expect(actions == [ChildCall.action, ChildCall.action])
     }
 }

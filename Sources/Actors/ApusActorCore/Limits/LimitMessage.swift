@@ -40,9 +40,6 @@ package enum LimitMessage: Hashable, Sendable {
     package static let grantReply: [UInt8] = []
     /// The reply to `check` if the limit has no entry for the step.
     package static let unknownStepReply: [UInt8] = [1]
-    package static let action = "apus:limit"
-    /// The action name used instead of `action` for messages sent through `MessageFlow.limit`.
-    package static let flowAction: String = "apus:limit-flow"
     /// The offset added to message numbers in `MessageFlow.limit`, so that they cannot collide with those in
     /// the request flow.
     package static let flowOffset: UInt64 = 1 << 48

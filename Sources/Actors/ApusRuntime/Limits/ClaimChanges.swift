@@ -162,11 +162,10 @@ struct ClaimChanges {
             case .acquire, .release, .check, .redeclare, .start, .queueJob, .startJob, .endJob:
                 wasRequestedInLimitFlow || limit.taskName != nil
             }
-        let action = usesLimitFlow ? LimitMessage.flowAction : LimitMessage.action
         let posted = outbox.post(
             ActorMessage(
                 sender: claim.record.address, target: limit, actorID: claim.record.actor,
-                content: .call(action: action, input: message.encoded())))
+                content: .limit(message: message.encoded(), usesLimitFlow: usesLimitFlow)))
         body.append(posted.operation)
         return posted.number + (usesLimitFlow ? LimitMessage.flowOffset : 0)
     }

@@ -63,7 +63,8 @@ final class Limiter {
     /// Applies a `LimitMessage`. The changes and the new inbox position are written in the same record. If
     /// the backlog cannot be read, the position does not advance, and the sender repeats the message.
     func receive(_ message: ActorMessage, at place: InboxPosition) {
-        guard case .call(_, let input) = message.content, let content = try? LimitMessage.decode(input) else {
+        guard case .limit(let input, _) = message.content, let content = try? LimitMessage.decode(input)
+        else {
             // Skip the message, because a retry would fail too, and would block all later messages.
             shard.logger.error("cannot decode a message from \(message.sender) to \(message.target)")
             partition.record([partition.inbox.markApplied(place)])

@@ -162,7 +162,7 @@ extension LiveActor {
 }
 
 extension ActorMessage {
-    /// The equivalent client operation; nil for a response.
+    /// The equivalent client operation, or nil if there is none.
     var operation: ActorRequest.Operation? {
         switch content {
         case .send(let queue, let body, let delivery):
@@ -170,10 +170,16 @@ extension ActorMessage {
                 delayMillis: delivery.delayMicros / 1_000, priority: delivery.priority,
                 deduplicationKey: delivery.deduplicationKey)
             return .send(queue: queue, body: Payload(body), options: options)
-        case .call(_, let input) where createsTarget:
+        case .create(let input):
             return .getOrCreate(input: Payload(input) == .null ? nil : Payload(input))
         case .call(let action, let input): return .action(action, input: Payload(input))
-        case .answer, .returned: return nil
+        case .request(let queue, let body, let options):
+            return .request(queue: queue, body: Payload(body), timeoutMillis: nil, options: options)
+        case .destroy: return .destroy
+        case .awaitRun: return .awaitRun
+        case .cancelRun(let command):
+            return ActorRequest.Operation(forwarded: Steering.cancel.action, input: Payload(command))
+        case .startChild, .endChild, .withdrawWait, .limit, .finishResend, .answer, .returned: return nil
         }
     }
 }

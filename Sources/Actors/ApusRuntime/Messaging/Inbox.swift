@@ -158,7 +158,7 @@ final class Inbox {
             if error.awaitedVersion != nil {
                 // A format upgrade is required. Store a call to retry it later, but leave a queue message in
                 // the sender's outbox.
-                guard case .call = message.content else { return waitForUpgrade(message, error) }
+                if message.isSend { return waitForUpgrade(message, error) }
                 partition.calls.begin(message, place)
                 return .performed
             }
@@ -207,10 +207,8 @@ final class Inbox {
         }
         let missing = PendingWork(message)?.missingDeclaration(in: kind)?.reason
         switch message.content {
-        case .call where message.createsTarget: break
-        case .call(let action, _)
-        where ActorRequest.Operation.isCallableByRuns(action) || action == ChildCall.action
-            || OutgoingCall.queue(requestedBy: action) != nil:
+        case .create where message.isOneWay: break
+        case .create, .request, .startChild, .endChild, .cancelRun, .awaitRun, .withdrawWait:
             partition.calls.begin(message, place)
             return .performed
         case .call(let action, _):
@@ -218,7 +216,7 @@ final class Inbox {
                 partition.calls.begin(message, place)
                 return .performed
             }
-        case .send, .answer, .returned: break
+        case .send, .destroy, .limit, .finishResend, .answer, .returned: break
         }
         let actor: LiveActor
         switch try partition.actors.find(address, isAbsent: isAbsent) {
@@ -250,20 +248,19 @@ final class Inbox {
             try actor.parts.queues.intake.receive(
                 body, to: kind.storedNames.queue(queue), delivery, in: message.trace,
                 position: { markApplied(place) }, actor)
-        case .call(_, let input) where message.createsTarget:
+        case .create(let input):
             if Payload(input) != .null, actor.input == nil {
                 shard.logger.warning(
                     "\(address) already exists without an input; the input from \(message.sender) is ignored")
             }
             partition.record([markApplied(place)])
+        case .call where actor.isParked, .destroy where actor.isParked: partition.calls.begin(message, place)
+        case .call where actor.run.hasUnseenState, .destroy where actor.run.hasUnseenState:
+            return .unchecked(actor)
         case .call(let action, let input):
-            if actor.isParked {
-                partition.calls.begin(message, place)
-            } else {
-                if actor.run.hasUnseenState { return .unchecked(actor) }
-                try actor.receive(kind.storedNames.action(action), input, message, at: place)
-            }
-        case .answer, .returned: break
+            try actor.receive(kind.storedNames.action(action), input, message, at: place)
+        case .destroy: try actor.receive("onDestroy", [], message, at: place)
+        default: throw ActorError.internalError
         }
         return .performed
     }
@@ -287,14 +284,13 @@ final class Inbox {
     /// The wait ends after `blockedStreamTimeout`, because those steps may depend on later messages in the
     /// same stream.
     private func waitsForBacklog(_ message: ActorMessage, _ place: InboxPosition) -> Bool {
-        guard shard.liveActors.capacity.roomForChildren <= 0, !message.destroysTarget else { return false }
+        guard shard.liveActors.capacity.roomForChildren <= 0 else { return false }
+        switch message.content {
+        case .create where message.isOneWay, .send, .call, .request:
+            return !partition.calls.exists(message.target) && mayBlock(place)
         // Do not block the stream for a call that starts a child run. `DeferredStarts` queues such calls.
-        if !message.isOneWay, case .call(let action, _) = message.content,
-            ActorRequest.Operation.isCallableByRuns(action) || action == ChildCall.action
-        {
-            return false
+        default: return false
         }
-        return !partition.calls.exists(message.target) && mayBlock(place)
     }
 
     /// Whether the message may keep blocking its stream. The first call starts `blockedStreamTimeout`.
@@ -365,7 +361,7 @@ final class Inbox {
                     time: partition.now(shard.reading).rawValue, target: message.sender, queue: queue,
                     body: body, error: error, delivery: delivery)
                 try storeUndelivered(returned, with: stored.id, place)
-            case .send, .call: return drop(message, place)
+            default: return drop(message, place)
             }
             return .performed
         } catch {
@@ -416,7 +412,7 @@ final class Inbox {
                         body: body, error: error, delivery: delivery),
                     isNew: message.reportedAt == nil, markApplied(place), actor)
                 return .performed
-            case .send, .call: break
+            default: break
             }
         }
         return drop(message, place)

@@ -4,6 +4,7 @@ import ApusBase
 import ApusExecutor
 import ApusProtocol
 import ApusStorage
+import ApusWorkflowCore
 import Logging
 
 /// The messages from a partition's actors to other actors. A message is stored in its turn's record, sent
@@ -131,8 +132,9 @@ final class Outbox {
         let content: ActorMessage.Content =
             if case .send(let queue, let body, let delivery) = message.content {
                 .returned(queue: queue, body: body, error: reply, delivery)
-            } else if message.isOneWay, case .call(let action, let input) = message.content {
-                .returned(queue: UndeliveredMessage.actionPrefix + action, body: input, error: reply)
+            } else if message.isOneWay, let call = message.content.storedCall {
+                .returned(
+                    queue: UndeliveredMessage.actionPrefix + call.name, body: call.argument, error: reply)
             } else {
                 .answer(to: place.number, reply: reply)
             }

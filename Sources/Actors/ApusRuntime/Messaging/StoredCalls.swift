@@ -162,10 +162,10 @@ final class StoredCalls {
     }
 
     /// Deletes a withdrawal together with its wait, if the target still has that wait.
-    private func withdraw(_ withdrawal: WaitWithdrawal, _ message: ActorMessage, _ place: InboxPosition) {
+    private func withdrawWait(_ call: UInt64, _ message: ActorMessage, _ place: InboxPosition) {
         // The next epoch repeats both stored calls.
         guard partition.isServing, !shard.isStopping else { return }
-        let wait = inboxPosition(from: place.source, withdrawal.call)
+        let wait = inboxPosition(from: place.source, call)
         let queue = partition.actors.slot(at: message.target)?.queue
         let wasWaiting = queue?.withdrawWait(wait.identity, of: message.sender) ?? false
         let ended = wasWaiting ? [wait, place] : [place]
@@ -174,8 +174,8 @@ final class StoredCalls {
     }
 
     func execute(_ message: ActorMessage, _ place: InboxPosition) {
-        if let withdrawal = WaitWithdrawal(message) {
-            withdraw(withdrawal, message, place)
+        if case .withdrawWait(let call) = message.content {
+            withdrawWait(call, message, place)
             return
         }
         if let resend = Resend(message) {
@@ -186,27 +186,16 @@ final class StoredCalls {
             }
             return
         }
-        let (action, input): (String, [UInt8]) =
-            if case .call(let action, let input) = message.content { (action, input) } else { ("", []) }
-        let child = action == ChildCall.action ? try? ChildCall.decode(input) : nil
-        var operation = ActorRequest.Operation(forwarded: action, input: Payload(input))
-        if let child {
-            do {
-                guard let chosen = try self.operation(for: child, message) else {
-                    return end(message, place, .success(Self.childStartedReply))
-                }
-                operation = chosen
-            } catch {
-                shard.logger.error("cannot read \(message.target): \(error)")
-                return end(message, place, .failure(.hostFailure(error)))
+        let child: ChildCall? = message.childCall
+        var operation: ActorRequest.Operation
+        do {
+            guard let chosen = try self.operation(for: message) else {
+                return end(message, place, .success(Self.childStartedReply))
             }
-        } else if message.isSend, let send = message.operation {
-            operation = send
-        } else if message.destroysTarget {
-            operation = .destroy
-        } else if let (queue, options) = OutgoingCall.request(in: action) {
-            operation = .request(
-                queue: queue, body: Payload(input), timeoutMillis: nil, options: options)
+            operation = chosen
+        } catch {
+            shard.logger.error("cannot read \(message.target): \(error)")
+            return end(message, place, .failure(.hostFailure(error)))
         }
         if let kind = shard.kinds[message.target.kind.name] {
             let missing = PendingWork(message)?.missingDeclaration(in: kind)?.reason
@@ -218,8 +207,7 @@ final class StoredCalls {
             identity: place.identity)
         request.actorTrace = message.trace
         let isSteered = child != nil && operation.isManagementCommand
-        // A call that awaits a run passes its optional timeout as the input.
-        let limit = message.awaitsRun ? UInt64(String(decoding: input, as: UTF8.self)) : nil
+        let limit: UInt64? = if case .awaitRun(let timeout) = message.content { timeout } else { nil }
         // Token 0 is never issued to a client, so no client can abandon this request.
         let work = ShardRequest(
             token: RequestToken(rawValue: 0), request: request, partition: partition.id,
@@ -288,9 +276,13 @@ final class StoredCalls {
 
     private static let childStartedReply = ActorReply.output(Payload("true"))
 
-    /// Returns the operation that starts, restarts or cancels a child run for its parent. Returns nil if an
-    /// earlier delivery of the same call has already started the child.
-    private func operation(for call: ChildCall, _ message: ActorMessage) throws -> ActorRequest.Operation? {
+    /// Returns the operation that executes a stored call. Returns nil if the call starts a child run that an
+    /// earlier delivery of the same call has already started.
+    private func operation(for message: ActorMessage) throws -> ActorRequest.Operation? {
+        guard let call = message.childCall else {
+            guard let operation = message.operation else { throw ActorError.internalError }
+            return operation
+        }
         let sender = message.sender.description
         guard let bytes = call.request.input else {
             return .steer(Steering(.cancel(rollback: true), by: sender))
@@ -339,13 +331,11 @@ final class StoredCalls {
             retryLater(message, place)
             return
         }
-        if case .call(let action, let input) = message.content, case .failure(let error) = result,
-            case .steer(let steering) = ActorRequest.Operation(forwarded: action, input: Payload(input))
-        {
+        if case .cancelRun = message.content, case .failure(let error) = result {
             // Log the error, because the parent run may have ended and would never see it.
             shard.logger.warning(
                 """
-                \(steering.name) of \(message.target), requested by \(message.sender), was rejected: \
+                cancel of \(message.target), requested by \(message.sender), was rejected: \
                 \(error.message)
                 """)
         }
@@ -380,14 +370,24 @@ extension ActorMessage {
     var isSend: Bool { if case .send = content { true } else { false } }
 
     fileprivate var awaitsRun: Bool {
-        guard case .call(let action, _) = content else { return false }
-        return action == OperationDefinition.awaitRun.action
+        switch content {
+        case .awaitRun, .withdrawWait: true
+        default: false
+        }
     }
 
     fileprivate var startsRun: Bool {
-        guard case .call(let action, let input) = content else { return false }
-        guard action == ChildCall.action else { return action == OperationDefinition.getOrCreate.action }
-        return (try? ChildCall.decode(input).request.input) != nil
+        switch content {
+        case .create, .startChild: true
+        default: false
+        }
+    }
+
+    fileprivate var childCall: ChildCall? {
+        switch content {
+        case .startChild(let call), .endChild(let call): call
+        default: nil
+        }
     }
 }
 

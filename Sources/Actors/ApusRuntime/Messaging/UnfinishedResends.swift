@@ -7,24 +7,20 @@ import Logging
 /// A resend of undelivered messages that needs several records. It is stored as a call from the sender to
 /// itself, so the partition's next owner continues it.
 struct Resend: Sendable {
-    private static let action: String = "apus:finish-resend"
-
     let address: ActorAddress
     let sender: ActorID
     /// The number after the last message that the resend covers.
     let endNumber: UInt64
 
     var message: ActorMessage {
-        let content = ActorMessage.Content.call(action: Self.action, input: TurnOperation.itemID(endNumber))
-        return ActorMessage(sender: address, target: address, actorID: sender, content: content)
+        ActorMessage(
+            sender: address, target: address, actorID: sender, content: .finishResend(endNumber: endNumber))
     }
 }
 
 extension Resend {
     init?(_ message: ActorMessage) {
-        guard case .call(Self.action, let input) = message.content,
-            let endNumber = try? TurnOperation.itemNumber(input)
-        else { return nil }
+        guard case .finishResend(let endNumber) = message.content else { return nil }
         self.init(address: message.target, sender: message.actorID, endNumber: endNumber)
     }
 }

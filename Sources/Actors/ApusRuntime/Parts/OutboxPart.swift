@@ -171,9 +171,8 @@ final class OutboxPart: ActorPart {
 extension TurnHost {
     func message(_ post: OutgoingPost) -> ActorMessage {
         let content: ActorMessage.Content =
-            post.isCall
-            ? .call(action: post.queue, input: post.body)
-            : .send(queue: post.queue, body: post.body, MessageDelivery(post.options, delay: post.delay))
+            post.call
+            ?? .send(queue: post.queue, body: post.body, MessageDelivery(post.options, delay: post.delay))
         return unawaitedMessage(content, to: post.target, in: post.trace)
     }
 
@@ -182,7 +181,7 @@ extension TurnHost {
         _ content: ActorMessage.Content, to target: ActorAddress, in trace: TraceContext?
     ) -> ActorMessage {
         var message = message(content, to: target, in: trace)
-        guard case .call = content else { return message }
+        if message.isSend { return message }
         // Set `workHash` to the current time to keep the call's idempotency keys unique. Message numbers
         // alone can repeat after a backup is restored.
         message.workHash = now.rawValue

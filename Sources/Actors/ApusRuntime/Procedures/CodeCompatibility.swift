@@ -17,19 +17,14 @@ enum PendingWork {
     /// responses and other built-in calls.
     init?(_ message: ActorMessage) {
         switch message.content {
-        case .send(let queue, let body, _): self = .message(queue: queue, body: body)
-        case .call(OperationDefinition.getOrCreate.action, let input): self = .creation(input: input)
-        case .call(ChildCall.action, let call):
-            guard let input = try? ChildCall.decode(call).request.input else { return nil }
-            self = .creation(input: input)
-        case .call(let action, let input):
-            guard !message.destroysTarget,
-                !ActorRequest.Operation.isCallableByRuns(action)
-            else { return nil }
-            self =
-                OutgoingCall.queue(requestedBy: action).map { .message(queue: $0, body: input) }
-                ?? .action(action, input: input)
-        case .answer, .returned: return nil
+        case .send(let queue, let body, _), .request(let queue, let body, _):
+            self = .message(queue: queue, body: body)
+        case .create(let input): self = .creation(input: input)
+        case .startChild(let child): self = .creation(input: child.request.input ?? Payload.null.bytes)
+        case .call(let action, let input): self = .action(action, input: input)
+        case .destroy, .endChild, .cancelRun, .awaitRun, .withdrawWait, .limit, .finishResend, .answer,
+            .returned:
+            return nil
         }
     }
 

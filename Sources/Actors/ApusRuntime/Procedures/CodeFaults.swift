@@ -66,7 +66,7 @@ struct CodeFaults: ActorProcedure {
             parts.deduplication.respond(to: request, with: .failure(.codeTrapped), actor)
         case .message(let message, let place, let done):
             // Report `unavailable` so that the sender retries a message that was not processed.
-            guard isAction, case .call = message.content else { return done(.unavailable) }
+            guard isAction, !message.isSend, !message.isResponse else { return done(.unavailable) }
             place.partition.inbox.reject(message, place, .codeTrapped)
             let result = BatchResult.received(through: place.number, isHeld: false)
             shard.whenCommitted(place.partition, .callback { done($0 ? result : .unavailable) })

@@ -41,7 +41,7 @@ struct RepeatedActions {
             guard case .call(let sent, _, .answered(let reply))? = history.recordedOperation(at: node),
                 let target = ActorAddress(path: sent.target), let kind = kinds[target.kind.name]
             else { return false }
-            if let name = sent.request?.name { return OutgoingCall.queue(requestedBy: name) != nil }
+            if let call = sent.recordedCall { return if case .request = call { true } else { false } }
             let awaitsChild: Bool = ReplyRecord.isRunFailure(reply) && run.hasStarted(child: sent.target)
             return !awaitsChild && !kind.queuesWithReplies.isEmpty
         }

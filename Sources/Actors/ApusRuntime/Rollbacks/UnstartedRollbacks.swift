@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusWorkflowCore
 
 /// Keeps the entries on which the state of a rollback without attempts depends: its operation, the marks of
@@ -141,6 +142,6 @@ extension HistoryEntry {
 
     fileprivate var answersChildRollback: Bool {
         guard case .call(let sent, _, .answered) = operation else { return false }
-        return sent.request?.name == ChildCall.action
+        return sent.endsChild
     }
 }

@@ -138,11 +138,4 @@ extension ActorRequest.Operation {
             definition.idempotency != .needsIdentity
         }
     }
-
-    /// Returns whether a workflow run may call this reserved action on another actor. Runs may only create an
-    /// actor, wait for its run, or cancel its run.
-    package static func isCallableByRuns(_ action: String) -> Bool {
-        OperationDefinition.named(action: action).map([.awaitRun, .getOrCreate, Steering.cancel].contains)
-            ?? false
-    }
 }

@@ -104,7 +104,7 @@ extension Steering {
         ) { .runSchedule(try schedule($0)) },
     ]
 
-    static let cancel: OperationDefinition = define(
+    package static let cancel: OperationDefinition = define(
         "cancel", "Cancel the run", #"{"rollback":false}"#, scope: .cancel
     ) { .cancel(rollback: try $0.flag("rollback") ?? false) }
 

@@ -1,5 +1,7 @@
 import ApusActorCore
 import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
 import Testing
 
 /// Tests the exact encoding of messages. It must not change, because later releases read stored outboxes, and
@@ -56,6 +58,38 @@ struct MessageCodingTests {
         }
         #expect(throws: WireError.unknown(what: "message content", value: 6)) {
             try ActorMessage.decode(Self.headerBytes + [6])
+        }
+    }
+
+    private static let link: ParentLink = ParentLink(actor: [1], run: [2], path: HistoryPath([.name("a")]))
+    private static let start: ChildCall = ChildCall(.start(input: [0x31]), from: link)
+    private static let end: ChildCall = ChildCall(.rollBack, from: link)
+    private static let reservedCalls: [(content: ActorMessage.Content, action: String, input: [UInt8])] = [
+        (.create(input: [0x31]), "apus:start", [0x31]),
+        (.destroy, "apus:destroy", Array("null".utf8)),
+        (.startChild(start), "apus:child", start.encoded()),
+        (.endChild(end), "apus:child", end.encoded()),
+        (.cancelRun(command: Array("{}".utf8)), "apus:cancel", Array("{}".utf8)),
+        (.awaitRun(timeoutMillis: nil), "apus:await-run", Array("null".utf8)),
+        (.awaitRun(timeoutMillis: 1_500), "apus:await-run", Array("1500".utf8)),
+        (.withdrawWait(call: 7), "apus:await-run", Array("-7".utf8)),
+        (.request(queue: "q", body: [7], MessageOptions()), "apus:request:q", [7]),
+        (
+            .request(
+                queue: "q/r", body: [7], MessageOptions(delayMillis: 5, priority: 9, deduplicationKey: "a/b")),
+            "apus:request-with:5/9/a%2Fb/q/r", [7]
+        ),
+        (.limit(message: [1], usesLimitFlow: false), "apus:limit", [1]),
+        (.limit(message: [1], usesLimitFlow: true), "apus:limit-flow", [1]),
+        (.finishResend(endNumber: 258), "apus:finish-resend", [0, 0, 0, 0, 0, 0, 1, 2]),
+    ]
+
+    @Test("A built-in operation is stored as the call of a reserved action")
+    func operationsAreStoredAsCalls() throws {
+        for (content, action, input) in Self.reservedCalls {
+            let stored: [UInt8] = Self.message(.call(action: action, input: input)).encoded()
+            #expect(Self.message(content).encoded() == stored, "\(content)")
+            #expect(try ActorMessage.decode(stored).content == content)
         }
     }
 

@@ -110,7 +110,7 @@ struct UndeliveredBacklogTests {
     func resendMatchesGoldenBytes() throws {
         let address = try #require(ActorAddress(path: Self.sender))
         let message = Resend(address: address, sender: ActorID(rawValue: 3), endNumber: 258).message
-        #expect(message.content == .call(action: "apus:finish-resend", input: [0, 0, 0, 0, 0, 0, 1, 2]))
+        #expect(message.content == .finishResend(endNumber: 258))
         #expect(Resend(message)?.endNumber == 258)
     }
 

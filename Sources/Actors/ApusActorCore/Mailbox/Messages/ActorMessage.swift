@@ -1,5 +1,6 @@
 import ApusBase
 import ApusProtocol
+import ApusWorkflowCore
 
 /// A message from one actor to another, or the response to such a message (W60).
 package struct ActorMessage: Hashable, Sendable {
@@ -15,6 +16,26 @@ package struct ActorMessage: Hashable, Sendable {
         case send(queue: String, body: [UInt8], MessageDelivery)
         /// Calls an action of the target, which sends a response.
         case call(action: String, input: [UInt8])
+        /// Enqueues a message at the target, and awaits its reply.
+        case request(queue: String, body: [UInt8], MessageOptions)
+        /// Creates the target unless it exists. An omitted input is the JSON value `null`.
+        case create(input: [UInt8])
+        /// Destroys the target if it exists.
+        case destroy
+        /// Starts the target as a child run of the sender.
+        case startChild(ChildCall)
+        /// Cancels, rolls back or closes a child run of the sender.
+        case endChild(ChildCall)
+        /// Cancels the target's run. The command is the document of a `Steering`.
+        case cancelRun(command: [UInt8])
+        /// Awaits the end of the target's run. The target discards the wait after the timeout.
+        case awaitRun(timeoutMillis: UInt64?)
+        /// Ends the sender's earlier `awaitRun`, which had this message number. It has no response.
+        case withdrawWait(call: UInt64)
+        /// An encoded `LimitMessage`.
+        case limit(message: [UInt8], usesLimitFlow: Bool)
+        /// Continues the sender's resend of its undelivered messages whose numbers are below `endNumber`.
+        case finishResend(endNumber: UInt64)
         /// The response to the call with this message number, as encoded by the host.
         case answer(to: UInt64, reply: [UInt8])
         /// Returns an undeliverable message to its sender, with the error as encoded by the host. Delivery
@@ -57,23 +78,16 @@ package struct ActorMessage: Hashable, Sendable {
     /// Whether this is a response or a returned message.
     package var isResponse: Bool {
         switch content {
-        case .send, .call: false
         case .answer, .returned: true
+        default: false
         }
     }
 
     /// Whether this call destroys its target.
-    package var destroysTarget: Bool { isOneWayCall(of: .destroy) }
-    /// Whether this one-way call only creates its target.
-    package var createsTarget: Bool { isOneWayCall(of: .getOrCreate) }
-
-    private func isOneWayCall(of operation: OperationDefinition) -> Bool {
-        guard isOneWay, case .call(let action, _) = content else { return false }
-        return action == operation.action
-    }
+    package var destroysTarget: Bool { if case .destroy = content { true } else { false } }
 
     package var flow: MessageFlow {
-        if case .call(LimitMessage.flowAction, _) = content, target.isLimit { return .limit }
+        if case .limit(_, usesLimitFlow: true) = content, target.isLimit { return .limit }
         return isResponse ? .answer : .request
     }
 
@@ -84,6 +98,12 @@ package struct ActorMessage: Hashable, Sendable {
         switch content {
         case .send(let queue, let body, _): queue.utf8.count + body.count
         case .call(let action, let input): action.utf8.count + input.count
+        case .request(let queue, let body, let options):
+            // Percent-encoding can triple the key.
+            queue.utf8.count + body.count + 3 * (options.deduplicationKey?.utf8.count ?? 0)
+        case .create(let input), .cancelRun(let input), .limit(let input, _): input.count
+        case .startChild(let child): child.request.input?.count ?? 0
+        case .destroy, .endChild, .awaitRun, .withdrawWait, .finishResend: 0
         case .answer(_, let reply): reply.count
         case .returned(let queue, let body, let error, _): queue.utf8.count + body.count + error.count
         }
@@ -102,10 +122,6 @@ package struct ActorMessage: Hashable, Sendable {
             writer.string(queue)
             writer.blob(body)
             delivery.write(to: &writer)
-        case .call(let action, let input):
-            writer.byte(2)
-            writer.string(action)
-            writer.blob(input)
         case .answer(let number, let reply):
             writer.byte(3)
             writer.varint(number)
@@ -116,6 +132,12 @@ package struct ActorMessage: Hashable, Sendable {
             writer.blob(body)
             writer.blob(error)
             if !delivery.isDefault { delivery.write(to: &writer) }
+        default:
+            // Every other content is a call.
+            guard let call = content.storedCall else { preconditionFailure("a call has a stored form") }
+            writer.byte(2)
+            writer.string(call.name)
+            writer.blob(call.argument)
         }
         if workHash != nil || isOneWay {
             writer.fixed(workHash ?? 0)
@@ -144,7 +166,7 @@ package struct ActorMessage: Hashable, Sendable {
             content = .send(queue: queue, body: body, try MessageDelivery.read(&reader))
         case 2:
             let action = try reader.string()
-            content = .call(action: action, input: try reader.blob())
+            content = Content(storedCall: SentMessage.Request(name: action, argument: try reader.blob()))
         case 3:
             let number = try reader.varint()
             content = .answer(to: number, reply: try reader.blob())

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusWorkflowCore
 
 /// An undeliverable message, stored with the sending actor until an operator resends or discards it.
 package struct UndeliveredMessage: Hashable, Sendable {
@@ -10,11 +11,13 @@ package struct UndeliveredMessage: Hashable, Sendable {
 
     /// Converts a stored `queue` value for display: a noun ("queue", "action" or "operation") and a name.
     package static func destination(_ queue: String) -> (noun: String, name: String) {
-        if queue == actionPrefix + "apus:start" { return ("operation", "create") }
-        if queue == actionPrefix + "apus:destroy" { return ("operation", "destroy") }
-        return (
-            queue.hasPrefix(actionPrefix) ? "action" : "queue", String(queue.trimmingPrefix(actionPrefix))
-        )
+        guard queue.hasPrefix(actionPrefix) else { return ("queue", queue) }
+        let call = SentMessage.Request(name: String(queue.trimmingPrefix(actionPrefix)), argument: [])
+        switch ActorMessage.Content(storedCall: call) {
+        case .create: return ("operation", "create")
+        case .destroy: return ("operation", "destroy")
+        default: return ("action", call.name)
+        }
     }
 
     /// When the failure was reported, in microseconds since 1970.
@@ -41,7 +44,8 @@ package struct UndeliveredMessage: Hashable, Sendable {
     /// The message or the one-way call as it was sent.
     package var content: ActorMessage.Content {
         guard queue.hasPrefix(Self.actionPrefix) else { return .send(queue: queue, body: body, delivery) }
-        return .call(action: String(queue.trimmingPrefix(Self.actionPrefix)), input: body)
+        let action = String(queue.trimmingPrefix(Self.actionPrefix))
+        return ActorMessage.Content(storedCall: SentMessage.Request(name: action, argument: body))
     }
 
     package func encoded() -> [UInt8] {

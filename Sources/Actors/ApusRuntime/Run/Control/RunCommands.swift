@@ -203,9 +203,7 @@ struct RunCommands {
     func retryChildRollbacks() throws -> RunCommandResult? {
         let history: WorkflowCore = shared.core.history
         let calls: [Rollbacks.Call] = history.rollbacks(under: .root).flatMap(Rollbacks(in: history).calls)
-        let waiting: [SentMessage] = calls.filter { $0.state == .waiting }.map(\.sent).filter {
-            $0.request?.name == ChildCall.action
-        }
+        let waiting: [SentMessage] = calls.filter { $0.state == .waiting }.map(\.sent).filter(\.endsChild)
         guard shared.core.record.isExecuting, !waiting.isEmpty else { return nil }
         let children: String = waiting.map(\.target).joined(separator: ", ")
         let verb: String = isPreview ? "would be" : "is"
@@ -214,8 +212,9 @@ struct RunCommands {
         try claimActor(needsCode: false)
         // The recorded call still receives the outcome, so these responses are dropped.
         let posts: [TurnOperation] = waiting.compactMap { sent in
-            guard let request = sent.request, let child = ActorAddress(path: sent.target) else { return nil }
-            let content = ActorMessage.Content.call(action: request.name, input: request.argument)
+            guard let content = sent.recordedCall, let child = ActorAddress(path: sent.target) else {
+                return nil
+            }
             return host.post(host.message(content, to: child, in: nil)).operation
         }
         host.record(RunChange(operations: posts) + request.recordCommand(detail))

@@ -106,8 +106,7 @@ struct ChildRuns {
         let request: ChildCall.Request = try request(for: start, at: path)
         if endsWithParent { shared.core.expect(child: start.target.description) }
         var call = start
-        call.action = ChildCall.action
-        call.input = ChildCall(request, from: recorder.parentLink(at: path, in: scope)).encoded()
+        call.content = .startChild(ChildCall(request, from: recorder.parentLink(at: path, in: scope)))
         return .ready(Start(call: call, progress: .new))
     }
 

@@ -1,4 +1,5 @@
 import Apus
+import ApusActorCore
 import ApusActorData
 import ApusBase
 import ApusProtocol
@@ -109,7 +110,7 @@ struct RollbackTurns {
             case .failure(let error)? = try? ReplyRecord.decode(reply)
         else { return nil }
         let action: String = call.sent.request?.name ?? ""
-        let outcome: String = action == ChildCall.action ? "was not rolled back" : "rejected \"\(action)\""
+        let outcome: String = call.sent.endsChild ? "was not rolled back" : "rejected \"\(action)\""
         var rejection: ActorError = error
         rejection.message = "\(call.sent.target) \(outcome): \(error.message)"
         return FailureRecord(describing: rejection)
@@ -118,7 +119,7 @@ struct RollbackTurns {
     private func awaitResponse(to sent: SentMessage, at pendingCall: Node) {
         var goal = RunWait.Goal.answer(target: sent.target)
         // Unlike an action, a request can stay unanswered indefinitely.
-        if let action = sent.request?.name, let queue = OutgoingCall.queue(requestedBy: action) {
+        if case .request(let queue, _, _) = sent.recordedCall {
             let path: String = recorder.path(of: pendingCall).description
             goal = .requestOutcome(operation: path, target: sent.target, queue: queue)
         }

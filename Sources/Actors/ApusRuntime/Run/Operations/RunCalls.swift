@@ -127,9 +127,8 @@ struct RunCalls {
 
     /// Builds the message of a new call.
     private func makeMessage(for outgoing: OutgoingCall, at node: Node, in scope: Node) -> ActorMessage {
-        let content = ActorMessage.Content.call(action: outgoing.action, input: outgoing.input)
-        var message = host.message(content, to: outgoing.target, in: recorder.traces.trace(at: node))
-        let callsAction = !outgoing.needsRun && outgoing.action != ChildCall.action
+        var message = host.message(outgoing.content, to: outgoing.target, in: recorder.traces.trace(at: node))
+        let callsAction = !outgoing.needsRun && outgoing.childStart == nil
         if callsAction {
             // The hash lets the receiver recognize the work if a restored run repeats the call.
             message.workHash = StableNames.seed(
@@ -200,10 +199,10 @@ struct RunCalls {
 }
 
 extension OutgoingCall {
-    fileprivate var awaitsRun: Bool { action == OperationDefinition.awaitRun.action }
+    fileprivate var awaitsRun: Bool { if case .awaitRun = content { true } else { false } }
 
     /// Whether the response comes from the target's run rather than from an action.
     fileprivate var needsRun: Bool {
-        awaitsRun || Self.queue(requestedBy: action) != nil
+        if case .request = content { true } else { awaitsRun }
     }
 }

@@ -40,7 +40,7 @@ struct AwaitedRuns {
         var byteCount = 0
         for call in calls.prefix(Self.countMax) where byteCount < Self.bytesMax {
             guard let target = ActorAddress(path: call.target) else { continue }
-            let message = host.message(WaitWithdrawal(call: call.number).content, to: target, in: nil)
+            let message = host.message(.withdrawWait(call: call.number), to: target, in: nil)
             let operation = host.post(message).operation
             byteCount += operation.byteCount
             operations.append(operation)

@@ -48,7 +48,7 @@ struct ChildCancellations {
         if children.unlinked.isEmpty, children.linked.isEmpty, ending.isEmpty { return [] }
         let steering = Steering(.cancel(rollback: true), by: host.address.description)
         let unlinked = post(
-            .call(action: steering.action, input: steering.document.bytes), to: children.unlinked)
+            .cancelRun(command: steering.document.bytes), to: children.unlinked)
         let linked = post(content(of: .cancel), to: children.linked + ending.sorted())
         shared.core.expectEnds(of: linked.map(\.message))
         return (unlinked + linked).map(\.operation)
@@ -136,7 +136,7 @@ struct ChildCancellations {
         // The child checks only that the request comes from its own parent, so the link needs no operation
         // name.
         let call = ChildCall(request, from: recorder.parentLink(at: HistoryPath([.name("")]), in: .root))
-        return .call(action: ChildCall.action, input: call.encoded())
+        return .endChild(call)
     }
 
     private func post(

@@ -33,13 +33,12 @@ struct RollbackCalls {
             // Post the other messages here too, so that they keep their order.
             remainder.posts = []
             for (number, post) in turn.posts.enumerated() {
-                guard post.isAwaited else {
+                guard post.isAwaited, let content = post.call else {
                     operations.append(host.post(host.message(post)).operation)
                     continue
                 }
-                let request = SentMessage.Request(name: post.queue, argument: post.body)
                 let call: Node = shared.core.addCall(number, to: rollback)
-                operations += send(request, to: post.target, at: call, of: rollback)
+                operations += send(content, to: post.target, at: call, of: rollback)
             }
         } else {
             RollbackLedger(host, shared).settle(at: rollback)
@@ -50,17 +49,17 @@ struct RollbackCalls {
 
     /// Sends the call that rolls back a child run. The caller must write the operations in the next record.
     func rollBack(_ child: ActorAddress, startedBy link: ParentLink, for rollback: Node) -> [TurnOperation] {
-        let request = SentMessage.Request(
-            name: ChildCall.action, argument: ChildCall(.rollBack, from: link).encoded())
-        return send(request, to: child, at: shared.core.addCall(0, to: rollback), of: rollback)
+        send(
+            .endChild(ChildCall(.rollBack, from: link)), to: child, at: shared.core.addCall(0, to: rollback),
+            of: rollback)
     }
 
     /// Sends a rejected call again. The caller must write the operations in the next record.
     func resend(_ call: Rollbacks.Call, of rollback: Node) -> [TurnOperation] {
-        guard let request = call.sent.request, let target = ActorAddress(path: call.sent.target) else {
+        guard let content = call.sent.recordedCall, let target = ActorAddress(path: call.sent.target) else {
             return []
         }
-        return send(request, to: target, at: call.node, of: rollback)
+        return send(content, to: target, at: call.node, of: rollback)
     }
 
     private func awaitsCalls(of turn: RecordableTurn, at rollback: Node) -> Bool {
@@ -69,13 +68,14 @@ struct RollbackCalls {
     }
 
     private func send(
-        _ request: SentMessage.Request, to target: ActorAddress, at call: Node, of rollback: Node
+        _ content: ActorMessage.Content, to target: ActorAddress, at call: Node, of rollback: Node
     ) -> [TurnOperation] {
-        let content = ActorMessage.Content.call(action: request.name, input: request.argument)
+        let request: SentMessage.Request? = content.storedCall
         var message: ActorMessage = host.message(content, to: target, in: recorder.traces.trace(at: rollback))
         let (run, digest, _) = shared.core.identity(ofStep: rollback, inRun: shared.name)
         message.workHash = StableNames.seed(
-            run: digest.qualifying(run), path: recorder.path(of: call), count: XXH64.hash(request.argument))
+            run: digest.qualifying(run), path: recorder.path(of: call),
+            count: XXH64.hash(request?.argument ?? []))
         let posted = host.post(message)
         var sent: SentMessage = posted.message
         sent.request = request
@@ -85,5 +85,5 @@ struct RollbackCalls {
 
 extension OutgoingPost {
     /// Whether a rollback waits for the response. It does not wait to create or destroy an actor.
-    fileprivate var isAwaited: Bool { isCall && isAwaitedByRollback && !queue.hasPrefix("apus:") }
+    fileprivate var isAwaited: Bool { if case .call = call { isAwaitedByRollback } else { false } }
 }
