@@ -147,7 +147,6 @@ let package = Package(
     traits: [
         .trait(name: "TLS", description: "HTTPS and secure WebSockets in ApusClient and on the client port"),
         .trait(name: "JWT", description: "Authentication with JSON Web Tokens"),
-        .trait(name: "CheckedLoops", description: "Compiler warnings for variables that a loop captures"),
         .default(enabledTraits: ["TLS", "JWT"]),
     ],
     dependencies: [

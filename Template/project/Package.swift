@@ -6,7 +6,7 @@ let package = Package(
     platforms: [.macOS(.v26)],
     dependencies: [
         // Add the trait "TLS" for HTTPS, or "JWT" for JSON Web Tokens. Both lengthen the first build.
-        .package(name: "apus", path: Context.environment["APUS_SOURCE"] ?? "../..", traits: ["CheckedLoops"])
+        .package(name: "apus", path: Context.environment["APUS_SOURCE"] ?? "../..", traits: [])
     ],
     targets: [
         .target(

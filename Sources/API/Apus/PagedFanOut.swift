@@ -20,7 +20,7 @@ struct PagedFanOut<Definition: DurableActor, Item: Codable & Sendable, Cursor: C
     func run(_ name: String, from first: Cursor, in workflow: inout Workflow<Definition>) async throws -> Int
     {
         try await LoopRunner.run(
-            name, in: workflow, state: Position(cursor: first, count: 0), keepsIterations: false
+            name, in: workflow, state: Position(cursor: first, count: 0), rules: .paged
         ) {
             (loop, position) -> LoopStep<Int> in
             let cursor = position.cursor
@@ -42,7 +42,7 @@ struct PagedFanOut<Definition: DurableActor, Item: Codable & Sendable, Cursor: C
     private func process(
         _ items: [Item], firstNumber: Int, in workflow: inout Workflow<Definition>
     ) async throws {
-        _ = try await LoopRunner.run("slices", in: workflow, state: 0, keepsIterations: false) {
+        _ = try await LoopRunner.run("slices", in: workflow, state: 0, rules: .paged) {
             (loop, start) -> LoopStep<NoOutput> in
             let slice = Array(items.dropFirst(start).prefix(Self.sliceSize))
             let group = BranchGroup("items", in: loop, .all(failFast: failFast), limit: concurrencyLimit)

@@ -53,16 +53,16 @@ package protocol RunDriver: AnyObject, Sendable {
         _ request: MessageWaitRequest
     ) async throws -> (node: WorkflowCore.Node, taken: [TakenMessage])
     @concurrent func enterLoop(
-        _ name: String, in scope: WorkflowCore.Node, state: TypedJSON
+        _ name: String, in scope: WorkflowCore.Node, state: TypedJSON, rules: LoopRules
     ) async throws -> LoopEntryPoint
     /// Ends an iteration and enters the next one.
     @concurrent func nextIteration(
         of loop: WorkflowCore.Node, after iteration: UInt64, scope: WorkflowCore.Node, state: [UInt8],
-        keepsIterations: Bool
+        rules: LoopRules
     ) async throws -> LoopEntryPoint
     @concurrent func endLoop(
         _ loop: WorkflowCore.Node, iteration: UInt64, scope: WorkflowCore.Node, result: [UInt8],
-        keepsIterations: Bool
+        rules: LoopRules
     ) async throws
     /// Redelivers or fails the messages that a scope received but did not complete before it threw (W34).
     @concurrent func failScope(_ scope: WorkflowCore.Node, _ error: any Error) async throws

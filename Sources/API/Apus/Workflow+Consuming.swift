@@ -1,14 +1,10 @@
 import ApusWorkflowCore
 
+// A consumer makes the work of each message final by itself, so its loop keeps the rollbacks as they are.
 extension Workflow {
-    #if CheckedLoops
     /// The body of a consumer, which receives a scope and a message or a batch.
     public typealias ConsumerBody<Input, Result> =
         @Sendable (inout Workflow<Definition>, Input) async throws -> Result
-    #else
-    /// The body of a consumer, which receives a scope and a message or a batch.
-    public typealias ConsumerBody<Input, Result> = (inout Workflow<Definition>, Input) async throws -> Result
-    #endif
 
     /// Handles the messages of a queue one at a time, indefinitely.
     ///
@@ -21,26 +17,24 @@ extension Workflow {
     /// When `body` returns, its operations are final. If it throws, only its own operations are compensated,
     /// and the message is delivered again until the queue's `attempts` are used up. It is then kept as a dead
     /// letter. In both cases, the consumer continues.
-    @preconcurrency
     public mutating func consume<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
         _ body: ConsumerBody<Message<Body, Reply>, Void>
     ) async throws -> Never {
         let consumer = QueueConsumer(queue: try queueName(queue))
-        try await loop(name) { iteration in
+        try await loop(name, rollback: true) { iteration in
             _ = try await consumer.handleNext(in: iteration) { try await body(&$0, $1[0]) }
         }
     }
 
     /// Handles the messages of a queue one at a time, until `body` returns `.done`.
     @discardableResult
-    @preconcurrency
     public mutating func consume<Body, Reply, Result: Codable & Sendable>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
         _ body: ConsumerBody<Message<Body, Reply>, LoopStep<Result>>
     ) async throws -> Result {
         let consumer = QueueConsumer(queue: try queueName(queue))
-        return try await loop(name) { (iteration) -> LoopStep<Result> in
+        return try await loop(name, rollback: true) { (iteration) -> LoopStep<Result> in
             try await consumer.handleNext(in: iteration) { try await body(&$0, $1[0]) } ?? .again
         }
     }
@@ -50,24 +44,24 @@ extension Workflow {
     /// A batch begins when `limit` messages are queued, or the oldest has waited for `window`. If `body`
     /// throws, each message of the batch has used one attempt. A message that has failed before is delivered
     /// alone, so that one bad message cannot fail the others again.
-    @preconcurrency
     public mutating func consume<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, upTo limit: Int,
         window: Duration = .zero, _ body: ConsumerBody<[Message<Body, Reply>], Void>
     ) async throws -> Never {
         let consumer = QueueConsumer(queue: try queueName(queue), limit: max(1, limit), window: window)
-        try await loop(name) { iteration in _ = try await consumer.handleNext(in: iteration, body) }
+        try await loop(name, rollback: true) { iteration in
+            _ = try await consumer.handleNext(in: iteration, body)
+        }
     }
 
     /// Handles the messages of a queue in batches, until `body` returns `.done`.
     @discardableResult
-    @preconcurrency
     public mutating func consume<Body, Reply, Result: Codable & Sendable>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, upTo limit: Int,
         window: Duration = .zero, _ body: ConsumerBody<[Message<Body, Reply>], LoopStep<Result>>
     ) async throws -> Result {
         let consumer = QueueConsumer(queue: try queueName(queue), limit: max(1, limit), window: window)
-        return try await loop(name) { (iteration) -> LoopStep<Result> in
+        return try await loop(name, rollback: true) { (iteration) -> LoopStep<Result> in
             try await consumer.handleNext(in: iteration, body) ?? .again
         }
     }
@@ -76,7 +70,6 @@ extension Workflow {
 
     /// Handles the messages of a queue one at a time, until `body` returns `.done` without a result.
     @_disfavoredOverload
-    @preconcurrency
     public mutating func consume<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
         _ body: ConsumerBody<Message<Body, Reply>, LoopStep<NoOutput>>
@@ -86,7 +79,6 @@ extension Workflow {
 
     /// Handles the messages of a queue in batches, until `body` returns `.done` without a result.
     @_disfavoredOverload
-    @preconcurrency
     public mutating func consume<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, upTo limit: Int,
         window: Duration = .zero, _ body: ConsumerBody<[Message<Body, Reply>], LoopStep<NoOutput>>

@@ -10,41 +10,37 @@ extension LoopStep where Result == NoOutput {
 }
 
 // A replay skips finished iterations, and so loses their changes to captured variables. `@Sendable` makes the
-// compiler report such a capture, and `@preconcurrency` makes the report a warning. A capture in a nested
-// closure remains an error, even if it only reads. That would reject valid programs, hence the trait.
+// compiler reject such a capture.
 extension Workflow {
-    #if CheckedLoops
     /// The body of a loop without state.
     public typealias LoopBody<Result> = @Sendable (inout Workflow<Definition>) async throws -> Result
     /// The body of a loop that records a state after each iteration.
     public typealias StatefulLoopBody<LoopState, Result> =
         @Sendable (inout Workflow<Definition>, inout LoopState) async throws -> Result
-    #else
-    /// The body of a loop without state.
-    public typealias LoopBody<Result> = (inout Workflow<Definition>) async throws -> Result
-    /// The body of a loop that records a state after each iteration.
-    public typealias StatefulLoopBody<LoopState, Result> = (inout Workflow<Definition>, inout LoopState)
-        async throws -> Result
-    #endif
 
     /// Repeats the body until it throws.
     ///
     /// Each iteration is a separate scope. Old iterations are pruned from the history, and replay resumes in
     /// the current iteration.
-    @preconcurrency
+    /// - Parameters:
+    ///   - name: The name of the loop in the history.
+    ///   - rollback: Whether a failure also reverses the finished iterations. With `false`, each finished
+    ///     iteration is final. Without it, the run stalls before an iteration's first step, turn, call or
+    ///     message while an earlier iteration has a pending rollback.
+    ///   - body: The code of one iteration.
     public mutating func loop(
-        _ name: String, _ body: LoopBody<Void>
+        _ name: String, rollback: Bool? = nil, _ body: LoopBody<Void>
     ) async throws -> Never {
-        try await LoopRunner.runForever(name, in: self, body)
+        try await LoopRunner.runForever(name, in: self, rules: LoopRules(rollback: rollback), body)
     }
 
     /// Repeats the body until it returns `.done`, and records `state` after each iteration.
     @discardableResult
-    @preconcurrency
     public mutating func loop<LoopState: Codable & Sendable, Result: Codable & Sendable>(
-        _ name: String, state: LoopState, _ body: StatefulLoopBody<LoopState, LoopStep<Result>>
+        _ name: String, state: LoopState, rollback: Bool? = nil,
+        _ body: StatefulLoopBody<LoopState, LoopStep<Result>>
     ) async throws -> Result {
-        try await LoopRunner.run(name, in: self, state: state, keepsIterations: true, body)
+        try await LoopRunner.run(name, in: self, state: state, rules: LoopRules(rollback: rollback), body)
     }
 
     /// Repeats a body that has no result, and records `state` after each iteration.
@@ -52,11 +48,11 @@ extension Workflow {
     // asks for a bug report instead of naming the mistake.
     @_disfavoredOverload
     @discardableResult
-    @preconcurrency
     public mutating func loop<LoopState: Codable & Sendable>(
-        _ name: String, state: LoopState, _ body: StatefulLoopBody<LoopState, LoopStep<NoOutput>>
+        _ name: String, state: LoopState, rollback: Bool? = nil,
+        _ body: StatefulLoopBody<LoopState, LoopStep<NoOutput>>
     ) async throws -> NoOutput {
-        try await LoopRunner.run(name, in: self, state: state, keepsIterations: true, body)
+        try await LoopRunner.run(name, in: self, state: state, rules: LoopRules(rollback: rollback), body)
     }
 
     /// Repeats the body until it returns `.done`.
@@ -71,11 +67,11 @@ extension Workflow {
     /// }
     /// ```
     @discardableResult
-    @preconcurrency
     public mutating func loop<Result: Codable & Sendable>(
-        _ name: String, _ body: LoopBody<LoopStep<Result>>
+        _ name: String, rollback: Bool? = nil, _ body: LoopBody<LoopStep<Result>>
     ) async throws -> Result {
-        try await LoopRunner.run(name, in: self, state: NoInput(), keepsIterations: true) { loop, _ in
+        let rules = LoopRules(rollback: rollback)
+        return try await LoopRunner.run(name, in: self, state: NoInput(), rules: rules) { loop, _ in
             try await body(&loop)
         }
     }

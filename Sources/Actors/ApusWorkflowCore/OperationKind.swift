@@ -15,6 +15,9 @@ package enum OperationKind: UInt8, Sendable, CaseIterable {
     /// Whether operations of this kind contain other operations.
     package var isScope: Bool { self == .loop || self == .join || self == .race || self == .attempt }
 
+    /// Whether operations of this kind change the actor or reach beyond it, and can have a rollback.
+    package var hasEffect: Bool { self == .step || self == .turn || self == .call || self == .send }
+
     /// Whether operations of this kind wait for an event and have no external effect.
     var onlyWaits: Bool { self == .next || self == .sleep || self == .wait }
     /// Whether a replay must visit entries of this kind.

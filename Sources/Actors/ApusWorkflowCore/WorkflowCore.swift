@@ -24,6 +24,8 @@ package struct WorkflowCore: Sendable {
         var entry: HistoryEntry?
         /// Whether the current execution has reached this node.
         var isVisited: Bool
+        /// Whether the current execution has entered this node as a loop without `rollback:`.
+        var lacksRollbackRule: Bool = false
         /// The number of unvisited children that have or contain an entry.
         var unvisitedChildCount = 0
         var depth: Int

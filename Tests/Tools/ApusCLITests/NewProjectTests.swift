@@ -25,7 +25,7 @@ struct NewProjectTests {
         let files = try ProjectTemplate(name: "shop", apus: ApusSource(location, branch: "main")).files
         let url = location.trimmingCharacters(in: .whitespacesAndNewlines)
         let manifest = try #require(files["Package.swift"])
-        #expect(manifest.contains(".package(url: \"\(url)\", branch: \"main\", traits: [\"CheckedLoops\"])"))
+        #expect(manifest.contains(".package(url: \"\(url)\", branch: \"main\", traits: [])"))
         #expect(manifest.contains(".product(name: \"ApusNode\", package: \"\(package)\")"))
         #expect(files["Dockerfile"]?.contains("--from=apus") == false)
     }
@@ -34,7 +34,7 @@ struct NewProjectTests {
     func specialCharactersAreEscaped() throws {
         let files = try ProjectTemplate(name: #"my "shop""#, apus: .path(#"/it's/$HOME/\(x)"#)).files
         #expect(files["Package.swift"]?.contains(#"name: "my \"shop\"""#) == true)
-        #expect(files["Package.swift"]?.contains(#"$HOME/\\(x)", traits: ["CheckedLoops"])"#) == true)
+        #expect(files["Package.swift"]?.contains(#"$HOME/\\(x)", traits: [])"#) == true)
         #expect(files["compose.yaml"]?.contains(#"apus: '/it''s/$$HOME/\(x)'"#) == true)
         let marked = try ProjectTemplate(name: "shop", apus: .path("/a'\u{301}")).files
         #expect(marked["compose.yaml"]?.contains("apus: '/a''\u{301}'") == true)

@@ -3,10 +3,11 @@ import ApusWorkflowCore
 /// Runs the iterations of a loop, starting at the recorded one.
 enum LoopRunner {
     static func runForever<Definition>(
-        _ name: String, in workflow: borrowing Workflow<Definition>,
+        _ name: String, in workflow: borrowing Workflow<Definition>, rules: LoopRules,
         _ body: (inout Workflow<Definition>) async throws -> Void
     ) async throws -> Never {
-        var place = try await workflow.driver.enterLoop(name, in: workflow.scope, state: TypedJSON([]))
+        var place = try await workflow.driver.enterLoop(
+            name, in: workflow.scope, state: TypedJSON([]), rules: rules)
         while true {
             var iteration = workflow.iteration(place.iteration, of: name, scope: place.scope)
             do {
@@ -18,18 +19,18 @@ enum LoopRunner {
                 throw error
             }
             place = try await workflow.driver.nextIteration(
-                of: place.loop, after: place.iteration, scope: place.scope, state: [], keepsIterations: true)
+                of: place.loop, after: place.iteration, scope: place.scope, state: [], rules: rules)
         }
     }
 
-    /// Runs a loop. If `keepsIterations` is false, each finished iteration is removed from the history.
     static func run<Definition, LoopState: Codable & Sendable, Result: Codable & Sendable>(
-        _ name: String, in workflow: borrowing Workflow<Definition>, state: LoopState, keepsIterations: Bool,
+        _ name: String, in workflow: borrowing Workflow<Definition>, state: LoopState, rules: LoopRules,
         _ body: (inout Workflow<Definition>, inout LoopState) async throws -> LoopStep<Result>
     ) async throws -> Result {
         var coding = EvolvingValue<LoopState>()
         var place = try await workflow.driver.enterLoop(
-            name, in: workflow.scope, state: TypedJSON(try coding.encode(state), as: LoopState.self))
+            name, in: workflow.scope, state: TypedJSON(try coding.encode(state), as: LoopState.self),
+            rules: rules)
         let record = workflow.recordReader(for: name)
         if let result = place.result { return try record.read(Result.self, from: result) }
         var state = try record.read(LoopState.self) { try coding.load(place.state) }
@@ -53,14 +54,14 @@ enum LoopRunner {
             case .done(let result):
                 try await workflow.driver.endLoop(
                     place.loop, iteration: place.iteration, scope: place.scope,
-                    result: try PayloadCoding.encode(result), keepsIterations: keepsIterations)
+                    result: try PayloadCoding.encode(result), rules: rules)
                 return result
             case .again:
                 place.state = try coding.encode(state)
                 let successor: UInt64 = place.iteration + 1
                 place = try await workflow.driver.nextIteration(
                     of: place.loop, after: place.iteration, scope: place.scope, state: place.state,
-                    keepsIterations: keepsIterations)
+                    rules: rules)
                 // A replay skips the pruned iterations after one that owes a rollback.
                 if let result = place.result { return try record.read(Result.self, from: result) }
                 // Decode the state from its JSON, so that this execution and a replay see the same value.

@@ -81,10 +81,10 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         _ toolbox: Toolbox<Definition>, _ workflow: inout Workflow<Definition>
     ) async throws -> Bool {
         let isStop: @Sendable (ChatSignal) -> Bool = { [exchange] in $0 == .stopped(exchange: exchange) }
-        return try await workflow.loop("answer") { loop in
+        return try await workflow.loop("answer", rollback: true) { loop in
             let outcome = try await loop.run("work", until: \.chat.signals, where: isStop) {
                 [self] branch -> CallBatch in
-                try await branch.loop("steps", state: CallProgress()) { loop, progress in
+                try await branch.loop("steps", state: CallProgress(), rollback: true) { loop, progress in
                     try await runStep(toolbox, &progress, &loop)
                 }
             }

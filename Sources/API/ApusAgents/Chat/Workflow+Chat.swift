@@ -53,7 +53,7 @@ extension Workflow where Definition: ChatAgent {
             try AgentSchema.chat.create(in: turn.db)
             try turn.resumeAnswers()
         }
-        try await loop("chat") { loop in try await chat.handleMessage(&loop) }
+        try await loop("chat", rollback: true) { loop in try await chat.handleMessage(&loop) }
     }
 }
 
@@ -93,7 +93,7 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
                 failure.error(as: ActorError.self)?.publicForm.message ?? workflow.publicMessage(of: failure)
             return Answer(id: prompt.id ?? "", status: .failed, text: "", error: error, usage: Usage())
         }
-        return try await workflow.loop("until-answered") { loop in
+        return try await workflow.loop("until-answered", rollback: true) { loop in
             try await answerOldest(&loop)
             let answer: Answer? = try await loop.turn("read") { turn in
                 let transcript = Transcript(db: turn.db)

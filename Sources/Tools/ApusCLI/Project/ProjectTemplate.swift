@@ -57,7 +57,7 @@ package struct ProjectTemplate {
     /// line. Keep this in sync with `Scripts/new-project`.
     private func render(_ line: String) -> String? {
         if line.contains(#".package(name: "apus""#) {
-            return "        .package(\(apus.requirement), traits: [\"CheckedLoops\"])"
+            return "        .package(\(apus.requirement), traits: [])"
         }
         if line.contains(#"package: "apus""#) {
             return line.replacing(#""apus""#, with: apus.packageName.debugDescription)

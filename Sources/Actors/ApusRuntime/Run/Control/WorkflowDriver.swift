@@ -151,30 +151,30 @@ final class WorkflowDriver: RunDriver {
     }
 
     @concurrent func enterLoop(
-        _ name: String, in scope: Node, state: TypedJSON
+        _ name: String, in scope: Node, state: TypedJSON, rules: LoopRules
     ) async throws -> LoopEntryPoint {
         try await audit?.check(name, in: scope) { () in [state] }
         return try await run.scheduler.performImmediately { [self] in
-            try run.scopes.enterLoop(name, in: scope, state: state.json)
+            try run.scopes.enterLoop(name, in: scope, state: state.json, rules: rules)
         }
     }
 
     @concurrent func nextIteration(
-        of loop: Node, after iteration: UInt64, scope: Node, state: [UInt8], keepsIterations: Bool
+        of loop: Node, after iteration: UInt64, scope: Node, state: [UInt8], rules: LoopRules
     ) async throws -> LoopEntryPoint {
         try await run.scheduler.performOperation { [self] in
             try run.scopes.advance(
-                loop, after: iteration, in: scope, state: state, keepsIterations: keepsIterations,
+                loop, after: iteration, in: scope, state: state, rules: rules,
                 resuming: $0)
         }
     }
 
     @concurrent func endLoop(
-        _ loop: Node, iteration: UInt64, scope: Node, result: [UInt8], keepsIterations: Bool
+        _ loop: Node, iteration: UInt64, scope: Node, result: [UInt8], rules: LoopRules
     ) async throws {
         try await run.scheduler.performOperation { [self] in
             try run.scopes.end(
-                loop, after: iteration, in: scope, result: result, keepsIterations: keepsIterations,
+                loop, after: iteration, in: scope, result: result, rules: rules,
                 resuming: $0)
         }
     }

@@ -20,8 +20,11 @@ struct ScopeRunner {
 
     /// Enters the iteration at which a loop starts or continues. A finished loop returns its result instead,
     /// unless it must replay iterations to register their compensations.
-    func enterLoop(_ name: String, in scope: Node, state: [UInt8]) throws -> LoopEntryPoint {
+    func enterLoop(
+        _ name: String, in scope: Node, state: [UInt8], rules: LoopRules
+    ) throws -> LoopEntryPoint {
         let (loop, recorded) = try recorder.visit(name, kind: .loop, in: scope)
+        recorder.loops.enter(loop, rollback: rules.rollback)
         guard case .loop(var iteration, _, let result) = recorded else {
             let first = shared.core.enter(iteration: 0, of: loop)
             return entryPoint(of: 0, at: first, in: loop, state: state)
@@ -75,17 +78,17 @@ struct ScopeRunner {
 
     /// Ends an iteration and enters the next one. Except in a replay, stores `state` and prunes the loop.
     func advance(
-        _ loop: Node, after iteration: UInt64, in scope: Node, state: [UInt8], keepsIterations: Bool,
+        _ loop: Node, after iteration: UInt64, in scope: Node, state: [UInt8], rules: LoopRules,
         resuming call: OpenOperation<LoopEntryPoint>
     ) throws {
-        let iterationEnd = try leave(iteration, at: scope, of: loop)
+        let iterationEnd = try leave(iteration, at: scope, of: loop, rules: rules)
         guard iterationEnd == .new else {
             call.resume(.success(reenter(after: iteration, of: loop, state: state)))
             return
         }
         warnOnceOfSetAsideValues(in: state)
         stage(.loop(iteration: iteration + 1, state: state, result: nil), at: loop)
-        prune(loop, current: iteration + 1, keepsIterations: keepsIterations)
+        prune(loop, current: iteration + 1, keepsIterations: rules.keepsIterations)
         let nextScope = shared.core.enter(iteration: iteration + 1, of: loop)
         let next = entryPoint(of: iteration + 1, at: nextScope, in: loop, state: state)
         // Normally the loop's progress is written with the next record. Write it now only if too many changes
@@ -107,10 +110,10 @@ struct ScopeRunner {
 
     /// Ends the last iteration, and records the loop's result unless this is a replay.
     func end(
-        _ loop: Node, after iteration: UInt64, in scope: Node, result: [UInt8], keepsIterations: Bool,
+        _ loop: Node, after iteration: UInt64, in scope: Node, result: [UInt8], rules: LoopRules,
         resuming call: OpenOperation<Void>
     ) throws {
-        let iterationEnd = try leave(iteration, at: scope, of: loop)
+        let iterationEnd = try leave(iteration, at: scope, of: loop, rules: rules)
         guard iterationEnd == .new else {
             recorder.leaveRecordedScope(loop)
             call.succeed()
@@ -118,12 +121,14 @@ struct ScopeRunner {
         }
         // A finished loop stores no state, because a replay needs only its result.
         let entry = recorder.addEntry(.loop(iteration: iteration, state: [], result: result), at: loop)
-        prune(loop, current: iteration + 1, keepsIterations: keepsIterations)
+        prune(loop, current: iteration + 1, keepsIterations: rules.keepsIterations)
         host.record([entry], then: call.succeed)
     }
 
     /// Leaves an iteration's scope. Throws `RunClosed` if its end is new but the scope may only replay.
-    private func leave(_ iteration: UInt64, at scope: Node, of loop: Node) throws -> IterationEnd {
+    private func leave(
+        _ iteration: UInt64, at scope: Node, of loop: Node, rules: LoopRules
+    ) throws -> IterationEnd {
         try recorder.leave(scope)
         if case .loop(let current, _, let result) = shared.core.history.recordedOperation(at: loop),
             current > iteration || result != nil
@@ -131,6 +136,7 @@ struct ScopeRunner {
             return .replayed
         }
         guard !shared.core.history.isReplayOnly(scope) else { throw RunClosed() }
+        if rules.rollback == false { recorder.loops.makeFinal(iteration: scope) }
         // Save the iteration's initial state and time, which are needed to replay it for its compensations.
         // The first iteration gets its state from the code.
         let mayCompensate: Bool =
@@ -139,25 +145,8 @@ struct ScopeRunner {
             let start = shared.core.history.startOfIteration(of: loop)
         {
             stage(start, at: scope)
-            warnIfCompensationsAccumulate(in: loop, iteration: iteration, at: scope)
         }
         return .new
-    }
-
-    /// Warns once for each kind and loop that a failure would reverse the work of earlier messages.
-    private func warnIfCompensationsAccumulate(in loop: Node, iteration: UInt64, at scope: Node) {
-        guard !shared.core.history.takenMessages(in: scope).isEmpty,
-            let first = shared.core.history.firstIterationToCompensate(of: loop), first < iteration
-        else { return }
-        let name = recorder.path(of: loop).name
-        let isFirst = host.kind.stateCoding.markReported(
-            path: "rollbacks of \(host.address.kind.name) in \(name)")
-        guard isFirst else { return }
-        host.logger.warning(
-            """
-            loop "\(name)" of \(host.address) takes messages and keeps the rollbacks of earlier ones, so one \
-            failure also reverses their work; use `consume`, or `rollbackCheckpoint` in each iteration
-            """)
     }
 
     /// Deletes the entries of finished iterations, except for the recent ones that the kind retains, and
@@ -221,6 +210,7 @@ struct ScopeRunner {
         let isRollingBack: Bool = shared.core.rollbackCause != nil
         if !isRollingBack { try taken.requireRoomForDeadLetters(of: scope, mayRedeliver: true) }
         if let loop = shared.core.history.loop(of: scope) {
+            recorder.loops.leave(failed: loop)
             switch shared.core.history.recordedOperation(at: loop) {
             // Record a loop that fails in its first iteration, so that a replay does not treat it as new.
             // It stores no state, because the first iteration gets its state from the code.

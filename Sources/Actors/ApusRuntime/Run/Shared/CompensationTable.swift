@@ -237,7 +237,7 @@ struct CompensationTable {
         shared.core.history.rollbacks(under: scope).flatMap(delete)
     }
 
-    private func delete(_ node: Node) -> [TurnOperation] {
+    func delete(_ node: Node) -> [TurnOperation] {
         shared.compensations.handlers[node] = nil
         return shared.core.removeRollback(node).map(TurnOperation.deleteEntry)
     }

@@ -49,6 +49,10 @@ struct RunPlans {
         return pending.filter(withoutQueues(history).mayHaveEffect)
     }
 
+    func mayHaveEffect(anyOf rollbacks: [Node]) -> Bool {
+        rollbacks.contains(where: withoutQueues(shared.core.history).mayHaveEffect)
+    }
+
     func planEnd(of fork: Node, cancelling branches: [Node] = []) -> RunPlan {
         withoutQueues(shared.core.history).plan(.endFork(fork, cancelling: branches))
     }

@@ -23,6 +23,7 @@ struct RunRecorder {
     var traces: RunTraces { RunTraces(host, shared) }
     var generatedValues: GeneratedValueCheck { GeneratedValueCheck(host: host, shared: shared, stall: stall) }
     var warnings: CompensationWarnings { CompensationWarnings(host, shared) }
+    var loops: LoopRollbacks { LoopRollbacks(host: host, shared: shared) }
     var rejections: RejectedOperations { RejectedOperations(host, shared) }
     /// The review of this replay by a deploy check. It is nil in normal execution.
     var review: ReplayReview? { host.replayCheck.map { ReplayReview(host: host, shared: shared, check: $0) } }
@@ -136,6 +137,9 @@ struct RunRecorder {
         }
         // The caller still registers the rollback of the operation at which skipped code stops.
         if mayBeSkipped, stopsSkippedCode(in: scope) { throw RunClosed() }
+        if scope != .root, kind.hasEffect, place?.recorded?.isOpen ?? true {
+            try loops.requireRule(beforeEffectIn: scope)
+        }
         guard let place else {
             // The execution may only replay, and has reached the end of the recorded operations.
             review?.stop(at: name, in: scope)
