@@ -11,11 +11,9 @@ import Synchronization
 final class AccessFile: TokenRegistry {
     private let file: AccessTokenFile
     private let cachedTable: Mutex<AccessTable>
-    private let formatVersion: FormatVersion
 
     /// Loads the file, if it exists. Throws if it cannot be read or decoded.
-    init(directory: String, formatVersion: FormatVersion) throws {
-        self.formatVersion = formatVersion
+    init(directory: String) throws {
         file = AccessTokenFile(directory: directory)
         cachedTable = Mutex(try file.read())
     }
@@ -23,7 +21,6 @@ final class AccessFile: TokenRegistry {
     var table: AccessTable? { cachedTable.withLock { $0 } }
 
     func add(_ grant: AccessGrant) async throws(ActorError) {
-        try grant.checkFormat(formatVersion)
         try change { table in
             for old in table.expiredGrants(at: grant.createdAt) { table.remove(old.digest) }
             return table.add(grant)
@@ -74,23 +71,13 @@ final class ClusterAccess: TokenRegistry {
 
     /// Proposes the commands to the control plane, and waits until they are applied on this node.
     private func propose(_ commands: [Command]) async throws(ActorError) {
-        guard let control = attachment.withLock({ $0 })?.control, let map = await control.currentMap() else {
+        guard let control = attachment.withLock({ $0 })?.control, await control.currentMap() != nil else {
             throw ActorError(
                 .nodeUnavailable,
                 """
                 the node has not received the partition map, which stores the tokens; try again \
                 shortly
                 """)
-        }
-        guard map.constants.formats.supportsAccessTokens else {
-            throw .upgradePending("managing tokens", needs: .accessTokens)
-        }
-        // Reject the `follow` and `cancel` scopes before format version 3, because older nodes do not
-        // recognize them.
-        for case .grantAccess(let grant) in commands where !AccessScopes.all.isSuperset(of: grant.scopes) {
-            try grant.checkFormat(map.constants.formats.version)
-            guard !map.constants.formats.version.supports(.followAndCancelScopes) else { continue }
-            throw .upgradePending("a token with the follow or cancel scope", needs: .followAndCancelScopes)
         }
         let outcomes: [Outcome]
         do {
@@ -107,14 +94,6 @@ final class ClusterAccess: TokenRegistry {
             if refusal == .full { throw .tooManyTokens }
             throw ActorError(.tokenChangeRefused, "\(refusal)")
         }
-    }
-}
-
-extension AccessGrant {
-    /// Throws if a program that supports only `version` could not decode the grant's tasks.
-    fileprivate func checkFormat(_ version: FormatVersion) throws(ActorError) {
-        guard scopes.contains(.work), !version.supports(.remoteSteps) else { return }
-        throw .upgradePending("a token with the work scope", needs: .remoteSteps)
     }
 }
 

@@ -238,14 +238,13 @@ package final class Node: Sendable {
         let host = ActorHost(
             kinds: kinds,
             store: TappedStore.wrapping(
-                SingleNodeStore(store, unmarkedVersion: configuration.formatVersion), for: backup,
+                SingleNodeStore(store), for: backup,
                 flushTimeout: configuration.backupTimeout),
             clock: configuration.clock, settings: configuration.settingsWithExitLedger(logger),
             logger: logger, onFailure: onFailure)
         do {
             await host.waitUntilReady()
-            let access = try AccessFile(
-                directory: configuration.dataDirectory, formatVersion: store.markedVersion ?? .v2)
+            let access = try AccessFile(directory: configuration.dataDirectory)
             let backups = NodeBackups(
                 host, store, configuration.dataDirectory, access: access, origin: origin, continuous: backup)
             let gateway = try await ClientGateway.start(

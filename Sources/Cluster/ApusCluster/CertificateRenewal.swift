@@ -54,7 +54,7 @@ actor CertificateRenewal {
 
     private func obtainAuthority() async throws {
         while !directory.canAdmitNodes, let me = directory.membership?.record.node {
-            if let map = maps.map, map.formatVersion.supports(.sharedAuthority), map.voters.includes(me) {
+            if let map = maps.map, map.voters.includes(me) {
                 for node in map.nodes where node.isUp && node.id != me {
                     await send(ClusterFrames.authority, [], to: node.id)
                 }
@@ -92,10 +92,6 @@ actor CertificateRenewal {
         // The map does not record which members hold the authority's key, so send the request to every live
         // member.
         for node in maps.map?.nodes ?? [] where node.isUp && node.id != me {
-            // Release 0.1 closes the connection when it receives a renewal frame, so skip peers that may run
-            // it. Such peers can only exist while the cluster is at format version 1.
-            let protocolVersion = await transport.peer(node.id, on: .bulk)?.version ?? 1
-            guard maps.formatVersion.supports(.certificateRenewal) || protocolVersion >= 2 else { continue }
             await send(ClusterFrames.renewal, [request.der], to: node.id)
         }
     }

@@ -29,7 +29,7 @@ enum ClusterFrames {
         FrameCatalog.Entry(raft, "control.raft", on: [.control]),
         FrameCatalog.Entry(handover, "control.handover", on: [.control]),
         FrameCatalog.Entry(gossip, "gossip", on: [.control]),
-        FrameCatalog.Entry(formatStatus, "format.status", on: [.control], since: 2),
+        FrameCatalog.Entry(formatStatus, "format.status", on: [.control]),
         FrameCatalog.Entry(replication, "replication", on: [.data], mayBeLarge: true),
         FrameCatalog.Entry(release, "release", on: [.data]),
         FrameCatalog.Entry(releaseResponse, "release.answer", on: [.data]),

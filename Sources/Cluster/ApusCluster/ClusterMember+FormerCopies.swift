@@ -28,7 +28,7 @@ extension ClusterMember {
     /// Saves only the uncertain tail of a copy if the owner provably has the copy's commits (R270).
     private func keepMissingRecords(of copy: FormerCopy) async throws {
         var shared: LogPosition?
-        if let lastCommit = copy.lastCommit, control.maps.formatVersion.supports(.stopRecords) {
+        if let lastCommit = copy.lastCommit {
             for mark in [lastCommit] + copy.tailMarks {
                 let isShared: Bool? = await replicas.ownerHasRecord(mark, of: copy.partition)
                 guard isShared == true else { break }

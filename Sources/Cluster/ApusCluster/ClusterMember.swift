@@ -31,11 +31,9 @@ package struct MemberConfiguration: Sendable {
     package var controller: Controller.Settings? = Controller.Settings()
     package var replication = ReplicationSettings()
     /// The format versions with which the cluster was bootstrapped.
-    package var formats = FormatVersions(journal: 1, map: 1)
+    package var formats = FormatVersions(.oldestWritable)
     /// The newest format version that the cluster may reach without an operator's command.
     package var automaticFormatVersion = FormatVersion.current
-    /// The supported mesh protocol versions. Tests override them to simulate an older release.
-    package var protocolVersions = ProtocolVersions.current
     package var mesh = MeshSettings()
     /// The settings of the failure detector.
     package var gossip = SwimSettings()
@@ -80,7 +78,7 @@ extension MemberConfiguration {
     ) throws -> MeshConfiguration {
         let node = NodeIdentity(
             cluster: identity.cluster, node: identity.node, incarnation: identity.incarnation,
-            store: identity.store, constants: MapConstants(identity.ring), versions: protocolVersions,
+            store: identity.store, constants: MapConstants(identity.ring),
             process: generator.next(upperBound: .max) + 1)
         return try makeTransport(for: node, seed: generator.next())
     }
@@ -187,7 +185,7 @@ package final class ClusterMember: Sendable {
         makeHost: (ReplicationDriver, any PartitionCarrier) -> any PartitionHost,
         onFailure: @escaping @Sendable (MemberFailure) -> Void
     ) async throws -> ClusterMember {
-        try store.mark(with: configuration.formats.version)
+        try store.mark(with: max(configuration.formats.version, .oldestWritable))
         let identity = store.identity
         var generator = SystemRandomNumberGenerator()
         let router = MeshEventRouter(logger)
@@ -214,7 +212,7 @@ package final class ClusterMember: Sendable {
             let replicas = ReplicaLoop(
                 store, control: control, settings: configuration.replicationSettings(for: identity.ring),
                 rules: configuration.rules, logger: logger, onFailure: { failure.notify($0) })
-            let driver = try ReplicationDriver(replicas, maps: control.maps, formats: configuration.formats)
+            let driver = ReplicationDriver(replicas, maps: control.maps, formats: configuration.formats)
             let carrier = MeshCarrier(
                 transport, maps: control.maps, me: identity.node, seed: generator.next(upperBound: 1 << 32),
                 logger: logger)

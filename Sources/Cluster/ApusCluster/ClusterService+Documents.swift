@@ -152,20 +152,8 @@ extension ClusterService: ActorSearching {
     }
 
     package func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
-        // The format version is unknown until the first map arrives.
         guard maps.map != nil else { throw .ownerUnavailable }
-        guard maps.formatVersion >= .v3 else { throw .searchNeedsUpgrade }
-        if let reason = try search.filter.attentionReason(), maps.formatVersion < reason.firstVersion {
-            throw .needsUpgrade(reason)
-        }
-        if search.groupsByTarget, maps.formatVersion < .v7 { throw .targetGroupsNeedUpgrade }
-        if !search.filter.keyPatterns.isEmpty, maps.formatVersion < .v9 { throw .keyFilterNeedsUpgrade }
-        var compatible: ActorSearch = search
-        // A node of an earlier release cannot decode a search for this field. An empty set means all fields.
-        if maps.formatVersion < .v9, compatible.filter.fields.remove("problems") != nil {
-            compatible.filter.fields.insert("kind")
-        }
-        return try await gather(.search(compatible)) { documents in
+        return try await gather(.search(search)) { documents in
             SearchResult(merging: try documents.map { try SearchResult.decode($0.bytes) }, for: search)
         }
     }

@@ -81,7 +81,7 @@ package final class ClusterService: ActorService {
             return RequestToken(rawValue: .max)
         }
         var reply = reply
-        if let subject = ReadHistoryPage.Subject(unpaged: request.operation), maps.formatVersion >= .v6 {
+        if let subject = ReadHistoryPage.Subject(unpaged: request.operation) {
             reply = PagedHistoryRead(request: request, subject: subject, service: self, reply: reply).receive
         }
         let partition = ring.partition(of: request.target)
@@ -170,10 +170,10 @@ package final class ClusterService: ActorService {
         return relay?.id ?? owner
     }
 
-    /// Returns the node that relays lists and searches to `owner`, if they need one and can use one.
+    /// Returns the node that relays lists and searches to `owner`, if they need one.
     func documentRelay(to owner: NodeID) -> NodeID? {
         let hop: NodeID = nextHop(to: owner)
-        return hop != owner && maps.formatVersion >= .v7 ? hop : nil
+        return hop != owner ? hop : nil
     }
 
     /// Sends a request to another node. Must be called on the mesh event loop.
@@ -181,15 +181,13 @@ package final class ClusterService: ActorService {
         guard !isStopped.load(ordering: .relaxed) else {
             return finishAttempt(attempt, .notSent, request.stream, stripe)
         }
-        let version = maps.formatVersion
-        if let feature = request.operation.definition.feature, !version.supports(feature) {
+        if let feature = request.operation.definition.feature, !maps.formatVersion.supports(feature) {
             let error = ActorError.upgradePending("this operation", needs: feature)
             return finishAttempt(attempt, .answered(.failure(error)), nil, stripe)
         }
         let id = exchange.assumeIsolated { exchange in
-            exchange.call(.request(request.downgraded(to: version)), at: node) { [self] outcome in
-                finishAttempt(
-                    attempt, outcome.mappingUpgradeErrors(for: request, at: version), request.stream, stripe)
+            exchange.call(.request(request), at: node) { [self] outcome in
+                finishAttempt(attempt, outcome, request.stream, stripe)
             }
         }
         if let id { updateRouter(stripe) { $0.attemptStarted(attempt, as: .peer(id), &$1) } }

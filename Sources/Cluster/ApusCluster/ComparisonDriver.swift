@@ -29,7 +29,6 @@ actor ComparisonDriver {
     }
 
     func handleTick(_ replicas: ReplicaTable, _ map: ClusterMap) {
-        guard map.formatVersion.supports(.replicaComparison) else { return }
         let request: ReplicaComparison.Broadcast? = comparison.tick { partition in
             guard replicas.ownedEpoch(of: partition) != nil, !replicas.isDamaged(partition),
                 let position = replicas[partition]?.commitPosition, let state = map[partition]

@@ -45,7 +45,8 @@ package actor FormatDriver {
             me: store.identity.node,
             status: FormatStatus(
                 release: ApusBase.Release.version, supported: .current, automatic: automatic,
-                marked: store.markedVersion ?? .v1))
+                marked: store.markedVersion ?? .oldestWritable))
+        upgrade.setSQLiteVersion(Connection.libraryVersion)
     }
 
     func start() {
@@ -82,7 +83,7 @@ package actor FormatDriver {
     }
 
     private static func link(_ peer: MeshPeer) -> FormatUpgrade.Link {
-        FormatUpgrade.Link(store: peer.store, process: peer.process, reportsStatus: peer.version >= 2)
+        FormatUpgrade.Link(store: peer.store, process: peer.process)
     }
 
     private func handleTick() {
@@ -91,12 +92,9 @@ package actor FormatDriver {
             logger.notice("the cluster's format version was raised to \(map.formatVersion)")
         }
         lastVersion = map.formatVersion
-        upgrade.recordMarkedVersion(store.markedVersion ?? .v1)
+        upgrade.recordMarkedVersion(store.markedVersion ?? .oldestWritable)
         upgrade.setLowOnDisk(store.isLowOnDisk)
-        if map.formatVersion.supports(.nodeReports) { updateReport(map) }
-        if map.formatVersion.supports(.extendedNodeReports) {
-            upgrade.setSQLiteVersion(Connection.libraryVersion)
-        }
+        updateReport(map)
         if upgrade.needsFirstEra(in: map) { updateFirstEra(map) }
         let isLeader = control.assumeIsolated { $0.isLeader }
         let effects = upgrade.tick(map, isLeader: isLeader) { [transport] node in

@@ -40,10 +40,10 @@ package final class MapCache: Sendable {
     /// Whether `partitionsLowOnDisk` is non-empty. Requests check this flag first to avoid taking the lock.
     private let isAnyLowOnDisk = Atomic<Bool>(false)
 
-    private let format = Atomic<UInt8>(FormatVersion.v1.rawValue)
+    private let format = Atomic<UInt8>(FormatVersion.oldestWritable.rawValue)
 
-    /// The cluster's format version, which never decreases. It is version 1 until this node receives a
-    /// partition map.
+    /// The cluster's format version, which never decreases. It is at least `oldestWritable`, although a
+    /// starting node has no map, and may then receive one from before an upgrade.
     package var formatVersion: FormatVersion { FormatVersion(rawValue: format.load(ordering: .relaxed)) }
 
     private let era: Mutex<MessageEra> = Mutex(.zero)
@@ -71,7 +71,7 @@ package final class MapCache: Sendable {
     }
 
     func publish(_ map: ClusterMap) {
-        format.store(map.constants.formats.version.rawValue, ordering: .relaxed)
+        format.store(max(map.formatVersion, .oldestWritable).rawValue, ordering: .relaxed)
         era.withLock { $0 = map.firstEra }
         let ready = state.withLock { state in
             state.map = map

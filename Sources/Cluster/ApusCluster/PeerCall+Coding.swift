@@ -1,5 +1,4 @@
 import ApusBase
-import ApusClusterCore
 import ApusProtocol
 
 /// The wire encoding of requests, replies and errors between nodes. Request payloads are JSON, already
@@ -154,44 +153,6 @@ extension ByteWriter {
             string(key)
             string(value)
         }
-    }
-}
-
-extension ActorRequest {
-    /// Returns the request without the fields that nodes at `version` cannot decode.
-    func downgraded(to version: FormatVersion) -> ActorRequest {
-        var request = self
-        // Format versions before 4 have no blob operations, so send a placeholder action that every node
-        // rejects as unknown. `mappingUpgradeErrors` converts that rejection to `upgradePending`.
-        if version < .v4, case .blob = operation { request.operation = .action("apus:blob", input: .null) }
-        if version < .v6, case .job(.blob(_, .write)) = operation {
-            request.operation = .action(operation.definition.action, input: operation.input)
-        }
-        guard version < .v3, !operation.isSubscription else { return request }
-        (request.caller, request.context, request.actorTrace, request.stream) = (nil, nil, nil, nil)
-        return request
-    }
-}
-
-extension CallOutcome {
-    /// Replaces errors that are caused by a pending upgrade with `upgradePending`. For example, a version 1
-    /// owner reports newer operations as unknown actions.
-    func mappingUpgradeErrors(for request: ActorRequest, at version: FormatVersion) -> CallOutcome {
-        if version < .v4, case .blob = request.operation, case .answered(.failure(let error)) = self,
-            error.is(.actionNotFound)
-        {
-            return .answered(.failure(.upgradePending("this operation", needs: .v4)))
-        }
-        if version < .v3, request.stream != nil, case .answered(.failure(let error)) = self,
-            error.is(.streamRequired)
-        {
-            return .answered(.failure(.upgradePending("a streamed reply", needs: .v3)))
-        }
-        guard version < .v2, case .answered(.failure(let error)) = self,
-            error.is(.actionNotFound)
-        else { return self }
-        if case .action = request.operation { return self }
-        return .answered(.failure(.upgradePending("this operation", needs: .v2)))
     }
 }
 

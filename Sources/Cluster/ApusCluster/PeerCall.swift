@@ -5,8 +5,8 @@ import ApusProtocol
 ///
 /// Layout: `version u8 | id varint | [8 u8 | destination varint] | kind u8 | body`.
 ///
-/// Encoding version 2 adds the request's origin, `stream`, and the `credit` and `search` calls. It requires
-/// cluster format version 3, so calls that use none of these are encoded as version 1.
+/// Version 1, which the previous release still sends, lacks the request's origin, `stream`, and the `credit`
+/// and `search` calls.
 package struct PeerCall: Sendable {
     package enum Body: Sendable {
         case request(ActorRequest)
@@ -14,7 +14,7 @@ package struct PeerCall: Sendable {
         case abandon
         /// Requests a page of the actors that the node owns.
         case list(kind: String?, after: ActorAddress?, limit: Int)
-        /// Subscribes to an event. `start` is nil if the receiver does not support event positions.
+        /// Subscribes to an event. Without `start`, the events have no positions.
         case subscribe(event: String, of: ActorAddress, start: EventStart?)
         case unsubscribe
         /// Grants the producer of a streamed reply permission to send this many more bytes.
@@ -39,7 +39,7 @@ package struct PeerCall: Sendable {
     /// The initial flow-control credit and resume position for a streamed reply, or nil if the caller does
     /// not accept streamed replies.
     package var stream: StreamStart?
-    /// The node to which the receiver relays a list or a search (D110). Requires format version 7.
+    /// The node to which the receiver relays a list or a search (D110).
     package var destination: NodeID?
 
     package init(id: UInt64, body: Body, stream: StreamStart? = nil, destination: NodeID? = nil) {
@@ -49,16 +49,8 @@ package struct PeerCall: Sendable {
         self.stream = stream
     }
 
-    private var requiredVersion: UInt8 {
-        switch body {
-        case .request(let request): request.context == nil && request.trace == nil && stream == nil ? 1 : 2
-        case .credit, .search: 2
-        case .abandon, .list, .subscribe, .unsubscribe: 1
-        }
-    }
-
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(version: requiredVersion, capacity: 128)
+        var writer = ByteWriter(version: Self.version, capacity: 128)
         writer.varint(id)
         if let destination {
             writer.byte(Self.destinationTag)
@@ -68,7 +60,6 @@ package struct PeerCall: Sendable {
         case .request(var request):
             writer.byte(1)
             writer.request(request)
-            guard requiredVersion > 1 else { break }
             if !request.createsAbsentActor { request.context?.scopes.insert(Self.existingActorBit) }
             writer.optional(request.encodedOrigin) { $0.blob($1) }
             writer.optional(stream) { $0.streamStart($1) }
@@ -137,8 +128,7 @@ package struct PeerCall: Sendable {
 
 /// The event position after which a subscription starts.
 ///
-/// It is encoded in the event name as `@POSITION NAME`, which cannot match a declared event. A node that does
-/// not support positions rejects that name, and the caller retries with the plain name.
+/// It is encoded in the event name as `@POSITION NAME`, which cannot match a declared event.
 package struct EventStart: Hashable, Sendable {
     /// The last position received, or nil to start with all retained events.
     package var lastPosition: String?
@@ -176,8 +166,7 @@ package struct PeerResponse: Sendable {
         case event(Payload, at: String? = nil, isPartial: Bool = false)
         /// Ends a subscription with the given error.
         case ending(ActorError)
-        /// A part of a streamed reply. This is the only response that is encoded as version 2, and it is sent
-        /// only for version 2 calls.
+        /// A part of a streamed reply.
         case part(ReplyPart)
     }
 
@@ -195,8 +184,7 @@ package struct PeerResponse: Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 128)
-        if case .part = body { writer.byte(2) } else { writer.byte(1) }
+        var writer = ByteWriter(version: Self.version, capacity: 128)
         writer.varint(id)
         switch body {
         case .reply(let reply):

@@ -84,7 +84,7 @@ actor PeerExchange {
         }
         callTable.addOutgoing(id, to: node, for: then, isConnection: isConnection)
         if let stream = request?.stream {
-            streams.forwarded[id] = .init(node: node, stream: stream, subscription: subscription)
+            streams.forwarded[id] = .init(node: node, stream: stream, isSubscription: subscription != nil)
         }
         return id
     }
@@ -92,7 +92,7 @@ actor PeerExchange {
     /// Cancels a call whose response is no longer needed.
     func abandon(_ id: UInt64) {
         guard let node = callTable.abandon(id) else { return }
-        let isSubscription: Bool = streams.forwarded.removeValue(forKey: id)?.subscription != nil
+        let isSubscription: Bool = streams.forwarded.removeValue(forKey: id)?.isSubscription == true
         sendReliably(PeerCall(id: id, body: isSubscription ? .unsubscribe : .abandon), to: node)
     }
 
@@ -149,7 +149,7 @@ actor PeerExchange {
     private func handleResponse(_ answer: PeerResponse, from node: NodeID) {
         switch answer.body {
         case .reply(let reply): finish(answer.id, at: node, with: .success(reply))
-        case .failure(let error): finish(answer.id, at: node, with: .failure(error))
+        case .failure(let error), .ending(let error): finish(answer.id, at: node, with: .failure(error))
         case .part(let part):
             // If the call has already ended here, repeat the cancellation so that the peer stops sending
             // parts.
@@ -161,14 +161,6 @@ actor PeerExchange {
             if !streams.deliver(part, of: answer.id, from: node) {
                 send(PeerCall(id: answer.id, body: .unsubscribe), to: node)
             }
-        case .ending(let error):
-            guard error.is(.eventUnknown), let call = streams.forwarded[answer.id], call.node == node,
-                case .subscribe(let event, let actor, _?) = call.subscription
-            else { return finish(answer.id, at: node, with: .failure(error)) }
-            // Retry without a start position, because an older release rejects positions as an unknown event.
-            let retry: PeerCall.Body = .subscribe(event: event, of: actor, start: nil)
-            streams.forwarded[answer.id]?.subscription = retry
-            sendReliably(PeerCall(id: answer.id, body: retry), to: node)
         }
     }
 

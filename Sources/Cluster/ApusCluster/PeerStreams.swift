@@ -6,8 +6,7 @@ struct PeerStreams {
     struct Forwarded {
         let node: NodeID
         let stream: any ReplyStream
-        /// The `subscribe` call that was sent, or nil for a request.
-        var subscription: PeerCall.Body?
+        let isSubscription: Bool
     }
 
     /// The client reply streams of the calls that this node forwarded, by call ID.

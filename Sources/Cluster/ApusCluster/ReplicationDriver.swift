@@ -15,22 +15,15 @@ package final class ReplicationDriver: StoreOnDisk {
     let replicas: ReplicaLoop
     private let inbox: ReplicaWorkQueue
     private let maps: MapCache
-    private let versionInUse: FormatVersion
+    /// The cluster's format version at the time when this node became a member.
+    private let initialVersion: FormatVersion
 
-    package var formatVersion: FormatVersion { max(maps.formatVersion, versionInUse) }
+    package var formatVersion: FormatVersion { max(maps.formatVersion, initialVersion) }
     package var firstEra: MessageEra { maps.firstEra }
 
-    /// Creates a driver. `formats` contains the cluster's format versions from the time when this node became
-    /// a member.
-    init(_ replicas: ReplicaLoop, maps: MapCache, formats: FormatVersions) throws(StoreError) {
+    init(_ replicas: ReplicaLoop, maps: MapCache, formats: FormatVersions) {
         self.maps = maps
-        // Use version 2 if the store already contains version 2 data. Such data proves that the cluster runs
-        // release 0.2 or newer, even if the partition map still reports version 1.
-        if formats.version < .v2, try replicas.store.containsVersion2Data() {
-            versionInUse = .v2
-        } else {
-            versionInUse = formats.version
-        }
+        initialVersion = formats.version
         base = replicas.store
         inbox = replicas.inbox
         self.replicas = replicas

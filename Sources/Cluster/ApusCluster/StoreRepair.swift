@@ -113,8 +113,7 @@ package struct StoreRepair: Sendable {
     private func identity(of record: MembershipRecord) -> NodeIdentity {
         NodeIdentity(
             cluster: membership.cluster, node: record.node, incarnation: Incarnation(rawValue: 0),
-            store: record.store, constants: MapConstants(record.constants.ring),
-            versions: configuration.protocolVersions)
+            store: record.store, constants: MapConstants(record.constants.ring))
     }
 
     private func withSession<Value>(

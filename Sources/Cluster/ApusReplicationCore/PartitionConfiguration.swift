@@ -25,9 +25,6 @@ package struct PartitionConfiguration: Hashable, Sendable {
     package var inSyncMin: Int
     /// The number of forced promotions of the partition.
     package var dataLossGeneration: UInt32 = 0
-    /// Whether the format version has files for uncertain tails. It can change while `revision` stays the
-    /// same.
-    package var savesTails: Bool = false
 
     package init(
         epoch: Epoch, revision: UInt64, owner: NodeIncarnation?, inSync: [ReplicaID],

@@ -57,7 +57,6 @@ extension Replica {
         configuration?.bypassedReplicas = new.bypassedReplicas
         configuration?.replacedReplicas = new.replacedReplicas
         configuration?.inSyncMin = new.inSyncMin
-        configuration?.savesTails = new.savesTails
         if new.leavingReplicas.contains(where: { !former.leavingReplicas.contains($0) }) {
             owner?.nextProposalAt = 0
         }

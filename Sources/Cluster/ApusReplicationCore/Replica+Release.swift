@@ -53,8 +53,7 @@ extension Replica {
     /// position, unless that is unknown or the later records cannot be saved to a file.
     var lastProtectedPosition: LogPosition {
         if case .failed(let extent) = tailCopy, extent.end == log.end { return lastPossibleCommit }
-        let canSaveTail: Bool = configuration?.savesTails == true && !hasUnknownCommitPosition
-        return canSaveTail ? commitPosition : lastPossibleCommit
+        return hasUnknownCommitPosition ? lastPossibleCommit : commitPosition
     }
 
     /// Returns true unless `incoming` or `ownerLog` proves that the owner has all commits of this copy.
@@ -98,8 +97,7 @@ extension Replica {
 
     // MARK: Releases (R21)
 
-    /// An owner of an earlier release does not describe its log, so the copy stays until that owner is
-    /// upgraded.
+    /// The copy stays until the owner has described its log.
     mutating func removeCopy(releasedIn epoch: Epoch, _ effects: inout [ReplicaEffect]) {
         guard mayDelete(releasedIn: epoch), let ownerLog else { return }
         var disposal: CopyDisposal = isLogKnownComplete && !isDamaged ? .delete : .keepBriefly

@@ -3,9 +3,12 @@ import ApusServer
 
 /// The settings that control upgrades.
 enum UpgradeOptions: SettingGroup {
+    private static let writableVersions: ClosedRange<Int> =
+        Int(FormatVersion.oldestWritable.rawValue)...Int(FormatVersion.current.rawValue)
+
     static let settings: [Setting] = [
         Setting(
-            "--keep-format-version", .number("version", in: 1...Int(FormatVersion.current.rawValue)),
+            "--keep-format-version", .number("version", in: writableVersions),
             variables: [.value("APUS_KEEP_FORMAT_VERSION")],
             help: """
                 Do not raise the format version above this version automatically, so that you can roll back: \

@@ -1,6 +1,6 @@
 import ApusBase
 
-/// A message of `ReplicaComparison`. It requires format version 7.
+/// A message of `ReplicaComparison`.
 ///
 ///     version u8 | partition varint | kind u8 | body
 package struct ComparisonMessage: Hashable, Sendable {

@@ -50,10 +50,9 @@ extension ControlClient {
         handovers.values.contains { $0.delayTicks > Self.gracePeriodTicks }
     }
 
-    /// Extends a handover's grace period. Does nothing before format version 3, because a leader on an older
-    /// release would force the change of owner anyway.
+    /// Extends a handover's grace period.
     mutating func delayHandover(_ partition: PartitionID, _ epoch: Epoch, _ ticks: Int) {
-        guard let map, map.formatVersion >= .v3, let progress = handovers[partition],
+        guard let progress = handovers[partition],
             progress.handover.epoch == epoch, progress.state == .draining
         else { return }
         handovers[partition]?.delayTicks = min(ticks, Self.gracePeriodTicksMax)

@@ -30,7 +30,7 @@ package struct Heartbeat: Hashable, Sendable {
         package var health: UInt8
         /// Whether the process is shutting down and must hand over its partitions.
         package var isLeaving: Bool
-        /// Whether a handover is waiting for long-running steps. Requires format version 3.
+        /// Whether a handover is waiting for long-running steps.
         package var isDelayingHandover: Bool
 
         package init(health: UInt8 = 0, isLeaving: Bool = false, isDelayingHandover: Bool = false) {

@@ -96,7 +96,6 @@ package struct SlowNodeDetector: Sendable {
     /// Returns the next command that marks a slow node or clears a mark, if any. At most half of the running
     /// nodes are marked for slowness, so that an overloaded cluster does not push its load onto a few nodes.
     package func nextChange(in map: ClusterMap) -> Command? {
-        guard map.formatVersion.supports(.slowNodes) else { return nil }
         if let command = changeForBrokenLinks(in: map) { return command }
         guard !histories.isEmpty else { return nil }
         if let node = map.slowNodes.first(where: hasRecovered) { return .markSlow(node, false) }

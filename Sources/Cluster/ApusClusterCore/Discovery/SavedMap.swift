@@ -2,7 +2,8 @@ import ApusBase
 
 /// The contents of the file `cluster/map`: the newest committed partition map that a member has reported.
 ///
-/// The file is a `MapUpdate` with the whole map. From format version 9, a CRC-32C of those bytes follows.
+/// The file is a `MapUpdate` with the whole map. A CRC-32C of those bytes follows, except in
+/// files from before format version 9.
 package struct SavedMap: Hashable, Sendable {
     private static let checksumBytes: Int = 4
 
@@ -13,7 +14,7 @@ package struct SavedMap: Hashable, Sendable {
 
     package static func encode(_ map: ClusterMap) -> [UInt8] {
         let bytes: [UInt8] = MapUpdate.snapshot(map).encoded()
-        return map.formatVersion.supports(.savedMapChecksums) ? bytes + checksum(of: bytes) : bytes
+        return bytes + checksum(of: bytes)
     }
 
     /// Returns nil if the bytes are damaged, or come from a newer release.

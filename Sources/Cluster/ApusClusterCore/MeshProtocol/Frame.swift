@@ -29,13 +29,8 @@ package struct Frame: Hashable, Sendable {
     /// The maximum size of a frame, including its header.
     package static let bytesMax = 16 << 20
     package static let payloadBytesMax = bytesMax - headerBytes
-    /// The maximum payload size of frame kinds whose content cannot be split. Requires protocol version 2.
+    /// The maximum payload size of frame kinds whose content cannot be split.
     package static let largePayloadBytesMax = 1 << 30
-
-    /// The largest payload that a peer accepts.
-    static func payloadBytesMax(of peer: MeshPeer) -> Int {
-        peer.version >= 2 ? largePayloadBytesMax : payloadBytesMax
-    }
 
     package var kind: FrameKind
     package var payload: [UInt8]

@@ -10,17 +10,10 @@ package struct FrameCatalog: Hashable, Sendable {
         /// The name in errors and logs, such as `control.raft`.
         package var name: String
         package var lanes: Set<MeshLane>
-        /// The first protocol version with this kind. The mesh does not send it to older peers.
-        package var firstVersion: UInt32
-        /// Whether payloads of this kind may exceed `Frame.payloadBytesMax` when the peer supports large
-        /// frames.
+        /// Whether payloads of this kind may exceed `Frame.payloadBytesMax`.
         package var mayBeLarge: Bool
 
-        package init(
-            _ kind: FrameKind, _ name: String, on lanes: Set<MeshLane>, since: UInt32 = 1,
-            mayBeLarge: Bool = false
-        ) {
-            self.firstVersion = since
+        package init(_ kind: FrameKind, _ name: String, on lanes: Set<MeshLane>, mayBeLarge: Bool = false) {
             self.mayBeLarge = mayBeLarge
             self.kind = kind
             self.name = name
@@ -63,18 +56,6 @@ package struct FrameCatalog: Hashable, Sendable {
     }
 
     package func entry(of kind: FrameKind) -> Entry? { entries[Int(kind.rawValue)] }
-
-    /// Returns the reason why the peer could not read the frame, or nil if it can.
-    func rejectionReason(for frame: Frame, to peer: MeshPeer) -> String? {
-        let size = frame.payload.count
-        if peer.version < ProtocolVersions.current.newest, let entry = entry(of: frame.kind),
-            peer.version < entry.firstVersion
-        {
-            return "node \(peer.node.rawValue) runs an older release that cannot read \(entry.name) frames"
-        }
-        guard size > Frame.payloadBytesMax(of: peer) else { return nil }
-        return "a frame has a payload of \(size) bytes, the limit is \(Frame.payloadBytesMax(of: peer))"
-    }
 
     /// Returns the reason why the kind is not allowed on the lane, or nil if it is allowed.
     package func rejectionReason(for kind: FrameKind, on lane: MeshLane) -> String? {

@@ -5,10 +5,8 @@ package struct ProtocolVersions: Hashable, Sendable {
     package var oldest: UInt32
     package var newest: UInt32
 
-    /// The protocol of releases 0.1 and 0.2.
-    package static let first = ProtocolVersions(oldest: 1, newest: 1)
-    /// The versions that this release supports. Version 2 adds format status frames and large frames.
-    package static let current = ProtocolVersions(oldest: 1, newest: 2)
+    /// The versions that this release supports.
+    package static let current = ProtocolVersions(oldest: 2, newest: 2)
 
     /// Returns the newest version that both sides support, if any.
     package func newestCommon(with other: Self) -> UInt32? {
@@ -50,7 +48,7 @@ package struct NodeIdentity: Hashable, Sendable {
 
     package init(
         cluster: ClusterID, node: NodeID, incarnation: Incarnation, store: StoreID, constants: MapConstants,
-        versions: ProtocolVersions = .first, process: UInt64 = 0
+        versions: ProtocolVersions = .current, process: UInt64 = 0
     ) {
         self.cluster = cluster
         self.node = node

@@ -79,7 +79,7 @@ struct Link: Sendable {
         phase = .open(peer)
         openedAt = now
         deadlines.enter(.open, now: now)
-        decoder.payloadBytesMax = Frame.payloadBytesMax(of: peer)
+        decoder.payloadBytesMax = Frame.largePayloadBytesMax
         decoder.lane = peer.lane
         queue.setLane(peer.lane, limits: settings.queueLimits(of: peer.lane))
     }

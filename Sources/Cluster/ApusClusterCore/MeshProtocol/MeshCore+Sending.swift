@@ -8,19 +8,15 @@ extension MeshCore {
         if let rejectionReason = catalog.rejectionReason(for: frame.kind, on: lane) {
             return (.invalid(rejectionReason), [])
         }
-        guard
-            frame.payload.count <= Frame.payloadBytesMax || catalog.entry(of: frame.kind)?.mayBeLarge == true
-        else {
-            let limit = "the limit is \(Frame.payloadBytesMax)"
+        let mayBeLarge: Bool = catalog.entry(of: frame.kind)?.mayBeLarge == true
+        let bytesMax: Int = mayBeLarge ? Frame.largePayloadBytesMax : Frame.payloadBytesMax
+        guard frame.payload.count <= bytesMax else {
+            let limit = "the limit is \(bytesMax)"
             return (.invalid("a frame has a payload of \(frame.payload.count) bytes, \(limit)"), [])
         }
-        guard let id = establishedLinks[LinkKey(node: node, lane: lane)],
-            case .open(let peer) = links.phase(of: id)
+        guard let id = establishedLinks[LinkKey(node: node, lane: lane)], case .open = links.phase(of: id)
         else {
             return (.notConnected, [])
-        }
-        if let rejectionReason = catalog.rejectionReason(for: frame, to: peer) {
-            return (.invalid(rejectionReason), [])
         }
         // Request a flush only if the queue is empty. Otherwise a flush is already in progress and will also
         // write this frame.

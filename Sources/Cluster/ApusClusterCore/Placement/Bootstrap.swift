@@ -35,7 +35,7 @@ extension Transition {
     /// Starts the bootstrap of a cluster of `count` nodes. It is rejected once any partition was planned or
     /// owned.
     mutating func awaitNodes(count: Int, hasData: Bool) throws(CommandRejection) {
-        guard map.formatVersion.supports(.stagedBootstrap), 2...ClusterMap.nodesMax ~= count else {
+        guard map.formatVersion >= .v5, 2...ClusterMap.nodesMax ~= count else {
             throw .invalid
         }
         guard map.bootstrap == nil,

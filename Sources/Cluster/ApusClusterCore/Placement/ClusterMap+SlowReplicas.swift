@@ -7,9 +7,7 @@ extension ClusterMap {
     /// The list is empty unless `inSyncMin` healthy replicas remain, in two zones if the partition has
     /// replicas in two.
     package func bypassedReplicas(_ partition: PartitionState) -> [ReplicaID] {
-        guard !slowNodes.isEmpty, settings.inSyncMin >= 2, bootstrap == nil,
-            formatVersion.supports(.slowReplicasLeave)
-        else { return [] }
+        guard !slowNodes.isEmpty, settings.inSyncMin >= 2, bootstrap == nil else { return [] }
         let replicas: [ReplicaID] = partition.inSync + partition.learners
         let live: [ReplicaID] = replicas.filter(isLive)
         let slow: [ReplicaID] = live.filter { slowNodes.contains($0.node) && $0 != partition.owner?.replica }

@@ -15,7 +15,7 @@ package struct FormatStatus: Hashable, Sendable {
     /// The newest version to which this node's configuration allows an automatic upgrade, without `apus
     /// cluster upgrade`.
     package var automaticVersion: FormatVersion
-    /// The format version recorded in the node's data directory, or `.v1` if none is recorded.
+    /// The format version recorded in the node's data directory.
     package var markedVersion: FormatVersion
     /// The version with which this node asks all members to mark their data directories, or `.v1` if it is
     /// not coordinating an upgrade.
@@ -23,9 +23,9 @@ package struct FormatStatus: Hashable, Sendable {
     /// Whether the node's free disk space is below its reserve. It is encoded if it is true or a report
     /// follows.
     package var isLowOnDisk = false
-    /// The node's disk space and broken links. Requires format version 6.
+    /// The node's disk space and broken links.
     package var report: NodeReport?
-    /// The version of the node's SQLite library. It is encoded only after a report, from format version 7.
+    /// The version of the node's SQLite library. It is encoded only after a report.
     package var sqliteVersion: String?
     /// The highest first era in the node's replicas, or nil until the node has read them for the upgrade to
     /// format version 11. It is encoded only after the SQLite version.
@@ -70,14 +70,14 @@ package struct FormatStatus: Hashable, Sendable {
             automatic: try FormatVersion(from: &reader), marked: try FormatVersion(from: &reader),
             requested: try FormatVersion(from: &reader))
         if reader.peek() != nil { status.isLowOnDisk = try reader.byte() == 1 }
-        if status.supportedVersion.supports(.nodeReports), reader.peek() != nil {
+        if reader.peek() != nil {
             status.report = try NodeReport(from: &reader)
         }
-        if status.supportedVersion.supports(.extendedNodeReports), reader.peek() != nil {
+        if reader.peek() != nil {
             status.sqliteVersion = try reader.string()
             status.report?.setAsideCount = try reader.count("set-aside copies", limit: NodeReport.bytesMax)
         }
-        if status.supportedVersion.supports(.replicaComparison), reader.peek() != nil {
+        if reader.peek() != nil {
             status.report?.differingPartitions = try reader.values(
                 "differing partitions", limit: NodeReport.listedPartitionsMax)
         }

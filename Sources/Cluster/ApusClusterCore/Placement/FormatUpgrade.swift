@@ -3,9 +3,8 @@ import ApusBase
 /// The state machine with which a node takes part in raising the cluster's format version. `FormatDriver`
 /// runs it on the mesh event loop.
 ///
-/// Members exchange their `FormatStatus` directly, because older members could not read it in the control
-/// log. When every member is up and supports a newer version, the coordinator (the leader, or the node that
-/// received `apus cluster upgrade`) raises the version in two phases:
+/// Members exchange their `FormatStatus` directly. When every member is up and supports a newer version, the
+/// coordinator (the leader, or the node that received `apus cluster upgrade`) raises it in two phases:
 ///
 /// 1. It asks every member to mark its data directory with the new version. Older releases cannot open a
 ///    marked directory.
@@ -18,13 +17,10 @@ package struct FormatUpgrade: Sendable {
     package struct Link: Hashable, Sendable {
         package var store: StoreID
         package var process: UInt64
-        /// Whether the peer sends `FormatStatus` frames. Releases 0.1 and 0.2 do not.
-        package var reportsStatus: Bool
 
-        package init(store: StoreID, process: UInt64, reportsStatus: Bool) {
+        package init(store: StoreID, process: UInt64) {
             self.store = store
             self.process = process
-            self.reportsStatus = reportsStatus
         }
     }
 
@@ -40,8 +36,6 @@ package struct FormatUpgrade: Sendable {
     package enum MemberRelease: Hashable, Sendable {
         /// The member is down or unreachable, or its status has not arrived yet.
         case unknown
-        /// Release 0.1 or 0.2.
-        case legacy
         case known(FormatStatus)
     }
 
@@ -73,7 +67,6 @@ package struct FormatUpgrade: Sendable {
     package func release(of node: NodeState) -> MemberRelease {
         if node.id == localNode { return .known(localStatus) }
         guard node.isUp, let peer = peers[node.id], peer.link.store == node.store else { return .unknown }
-        guard peer.link.reportsStatus else { return .legacy }
         return peer.status.map { .known($0) } ?? .unknown
     }
 
@@ -165,7 +158,7 @@ package struct FormatUpgrade: Sendable {
             effects.append(.propose(commands))
         }
         for node in map.nodes {
-            guard let peer = peers[node.id], peer.link.reportsStatus,
+            guard let peer = peers[node.id],
                 peer.lastSentStatus != localStatus || now.isMultiple(of: Self.repeatTicks)
             else { continue }
             peers[node.id]?.lastSentStatus = localStatus
@@ -188,9 +181,7 @@ package struct FormatUpgrade: Sendable {
             isRequested
                 ? $0.supportedVersion : min($0.supportedVersion, max($0.automaticVersion, $0.markedVersion))
         }
-        // Never upgrade to version 2, because release 0.2 cannot decode `raiseFormatVersion`.
-        guard let target = limits.min(), target.supports(.markedDirectories), target > map.formatVersion
-        else { return nil }
+        guard let target = limits.min(), target > map.formatVersion else { return nil }
         return target
     }
 
@@ -206,9 +197,8 @@ package struct FormatUpgrade: Sendable {
         return [raise, .raiseFirstEra(highest)]
     }
 
-    /// A cluster that has no eras yet began with data that had none either.
     private static func needsFirstEras(from old: FormatVersion, to new: FormatVersion) -> Bool {
-        old.supports(.messageEras) && !old.supports(.mappedFirstEra) && new.supports(.mappedFirstEra)
+        !old.supports(.mappedFirstEra) && new.supports(.mappedFirstEra)
     }
 
     private func statuses(in map: ClusterMap) -> [FormatStatus]? {

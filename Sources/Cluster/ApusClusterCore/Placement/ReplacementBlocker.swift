@@ -3,7 +3,6 @@ import ApusBase
 /// The reason why a node with damaged files may not replace its store with an empty one (R32).
 package enum ReplacementBlocker: Hashable, Sendable, CustomStringConvertible {
     case noLeader
-    case olderFormat
     case unregistered
     case notDown
     case offline(PartitionID)
@@ -12,7 +11,6 @@ package enum ReplacementBlocker: Hashable, Sendable, CustomStringConvertible {
     package var description: String {
         switch self {
         case .noLeader: "no majority of the voters accepts this node"
-        case .olderFormat: "the cluster has not finished its upgrade"
         case .unregistered: "the cluster no longer uses this data directory"
         case .notDown: "the cluster has not declared this node down"
         case .offline(let partition): "partition \(partition.rawValue) has no running in-sync replica"
@@ -25,7 +23,6 @@ extension ClusterMap {
     /// Returns nil if no committed record depends on the store. That stays true, because a node that is down
     /// joins no in-sync set (R8).
     package func blocker(ofReplacing replica: ReplicaID) -> ReplacementBlocker? {
-        guard formatVersion.supports(.storeReplacement) else { return .olderFormat }
         guard let node = self[replica.node], node.replica == replica else { return .unregistered }
         guard node.liveness == .down else { return .notDown }
         // Even an outdated replica may be the best remaining copy of an offline partition.

@@ -51,7 +51,7 @@ extension ClusterMap {
 extension Transition {
     /// Makes a new cluster wait for all shares of a plan, of which its first node holds `share`.
     mutating func awaitShares(with share: RestoreShare, nodeCount: Int) throws(CommandRejection) {
-        guard map.formatVersion.supports(.restoreShares), map.nodes.count == 1,
+        guard map.formatVersion >= .v10, map.nodes.count == 1,
             share.count <= map.partitions.count
         else { throw .invalid }
         let count: Int = max(nodeCount, share.count)

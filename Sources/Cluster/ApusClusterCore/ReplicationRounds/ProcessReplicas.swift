@@ -78,7 +78,6 @@ package struct ProcessReplicas: Sendable {
                 replaced: map.replacedReplicas(state), inSyncMin: map.inSyncMin)
             configuration.bypassedReplicas = map.bypassedReplicas(state)
             configuration.dataLossGeneration = state.dataLossGeneration
-            configuration.savesTails = map.formatVersion.supports(.uncertainTails)
             guard configurations[partition] != configuration else { continue }
             configurations[partition] = configuration
             replication.handle(.configured(configuration), of: partition, now: now)

@@ -20,7 +20,6 @@ package struct ReplicaRelease: Sendable {
     package mutating func requests(
         for process: inout ProcessReplicas, in map: ClusterMap, now: UInt64
     ) -> [(owner: NodeID, frame: ReplicationFrame)] {
-        guard map.formatVersion.supports(.replicaRelease) else { return [] }
         round += 1
         let node = process.localInstance.node
         var groups: [NodeID: [ReplicationFrame.Group]] = [:]

@@ -39,7 +39,7 @@ extension ActorError {
         switch error {
         case .member: self = ActorError(.alreadyMember, "\(error)")
         case .invalid: self = .invalidCommand("\(error)")
-        case .refused, .certificate: self = .notAdmitted("\(error)")
+        case .refused, .certificate, .joinedOlderCluster: self = .notAdmitted("\(error)")
         case .seed, .unavailable, .busy: self = .clusterInternal("\(error)")
         default: self = ActorError(.clusterCommandFailed, "\(error)")
         }

@@ -3,7 +3,7 @@ import ApusClusterCore
 import ApusProtocol
 
 /// Admits new nodes and manages join tokens. This requires the private key of the cluster's certificate
-/// authority. In format version 4 and later, every voter holds that key.
+/// authority. Every voter holds that key.
 struct Admission: Sendable {
     let directory: MemberDirectory
     let control: any ControlPlane
@@ -152,10 +152,8 @@ struct Admission: Sendable {
 
     var noAuthorityError: ActorError {
         get async {
-            // Find a node to suggest in the error message. From format version 4, all voters have the
-            // authority's key; before that, only node 1 does.
             let (map, me) = (await control.currentMap(), directory.membership?.record.node)
-            let voters = map.flatMap { $0.formatVersion >= .v4 ? $0.voters : nil }
+            let voters = map?.voters
             let holder = map?.nodes.first {
                 $0.isUp && $0.id != me && ($0.id.rawValue == 1 || voters?.includes($0.id) == true)
             }

@@ -63,6 +63,11 @@ extension MemberDirectory {
         guard FormatVersions.newestSupported.canRead(admission.constants.formats) else {
             throw .refused("\(CommandRejection.oldProgram)")
         }
+        // A member reveals the version only in its response, when it has already issued a node ID.
+        let version: FormatVersion = admission.constants.formats.version
+        guard version >= .oldestWritable else {
+            throw .joinedOlderCluster(node: credentials.identity.node, version: version)
+        }
         let membership = Membership(
             record: MembershipRecord(
                 origin: .joined, constants: admission.constants, node: credentials.identity.node, store: store

@@ -38,6 +38,7 @@ package final class MemberDirectory: Sendable {
     ///
     /// - Parameter stager: Allows `bootstrap` to adopt the data of a single node.
     /// - Throws: `.inUse` if the directory has data but no membership, and cannot be adopted.
+    ///   `.olderCluster` if its cluster has a format version that this release does not write.
     package static func open(
         _ path: String, adoptingWith stager: SingleNodeAdoption.Stager? = nil
     ) throws(MembershipError) -> MemberDirectory {
@@ -62,6 +63,7 @@ package final class MemberDirectory: Sendable {
                 try files.checkUnused()
                 return State()
             }
+            try files.requireWritableFormat(of: membership)
             var state = State(membership: membership)
             if membership.record.origin == .founded || files.holdsAuthority {
                 state.authority = try files.authority(of: membership)

@@ -20,6 +20,10 @@ package enum MembershipError: Error, Sendable, CustomStringConvertible {
     case otherCertificate(path: String, issuedTo: CertificateIdentity, directoryOf: CertificateIdentity)
     /// A newer version of this program wrote the file.
     case newerFormat(path: String, found: UInt64, newest: UInt64)
+    /// The directory belongs to a cluster whose format version this release does not write.
+    case olderCluster(directory: String, version: FormatVersion)
+    /// The cluster that has admitted this node has a format version that this release does not write.
+    case joinedOlderCluster(node: NodeID, version: FormatVersion)
     case file(operation: String, path: String, reason: String)
     /// The seed (the member contacted to join) rejected the join request. Contains the error message.
     case refused(String)
@@ -34,6 +38,11 @@ package enum MembershipError: Error, Sendable, CustomStringConvertible {
     package static let rejoinAdvice: String = """
         keep this directory, start with an empty data directory and join again with `apus cluster join`, \
         then remove the old node with `apus cluster leave`
+        """
+
+    private static let upgradeAdvice: String = """
+        either run release 0.11 on all members and raise the version with `apus cluster upgrade`, or stop \
+        all members and run `apus cluster recover` of this release on their data directories
         """
 
     package var description: String {
@@ -71,6 +80,18 @@ package enum MembershipError: Error, Sendable, CustomStringConvertible {
             """
             \(path) has format \(found), but this program supports formats up to \(newest); run the newer \
             release
+            """
+        case .olderCluster(let directory, let version):
+            """
+            the cluster of \(directory) has format version \(version), but this release needs at least \
+            \(FormatVersion.oldestWritable); the directory was not changed; \(Self.upgradeAdvice). If the \
+            version was raised while this node was stopping, start the node once with release 0.11
+            """
+        case .joinedOlderCluster(let node, let version):
+            """
+            cannot join a cluster of format version \(version), because this release needs at least \
+            \(FormatVersion.oldestWritable); stop this node, and delete its entry with `apus cluster leave \
+            \(node.rawValue)`; then \(Self.upgradeAdvice)
             """
         case .file(let operation, let path, let reason):
             "\(operation) \(path) failed: \(reason); check the disk and the permissions"

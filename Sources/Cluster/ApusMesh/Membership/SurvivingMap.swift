@@ -115,7 +115,7 @@ package struct SurvivingMap {
         }
         // Only from format version 6 does a journal mention each partition that has data (D102).
         let emptyCount: Int = partitions.values.count { $0.end.position == .zero }
-        if !map.formatVersion.supports(.completeJournals), emptyCount > 0 {
+        if map.formatVersion < .v6, emptyCount > 0 {
             doubts.append(
                 """
                 \(emptyCount) of \(partitions.count) partitions have no data; below format version 6, a lost \

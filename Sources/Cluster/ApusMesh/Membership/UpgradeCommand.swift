@@ -38,7 +38,7 @@ struct UpgradeCommand: Sendable {
         let name = "node \(node.id.rawValue)"
         switch program {
         case .known(let status) where status.supportedVersion >= .current: return nil
-        case .known, .legacy: return "\(name) runs an older release, upgrade it first"
+        case .known: return "\(name) runs an older release, upgrade it first"
         case .unknown: return "\(name) is down or unreachable, start it or remove it from the cluster"
         }
     }
@@ -49,7 +49,6 @@ extension ClusterDocument.NodeRelease {
         self.init(node: node.rawValue)
         switch program {
         case .unknown: break
-        case .legacy: release = "0.2.0 or older"
         case .known(let status):
             release = status.release
             supportedFormatVersion = Int(status.supportedVersion.rawValue)

@@ -20,11 +20,7 @@ extension Catalog {
             throw OperatorFailure.ended("\(timeline.store.path(file)) is missing or damaged")
         }
         // Record the expiry first, so that no restore chooses a time whose files are being deleted.
-        if newestGeneration?.rotatesFiles == true {
-            try await timeline.expire(before: horizon)
-        } else if horizon > earliestTime {
-            try await timeline.write(Timeline.Marker(startedAt: startedAt, earliest: horizon))
-        }
+        try await timeline.expire(before: horizon)
         let generationFiles = try await timeline.store.list(timeline.generationDirectory)
         try await deleteGenerations(except: needed)
         try await deleteBaseBackups(unusedBy: needed, generationFiles: generationFiles)

@@ -258,9 +258,7 @@ package final class ContinuousBackup: Sendable {
         for await request in requests where !Task.isCancelled {
             let previous = writer.currentFile
             do {
-                if let heartbeat = request.heartbeat {
-                    try await writer.write(heartbeat, rotatesFiles: request.rotatesFiles)
-                }
+                if let heartbeat = request.heartbeat { try await writer.write(heartbeat) }
                 state.withLock { $0.progress.heartbeatAt = request.roundStart }
             } catch {
                 report("cannot update the heartbeat of the continuous backup", error: error)

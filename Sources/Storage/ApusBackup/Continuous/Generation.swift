@@ -122,21 +122,14 @@ package struct Generation: Codable, Sendable {
     /// The entries by partition number.
     var entries: [Int: Entry] = [:]
     /// The final entries of the partitions that the node released, or that began a gap, since its previous
-    /// generation. This property and the next two need format version 5.
+    /// generation. This property and the next two are absent before format version 5.
     var ended: [Int: Entry]?
     var clock: Clock?
     /// The version of the partition map from which the access tokens were read.
     var mapVersion: UInt64?
 
-    var hasHeartbeats: Bool { supports(.backupHeartbeats) }
-    /// Whether heartbeats and expiry times move to new files instead of replacing one file indefinitely.
-    var rotatesFiles: Bool { supports(.rotatedBackupFiles) }
-
-    /// Whether the generation may use a feature.
-    func supports(_ feature: FormatFeature) -> Bool {
-        guard let version else { return false }
-        return version >= feature.firstVersion.rawValue
-    }
+    /// Whether the node that wrote the generation also wrote heartbeats.
+    var hasHeartbeats: Bool { version.map { $0 >= FormatVersion.v5.rawValue } ?? false }
 
     package var files: [String] { entries.values.flatMap { $0.baseFiles } }
 

@@ -9,7 +9,6 @@ struct HeartbeatWriter {
     struct Request {
         /// The heartbeat, or nil if the node has nothing to state.
         var heartbeat: Heartbeat?
-        var rotatesFiles: Bool
         var roundStart: ContinuousClock.Instant
     }
 
@@ -27,15 +26,8 @@ struct HeartbeatWriter {
         self.node = node
     }
 
-    /// Uploads a heartbeat.
-    /// - Parameters:
-    ///   - heartbeat: The heartbeat, without its sequence number.
-    ///   - rotatesFiles: Whether the format version allows files other than the first.
-    mutating func write(_ heartbeat: Heartbeat, rotatesFiles: Bool) async throws {
-        guard rotatesFiles else {
-            try await upload(heartbeat, to: Heartbeat.File(node: node))
-            return
-        }
+    /// Uploads a heartbeat with the next sequence number.
+    mutating func write(_ heartbeat: Heartbeat) async throws {
         let sequence = try await sequenceToWrite()
         var numbered = heartbeat
         numbered.sequence = sequence

@@ -106,17 +106,16 @@ struct Shipper {
         if isHeartbeatDue || backup.awaitsHeartbeat {
             let isFullyShipped = hasAllBases && !hasMoreRecords
             let heartbeat = makeHeartbeat(at: now, isFinal: isFinishing && isFullyShipped)
-            let rotatesFiles = generation?.contents.rotatesFiles == true
-            heartbeats.yield(.init(heartbeat: heartbeat, rotatesFiles: rotatesFiles, roundStart: start))
+            heartbeats.yield(.init(heartbeat: heartbeat, roundStart: start))
             nextHeartbeat = start + backup.settings.uploadInterval * Self.uploadIntervalsPerHeartbeat
         }
         return hasMoreRecords
     }
 
     /// Describes the uploaded progress. A node without partitions has only a final heartbeat.
-    /// Returns nil before the first generation, and in a format version without heartbeats.
+    /// Returns nil before the first generation.
     private func makeHeartbeat(at now: UInt64, isFinal: Bool) -> Heartbeat? {
-        guard let (name, contents) = generation, contents.hasHeartbeats else { return nil }
+        guard let name = generation?.name else { return nil }
         guard isFinal || !entries.isEmpty else { return nil }
         return Heartbeat(
             time: now, generation: name.time, processStart: backup.startedAt,
@@ -323,16 +322,13 @@ struct Shipper {
         let identity = backup.store.identity
         let (manifest, mapVersion) = backup.refreshManifest()
         var next = Generation(manifest: manifest, version: identity.markedVersion?.rawValue, entries: entries)
-        if next.supports(.backupHeartbeats) {
-            next.ended = ended
-            next.mapVersion = mapVersion
-            next.clock = Generation.Clock(processStart: backup.startedAt, systemTime: clock.system)
-        }
+        next.ended = ended
+        next.mapVersion = mapVersion
+        next.clock = Generation.Clock(processStart: backup.startedAt, systemTime: clock.system)
         // A node without partitions leaves it to the owners to record clocks and metadata.
         if !entries.isEmpty {
             // Record each step of the system clock, so that a restore can convert its times (D68).
-            let hasClockStep = next.clock != nil && hasSystemClockJumped(clock)
-            if hasClockStep || hasMetadataChanged(in: next) { needsGeneration = true }
+            if hasSystemClockJumped(clock) || hasMetadataChanged(in: next) { needsGeneration = true }
         }
         if needsGeneration { try startGeneration(next, on: identity.node.rawValue, clock: clock) }
     }

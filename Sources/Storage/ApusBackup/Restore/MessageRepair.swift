@@ -346,7 +346,7 @@ package struct MessageRepair {
         let record = SealedRecord(partition: partition, position: end.position.next, hash: hash, bytes: bytes)
         // An earlier release would ignore the hold, so it must reject the state store.
         let version: FormatVersion? =
-            operations.contains(HoldItem.creation) ? FormatFeature.holds.firstVersion : nil
+            operations.contains(HoldItem.creation) ? .v9 : nil
         try StagedBackup.replay([record], into: path, version: version)
     }
 }

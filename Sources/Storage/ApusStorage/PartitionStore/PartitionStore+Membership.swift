@@ -60,10 +60,8 @@ extension PartitionStore {
         return record?.commits ?? [:]
     }
 
-    /// Durably stores the commit positions, from format version 8. Call it after the replicas have stopped,
-    /// and before `close`.
+    /// Durably stores the commit positions. Call it after the replicas have stopped, and before `close`.
     package func saveFinalCommits(_ commits: [PartitionID: FinalCommit]) throws(StoreError) {
-        guard let version = identity.markedVersion, version >= .v8 else { return }
         try StoreFile.replace(stopRecordPath, with: StopRecord(commits: commits).encoded())
     }
 }

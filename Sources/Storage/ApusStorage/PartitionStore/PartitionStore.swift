@@ -206,7 +206,7 @@ package final class PartitionStore: Sendable {
         if emptiesLogs { prepareNextStart() }
         applier.storeSet.shutDown()
         snapshots.shutDown()
-        applier.scanPosition.save(version: applier.storeSet.markedVersion)
+        applier.scanPosition.save()
         defer { lock.release() }
         try journalWriter.close(emptyingLog: emptiesLogs)
         if let error = failureLatch.error { throw error }

@@ -105,6 +105,31 @@ struct MemberFiles {
         }
     }
 
+    /// Throws unless the files show that the cluster has reached `FormatVersion.oldestWritable`.
+    ///
+    /// Any of them can lag: `member` has the version at the join, the map is saved after its commit, and a
+    /// replaced store begins without a version.
+    func requireWritableFormat(of membership: Membership) throws(MembershipError) {
+        let joined: FormatVersion = membership.constants.formats.version
+        var marked: FormatVersion?
+        do throws(StoreError) {
+            marked = try PartitionStore.storedIdentity(in: dataPath)?.markedVersion
+        } catch {
+            // Opening the store reports a newer format, and repairs damage.
+            if case .newerFormat = error { return }
+        }
+        // Only a release that has passed this check marks a directory with a later version.
+        if let marked, marked > .oldestWritable { return }
+        let saved: FormatVersion? = try? savedMap()?.map.formatVersion
+        if max(joined, saved ?? joined) >= .oldestWritable { return }
+        // A raise counts even if it is uncommitted: it is proposed once every directory is marked, so no
+        // earlier release can return.
+        let logged: FormatVersion? = try? controlLog(of: membership.replica).latestMap()?.formatVersion
+        // A directory is marked before the raise, so its mark counts only if no map has survived.
+        let version: FormatVersion = [saved, logged].compactMap { $0 }.max() ?? marked ?? joined
+        guard version >= .oldestWritable else { throw .olderCluster(directory: dataPath, version: version) }
+    }
+
     // MARK: Replacing the store
 
     func replacement() throws(MembershipError) -> MembershipRecord? {

@@ -43,9 +43,8 @@ final class ScanPositionFile: Sendable {
         }
     }
 
-    /// Writes the position if it has changed and the directory's format version includes the file.
-    func save(version: FormatVersion?) {
-        guard let version, version.supports(.savedScans) else { return }
+    /// Writes the position if it has changed.
+    func save() {
         let position: ScanPosition = current
         let previous: ScanPosition = state.withLock { exchange(&$0.saved, with: position) }
         if position != previous { try? write(position.encoded()) }

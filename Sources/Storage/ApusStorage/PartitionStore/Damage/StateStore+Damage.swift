@@ -43,12 +43,6 @@ extension StateStore {
     /// Preserves the ledger for the next start and for salvage. Both work without it, so errors are ignored.
     func closeAndSaveLedger(_ contents: inout Contents) {
         release(&contents)
-        guard
-            sharedUsage.markedVersion.load(ordering: .acquiring)
-                >= FormatFeature.savedScans.firstVersion.rawValue
-        else {
-            return
-        }
         try? contents.ledger.save(beside: path)
     }
 

@@ -110,13 +110,8 @@ struct JournalRows {
         nextWitnessSync = configuration.clock() + configuration.witnessInterval
     }
 
-    private var keepsSummary: Bool {
-        guard configuration.isReplicated, let version = applier.storeSet.markedVersion else { return false }
-        return version >= .v7
-    }
-
     private var isSummaryOutdated: Bool {
-        configuration.isReplicated && summaryFile.sequence < sequence && keepsSummary
+        configuration.isReplicated && summaryFile.sequence < sequence
     }
 
     mutating func writeSummary() {

@@ -133,7 +133,7 @@ package struct PartitionRecovery {
                 try copy.openVerifiedCopy(at: target).checkpoint(emptying: true)
             } else {
                 let empty: [UInt8] = try StateFile.template(
-                    scratch: target, hasChecksums: version.supports(.pageChecksums))
+                    scratch: target, hasChecksums: version >= .v6)
                 try StoreFile.replace(target, with: empty, syncName: false)
             }
             try StagedBackup.replay(records, into: target, version: version)

@@ -51,7 +51,7 @@ package struct RecoverySource {
         faults = journal.faults
         for partition in partitions { logs[partition] = journal.logs[Int(partition.rawValue)] }
         // From format version 6, the journal always mentions each partition that has data (D102).
-        let isOlderFormat: Bool = identity?.markedVersion.map { !$0.supports(.completeJournals) } ?? true
+        let isOlderFormat: Bool = identity?.markedVersion.map { $0 < .v6 } ?? true
         if isOlderFormat { reviewAbsentPartitions(partitions, isJournalTrimmed: journal.isTrimmed) }
     }
 

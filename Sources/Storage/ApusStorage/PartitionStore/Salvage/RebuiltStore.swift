@@ -35,7 +35,7 @@ final class RebuiltStore {
 
     init(path: String, version: FormatVersion) throws {
         try StoreFile.replace(
-            path, with: StateFile.template(scratch: path, hasChecksums: version.supports(.pageChecksums)))
+            path, with: StateFile.template(scratch: path, hasChecksums: version >= .v6))
         file = try StateFile(path: path, what: path)
         self.version = version
         try file.raiseVersion(to: Int(version.rawValue))
@@ -73,7 +73,7 @@ final class RebuiltStore {
 
     /// Builds the search index, and writes everything to the database file.
     func finish(at end: LogEnd) throws {
-        if version.supports(.search) { try SearchTable(file.connection).build() }
+        if version >= .v3 { try SearchTable(file.connection).build() }
         try file.mappingErrors { () throws(SQLiteError) in try file.write(end) }
         try file.connection.execute("COMMIT")
         try file.checkpoint(emptying: true)

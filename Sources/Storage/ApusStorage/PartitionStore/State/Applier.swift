@@ -375,7 +375,7 @@ final class Applier: Sendable {
             try scan.advance(storeSet)
             scanPosition.update(from: scan)
         }
-        if scanPosition.isSaveDue { scanPosition.save(version: storeSet.markedVersion) }
+        if scanPosition.isSaveDue { scanPosition.save() }
         requestApply(digests.endRound())
     }
 
