@@ -124,7 +124,7 @@ test-product: build ## Test random combinations of all features for MINUTES=10, 
 
 test-upgrade: deps ## Upgrade a cluster from the previous release under load (APUS_RELEASES: prebuilt programs)
 	@./Scripts/install-missing git python3
-	@$(call build_products,example-node mock-services apus $$(./Scripts/test-upgrade --fixture))
+	@$(call build_products,example-node mock-services apus StoredData)
 	./Scripts/test-upgrade $(TEST_FOLDER)/debug
 
 test-sanitized: deps ## Run a node and a cluster under Thread Sanitizer

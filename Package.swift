@@ -1,5 +1,4 @@
 // swift-tools-version: 6.2
-import Foundation
 import PackageDescription
 
 /// Adds the tests of `make test-system`, their fixtures and the benchmarks.
@@ -80,35 +79,6 @@ func tool(_ name: String, _ dependencies: [Target.Dependency], _ flags: [SwiftSe
     .executableTarget(
         name: name, dependencies: dependencies, path: "Tests/Support/\(name)",
         swiftSettings: flags ?? settings)
-}
-
-/// The columns of `Tests/Released/releases.json` that define a target.
-struct Release: Decodable {
-    let version: String
-    let isPortable: Bool?
-}
-
-/// The programs that were written for the releases. They see only the public API.
-func releasedPrograms() throws -> [Target] {
-    let folder = URL(fileURLWithPath: Context.packageDirectory + "/Tests/Released")
-    let table = try Data(contentsOf: folder.appendingPathComponent("releases.json"))
-    var releases = try JSONDecoder().decode([Release].self, from: table)
-    #if !os(Linux)
-    releases.removeAll { $0.isPortable != true }
-    #endif
-    let cluster: Target = .executableTarget(
-        name: "Released_Cluster", dependencies: ["Apus", "ApusNode"], path: "Tests/Released/cluster",
-        exclude: ["0.1.0.tar.gz", "0.9.0.tar.gz"], packageAccess: false)
-    let programs: [Target] = try releases.map { release in
-        let files = try FileManager.default.contentsOfDirectory(atPath: "\(folder.path)/\(release.version)")
-        return .executableTarget(
-            name: "Released_" + release.version.replacingOccurrences(of: ".", with: "_"),
-            dependencies: ["Apus", "ApusAgents", "ApusClient", "ApusHTTP", "ApusNode"],
-            path: "Tests/Released/\(release.version)",
-            exclude: ["client.py", "data.tar.gz"].filter(files.contains), packageAccess: false,
-            swiftSettings: [.unsafeFlags(["-suppress-warnings"])])
-    }
-    return programs + [cluster]
 }
 
 /// The tests of a module in `Sources/SUBJECT`, of a part of `module`, or of the whole system.
@@ -450,7 +420,6 @@ if includesSystemTier {
         tests("Project", in: "System", ["ApusAgents", "ApusLoad", "ApusNode", "ApusTesting", "TestSupport"]),
         tests("Simulation", in: "System", ["Linearizability", "ProtocolModel", "Simulator"]),
     ]
-    package.targets += try releasedPrograms()
 
     // These programs use system calls that only Linux has.
     #if os(Linux)
@@ -462,6 +431,11 @@ if includesSystemTier {
         .target(
             name: "CApusEcho", dependencies: ["CApusLibUV", "CApusOpenSSL"],
             path: "Benchmarks/Sources/CApusEcho"),
+        // The programs that wrote the releases' archives. They see only the public API.
+        .executableTarget(
+            name: "StoredData", dependencies: ["Apus", "ApusAgents", "ApusClient", "ApusHTTP", "ApusNode"],
+            path: "Tests/Released/StoredData", packageAccess: false,
+            swiftSettings: [.unsafeFlags(["-suppress-warnings"])]),
     ]
     #endif
 }

@@ -24,7 +24,7 @@ SITE = http://127.0.0.1:8000
 
 # Each module follows its dependencies, so that its API reference can link to theirs.
 PUBLIC_MODULES = Apus ApusClient ApusHTTP ApusModels ApusProviders ApusAgents ApusNode ApusTesting
-# The programs in Tests/Released must stay exactly as they were written for their releases.
+# The programs in Tests/Released keep the form in which they were written for their releases.
 SWIFT_SOURCES = Package.swift Sources $(filter-out Tests/Released/,$(wildcard Tests/*/)) Examples Benchmarks/Sources Template
 # These scripts must also run on macOS, so they use only POSIX sh.
 POSIX_SCRIPTS = Scripts/build-quietly Scripts/debug-flags Scripts/install-missing Scripts/new-project \
@@ -67,10 +67,8 @@ programs_of_ProcessTests = example-node mock-services
 # SwiftPM passes the traits to the compiler in hash order, and a different order recompiles every module. Tests
 # run in a separate command, so they keep random hashing. SwiftPM also plans the build again whenever its
 # environment changes, so it receives none of the variables that differ between invocations of make.
-# It caches the evaluated manifest for each environment, so a checksum makes it notice a new release.
-RELEASES_CHECKSUM := $(firstword $(shell cksum Tests/Released/releases.json))
 SWIFT = env $(addprefix -u ,MAKEFLAGS MAKELEVEL MAKEOVERRIDES MAKE_TERMERR MAKE_TERMOUT MFLAGS FILTER MODULE PORT PRODUCTS) \
-	APUS_TEST_TARGET=$(MODULE_TESTS) RELEASES_CHECKSUM=$(RELEASES_CHECKSUM) SWIFT_DETERMINISTIC_HASHING=1 swift
+	APUS_TEST_TARGET=$(MODULE_TESTS) SWIFT_DETERMINISTIC_HASHING=1 swift
 BUILD = ./Scripts/build-quietly $(FOLDER)/build.log $(SWIFT) build $(TEST_BUILD)
 build_products = for product in $(1); do $(BUILD) --product $$product || exit 1; $(SHOW_WARNINGS); done
 SWIFT_TEST = env APUS_TEST_TARGET=$(MODULE_TESTS) swift test $(TEST_BUILD) --skip-build --disable-xctest

@@ -12,6 +12,7 @@ final class ProcessFixture: LoadTarget {
     let dataDirectory: String
     /// The node executable.
     private let program: String
+    private let programEnvironment: [String: String]
     private let mocks: MockServicesProcess
     var servicesProcess: ChildProcess { mocks.process }
     var servicesPort: Int { mocks.port }
@@ -28,7 +29,8 @@ final class ProcessFixture: LoadTarget {
         var port: Int
     }
 
-    private init(directory: String, program: String) async throws {
+    private init(directory: String, program: String, environment: [String: String]) async throws {
+        programEnvironment = environment
         (self.directory, self.program) = (directory, program)
         dataDirectory = directory + "/data"
         mocks = try await MockServicesProcess()
@@ -37,11 +39,13 @@ final class ProcessFixture: LoadTarget {
     /// Runs `body` with the mock services, and then stops all processes. After a failure, the directory is
     /// kept and its path is reported.
     static func with<Value>(
-        program: String = "example-node", _ body: (ProcessFixture) async throws -> Value
+        program: String = "example-node", environment: [String: String] = [:],
+        _ body: (ProcessFixture) async throws -> Value
     ) async throws -> Value {
         let directory = NSTemporaryDirectory() + "apus-process-\(UUID().uuidString.prefix(8))"
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
-        let fixture = try await ProcessFixture(directory: directory, program: program)
+        let fixture = try await ProcessFixture(
+            directory: directory, program: program, environment: environment)
         do {
             let value = try await body(fixture)
             try await fixture.tearDown()
@@ -64,7 +68,7 @@ final class ProcessFixture: LoadTarget {
     var nodeOutput: String { node.withLock { $0?.process.output.text } ?? "" }
     var process: ChildProcess? { node.withLock { $0?.process } }
 
-    var environment: [String: String] { mocks.environment }
+    var environment: [String: String] { mocks.environment.merging(programEnvironment) { $1 } }
 
     /// Starts a node process and does not wait until it is ready.
     func spawnNode(

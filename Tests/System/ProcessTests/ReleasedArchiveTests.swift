@@ -5,6 +5,7 @@ import Foundation
 import TestSupport
 import Testing
 
+#if os(Linux)
 extension ProcessTests {
     /// Unlike the checks of the released programs, this evidence cannot be edited until it passes.
     @Suite("The archives of the releases", .timeLimit(.minutes(10)))
@@ -53,7 +54,7 @@ extension ProcessTests {
 
         @Test("An archive exports the values that were stored for it", arguments: try ReleasedExport.all())
         func archiveExportsStoredValues(export: ReleasedExport) async throws {
-            try await ProcessFixture.with(program: ReleasedCluster.program) { fixture in
+            try await ReleasedCluster.withFixture { fixture in
                 try await ReleasedFixture.unpack(export.archive, into: fixture.directory)
                 try await ReleasedFixture.unpack(export.path, into: fixture.directory)
                 let backup = try await Self.backup(of: export.source, in: fixture)
@@ -68,7 +69,7 @@ extension ProcessTests {
             "The stopped members of a released cluster start with every actor, message and token",
             arguments: ReleasedCluster.versions)
         func stoppedMembersKeepTheirData(version: String) async throws {
-            try await ProcessFixture.with(program: ReleasedCluster.program) { fixture in
+            try await ReleasedCluster.withFixture { fixture in
                 let cluster = try await ReleasedCluster.unpack(version, into: fixture.directory)
                 let addresses = try ReleasedCluster.members.map { _ in "127.0.0.1:\(try FreePorts.take())" }
                 let peers = addresses.enumerated().map { "\($0.offset + 1) \($0.element)\n" }.joined()
@@ -93,7 +94,7 @@ extension ProcessTests {
             "The stopped members of a released cluster are recovered with every actor, message and token",
             arguments: ReleasedCluster.versions)
         func recoveredMembersKeepTheirData(version: String) async throws {
-            try await ProcessFixture.with(program: ReleasedCluster.program) { fixture in
+            try await ReleasedCluster.withFixture { fixture in
                 let cluster = try await ReleasedCluster.unpack(version, into: fixture.directory)
                 let url = try await Self.startHeldRecovery(in: fixture)
                 try await Self.apus("backup", "release", "--node", url)
@@ -143,3 +144,4 @@ extension ProcessTests {
         }
     }
 }
+#endif

@@ -13,7 +13,6 @@ struct ReleasedCluster: Decodable {
     }
 
     static let versions: [String] = ["0.1.0", "0.9.0"]
-    static let program: String = "Released_Cluster"
     static let members: [String] = ["member-1", "member-2", "member-3"]
     static let operatorToken: String = "baseline-operator-token"
 
@@ -25,6 +24,12 @@ struct ReleasedCluster: Decodable {
     let waitingOrders: [String]
     /// The secrets of the access tokens `reader`, `tenant` and `revoked`, if the release has tokens.
     let tokens: [String: String]
+
+    /// Runs `body` with a fixture that serves the members' program.
+    static func withFixture(_ body: (ProcessFixture) async throws -> Void) async throws {
+        let environment = ["BASELINE_RELEASE": "cluster"]
+        try await ProcessFixture.with(program: ReleasedFixture.program, environment: environment, body)
+    }
 
     /// Extracts an archive, and returns its description.
     static func unpack(_ version: String, into directory: String) async throws -> ReleasedCluster {

@@ -5,33 +5,22 @@ import Testing
 /// A row of `Tests/Released/releases.json`. The README of that folder describes the columns.
 struct ReleasedFixture: Decodable, CustomTestStringConvertible {
     static let folder: URL = URL(filePath: #filePath).appending(path: "../../../Released").standardized
+    static let program: String = "StoredData"
 
     let version: String
     let commit: String
-    let deploys: [String]
-    let fillingOptions: [String]?
-    let isPortable: Bool?
     let directories: [String]
     let members: [String]?
     let backups: [String]?
 
-    /// The name of the program's target.
-    var program: String { "Released_" + version.replacing(".", with: "_") }
+    /// Selects the release's program in the target `StoredData`.
+    var environment: [String: String] { ["BASELINE_RELEASE": version] }
 
     var testDescription: String { version }
 
     static func all() throws -> [ReleasedFixture] {
         let table = try Data(contentsOf: folder.appending(path: "releases.json"))
         return try JSONDecoder().decode([ReleasedFixture].self, from: table)
-    }
-
-    /// Returns the releases whose programs are built on this platform.
-    static func built() throws -> [ReleasedFixture] {
-        #if os(Linux)
-        try all()
-        #else
-        try all().filter { $0.isPortable == true }
-        #endif
     }
 
     static func named(_ version: String) throws -> ReleasedFixture {
@@ -46,7 +35,7 @@ struct ReleasedFixture: Decodable, CustomTestStringConvertible {
 
     /// Runs `body` with a fixture that serves the release's program, and has a fresh copy of its archive.
     func withArchive(_ body: (ProcessFixture) async throws -> Void) async throws {
-        try await ProcessFixture.with(program: program) { fixture in
+        try await ProcessFixture.with(program: Self.program, environment: environment) { fixture in
             try await Self.unpack("\(version)/data.tar.gz", into: fixture.directory)
             try await body(fixture)
         }

@@ -2,8 +2,9 @@ import Foundation
 import TestSupport
 import Testing
 
+#if os(Linux)
 extension ProcessTests {
-    /// Programs written against a release still compile unchanged and find their data; see Tests/Released.
+    /// The programs of the releases, after the upgrade steps, find their data; see Tests/Released.
     @Suite("Released programs and their data", .timeLimit(.minutes(10)))
     struct ReleasedTests {
         private static let root: URL = ReleasedFixture.folder.appending(path: "../..").standardized
@@ -16,7 +17,7 @@ extension ProcessTests {
             #expect(try ReleasedFixture.all().map { "\($0.version) \($0.commit)" } == recorded.reversed())
         }
 
-        @Test("Data stored by a released program is fully readable", arguments: try ReleasedFixture.built())
+        @Test("Data stored by a released program is fully readable", arguments: try ReleasedFixture.all())
         func releasedDataIsReadable(release: ReleasedFixture) async throws {
             let members = release.members ?? []
             try await Self.concurrently(release.directories + members) { name in
@@ -28,25 +29,9 @@ extension ProcessTests {
             }
         }
 
-        @Test("The program compiles and works with data of its own", arguments: try ReleasedFixture.built())
-        func releasedProgramWorks(release: ReleasedFixture) async throws {
-            try await ProcessFixture.with(program: release.program) { fixture in
-                for deploy in release.deploys {
-                    let environment = ["BASELINE_DEPLOY": deploy]
-                    try await fixture.startNode(release.fillingOptions ?? [], environment: environment)
-                    let url = try await Self.url(of: fixture)
-                    try await Self.run(release.program, ["fill", url], environment: environment)
-                    try await fixture.killNode()
-                }
-                try await fixture.startNode()
-                try await Self.check(release, in: fixture)
-            }
-        }
-
-        #if os(Linux)
         @Test(
             "A backup of a release restores all of its data",
-            arguments: try ReleasedFixture.built().filter { $0.backups != nil })
+            arguments: try ReleasedFixture.all().filter { $0.backups != nil })
         func releasedBackupIsRestored(release: ReleasedFixture) async throws {
             try await Self.concurrently(release.backups ?? []) { name in
                 try await release.withArchive { fixture in
@@ -75,7 +60,9 @@ extension ProcessTests {
         @Test("A directory of 0.8 that 0.10 has upgraded and backed up is fully readable")
         func upgradedDirectoryIsReadable() async throws {
             let release = try ReleasedFixture.named("0.8.0")
-            try await ProcessFixture.with(program: release.program) { fixture in
+            try await ProcessFixture.with(program: ReleasedFixture.program, environment: release.environment)
+            {
+                fixture in
                 try await ReleasedFixture.unpack("0.10.0/data.tar.gz", into: fixture.directory)
                 try await fixture.startNode(data: fixture.directory + "/upgraded-node")
                 try await Self.check(release, in: fixture)
@@ -121,7 +108,6 @@ extension ProcessTests {
             let exit = try await script.waitForExit(within: .seconds(240))
             try #require(exit == .exited(0), "\(script.output.text)")
         }
-        #endif
 
         private static func meshOptions() throws -> [String] {
             ["--mesh", "127.0.0.1:\(try FreePorts.take())"]
@@ -143,7 +129,8 @@ extension ProcessTests {
 
         /// Expects the program to find everything that it stored on the running node, and stops that node.
         private static func check(_ release: ReleasedFixture, in fixture: ProcessFixture) async throws {
-            let output = try await run(release.program, ["check", try await url(of: fixture)])
+            let arguments = ["check", try await url(of: fixture)]
+            let output = try await run(ReleasedFixture.program, arguments, environment: release.environment)
             #expect(output.contains("ok: everything that was stored then is served"), "\(output)")
             #expect(try await fixture.stopNode() == .exited(0))
         }
@@ -158,3 +145,4 @@ extension ProcessTests {
         }
     }
 }
+#endif

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the released no
 
 
 def serve(version: str, data: Path, *options: str) -> Process:
-    return Process(f"Released_{version.replace('.', '_')}", data, "--data", data, *options)
+    return Process("StoredData", data, "--data", data, *options, BASELINE_RELEASE=version)
 
 
 def unpack(version: str, folder: Path) -> None:

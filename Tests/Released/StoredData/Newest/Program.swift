@@ -1,11 +1,8 @@
 // A user's program for commit dc865bff8. It stores work in progress in each kind of scope, step, message
 // and action. Every outside effect is a line in a ledger, so a lost or repeated effect shows.
 //
-//   Program serve --data DIR --listen HOST:PORT    Program fill URL    Program check URL
-//
-// The program contains three deploys. Serve a new directory with BASELINE_DEPLOY=1, which has no edition,
-// fill it, and kill the node. Then repeat that with BASELINE_DEPLOY=2, which has the edition. Without the
-// variable, `serve` runs the third deploy, which `check` expects. The members of a cluster need fixed ports.
+// The program contains three deploys. The release stored the generation `old` with BASELINE_DEPLOY=1, and
+// the generation `new` with BASELINE_DEPLOY=2. `check` expects the third deploy, which is the default.
 //
 // The archive has these parts:
 //   base-data                          the directory of the killed node after both deploys
@@ -14,9 +11,6 @@
 //   base-backups/encrypted-on-demand   an encrypted backup
 //   base-backups/encrypted-continuous  an encrypted continuous backup
 //   backup.key                         the key of both
-//
-// `check` must pass for each directory and each restored backup. It changes the data, so give it a fresh copy
-// each time. It needs no other server, and reads nothing that expires.
 import Apus
 import ApusClient
 import ApusNode
@@ -24,21 +18,13 @@ import Foundation
 
 let deploy: Int = Int(ProcessInfo.processInfo.environment["BASELINE_DEPLOY"] ?? "") ?? 3
 let isLastDeploy: Bool = deploy == 3
-let operatorToken: String = "baseline-operator-token"
 let centuries: Duration = .days(73_000)
-
-struct KindsWithoutEdition: Registry {
-    let bank = Bank(), marks = Marks(), race = Race(), leg = Leg(), deadline = Deadline(), stop = Stop()
-    let join = Join(), attempt = Attempt(), loop = Loop(), draw = Draw(), payment = Payment(), step = Step()
-    let consumer = Consumer(), asker = Asker(), teller = Teller(), caller = Caller(), clerk = Clerk()
-    let restored = Restored()
-}
 
 struct Kinds: Registry {
     let edition = Edition.v1
     let bank = Bank(), marks = Marks(), race = Race(), leg = Leg(), deadline = Deadline(), stop = Stop()
     let join = Join(), attempt = Attempt(), loop = Loop(), draw = Draw(), payment = Payment(), step = Step()
-    let consumer = Consumer(), asker = Asker(), teller = Teller(), caller = Caller(), clerk = Clerk()
+    let consumer = Consumer(), asker = Asker(), teller = Teller(), caller = Customer(), clerk = Clerk()
     let restored = Restored()
 }
 
@@ -56,44 +42,19 @@ struct Marks: DurableActor {
     }
 }
 
-@main struct Program {
-    static func main() async throws {
-        let arguments = Array(CommandLine.arguments.dropFirst())
-        guard arguments.count == 2, ["fill", "check"].contains(arguments[0]) else {
-            return try await serve(arguments)
-        }
-        let driver = Driver(url: arguments[1])
-        let isFilling = arguments[0] == "fill"
-        let problems = try await isFilling ? fill(driver) : check(driver)
-        for problem in problems { print("WRONG \(problem)") }
-        if problems.isEmpty { print(isFilling ? "done" : "ok: everything that was stored then is served") }
-        // The worker and an unanswered request are still running.
-        fflush(nil)
-        _exit(problems.isEmpty ? 0 : 1)
-    }
+struct Program: ReleasedProgram {
+    static let environment: [String: String] = ["APUS_OPERATOR_TOKEN": operatorToken]
 
-    static func serve(_ arguments: [String]) async throws {
-        setenv("APUS_OPERATOR_TOKEN", operatorToken, 1)
+    static func serve() async throws {
+        let arguments = CommandLine.arguments
         if let option = arguments.firstIndex(of: "--listen"), !arguments[option + 1].hasSuffix(":0") {
             try Bank.connect(to: "http://\(arguments[option + 1])")
         }
-        if deploy == 1 {
-            try await ApusNode.run(KindsWithoutEdition(), arguments: arguments)
-        } else {
-            try await ApusNode.run(Kinds(), arguments: arguments)
-        }
+        try await ApusNode.run(Kinds())
     }
 
-    static func fill(_ driver: Driver) async throws -> [String] {
-        let generation: Generation = try await driver.connect() == 1 ? .withoutEdition : .withEdition
-        try Step.startWorker(for: Step().ship, at: driver.url)
-        let scenarios = generation.scenarios
-        // The load of the other scenarios could use up a short deadline.
-        var problems = await driver.perform(\.fill, of: scenarios.filter(\.isTimed))
-        problems += await driver.perform(\.fill, of: scenarios.filter { !$0.isTimed })
-        if generation == .withoutEdition { problems += await driver.perform(\.fill, of: [Draw.beforeChange]) }
-        try await driver.request("POST", "marks/m/actions/write", "\"\(generation.rawValue)\"")
-        return problems
+    static func check() async throws {
+        for problem in try await check(Driver(url: node)) { expect(false, problem) }
     }
 
     static func check(_ driver: Driver) async throws -> [String] {

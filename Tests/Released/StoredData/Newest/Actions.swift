@@ -86,7 +86,7 @@ struct Teller: DurableActor {
 }
 
 /// Calls the action of the teller with its key.
-struct Caller: DurableActor {
+struct Customer: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
         let work = workflow.key.scenario
         try await workflow.call("transfer", \Kinds.teller, workflow.key) { $0.transfer(work) }

@@ -7,6 +7,7 @@ import Foundation
 struct Scenario: Sendable {
     let kind: String
     var key: String
+    /// The moves with which the release stored the work. They run only in the program's original form.
     let fill: [Move]
     let check: [Move]
     var isTimed: Bool = false
