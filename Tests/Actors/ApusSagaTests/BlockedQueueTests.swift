@@ -4,6 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Advice for a queue that waits for a rollback")
 struct BlockedQueueTests {
     private static let warning: String = "the queue's other messages wait"

@@ -3,6 +3,8 @@ import ApusBase
 import ApusProtocol
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Commands on an actor in slow turns")
 struct BusyActorTests {
     /// The order of ready jobs is random, so each test repeats its command.

@@ -4,6 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Child runs in their parent's saga")
 struct ChildSagaTests {
     private static let child: String = "sale/child"

@@ -4,6 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("The rollback state that a parent reports for its child")
 struct ChildStateTests {
     private static let parent: Sale.Script = { workflow, _ in

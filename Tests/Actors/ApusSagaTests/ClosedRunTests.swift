@@ -6,6 +6,7 @@ import Foundation
 import Testing
 
 @testable import ApusRuntime
+@testable import WorkflowTrials
 
 @Suite("Runs that a parent or an operator has closed")
 struct ClosedRunTests {

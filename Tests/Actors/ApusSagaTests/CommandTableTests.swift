@@ -4,6 +4,8 @@ import Foundation
 import TestTiers
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("The tables of the effects of commands")
 struct CommandTableTests {
     struct Row: Sendable, CustomTestStringConvertible {

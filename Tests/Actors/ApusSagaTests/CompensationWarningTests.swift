@@ -4,6 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Warnings about deadlines and checkpoints")
 struct CompensationWarningTests {
     /// Runs a script in two actors of one kind, and returns the logged lines that contain `text`.

@@ -4,6 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Deferred rollbacks, and the code that they need")
 struct DeferredCodeTests {
     private static let outage: [String: SagaProvider.Health] = ["card": .rejecting, "refund": .rejecting]

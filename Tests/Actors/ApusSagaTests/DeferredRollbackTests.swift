@@ -4,6 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Rollbacks that fail while the run could continue")
 struct DeferredRollbackTests {
     private static let outage: [String: SagaProvider.Health] = ["card": .rejecting, "refund": .rejecting]

@@ -3,6 +3,8 @@ import ApusBase
 import ApusProtocol
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Messages that were deleted after they left a run")
 struct DeletedMessageTests {
     /// Starts a plain loop whose first order has failed the run and is a dead letter.

@@ -4,6 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Rollbacks that pruning or a destruction removes")
 struct DroppedRollbackTests {
     private func subscription(

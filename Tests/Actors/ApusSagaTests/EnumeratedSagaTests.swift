@@ -3,6 +3,8 @@ import Foundation
 import TestTiers
 import Testing
 
+@testable import WorkflowTrials
+
 /// `APUS_SAGA_CASES` is the name of a `SagaSelection`, or the number of cases to sample from the cover.
 /// `APUS_SAGA_SHARD=K/N` runs only the cases whose number leaves the remainder K when divided by N.
 @Suite("Every small saga, with every order of responses, failure and advised command")

@@ -4,6 +4,8 @@ import ApusProtocol
 import TestTiers
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Generated sequences of commands")
 struct GeneratedCommandTests {
     private static let consumerWithDeadline: Payer.Script = { workflow, service in

@@ -2,6 +2,8 @@ import Apus
 import ApusBase
 import ApusProtocol
 
+@testable import WorkflowTrials
+
 /// A random saga with up to three levels of scopes, and the conditions under which it runs.
 ///
 /// The program ends with a shipment that names the operations whose results it has used.

@@ -5,6 +5,8 @@ import ApusRuntime
 import ApusTesting
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Owed rollbacks, and rollbacks that mirror their operations")
 struct OwedRollbackTests {
     private func owing(

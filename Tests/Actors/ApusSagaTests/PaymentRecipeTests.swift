@@ -4,6 +4,8 @@ import ApusProtocol
 import Synchronization
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("The guide's payment recipe against a provider with Stripe's rules")
 struct PaymentRecipeTests {
     enum Incident: CaseIterable {

@@ -6,6 +6,8 @@ import ApusTesting
 import Foundation
 import Testing
 
+@testable import WorkflowTrials
+
 /// An operator who gives random commands during random outages, and compares each with its preview.
 struct RandomOperator {
     let billing: Billing

@@ -3,6 +3,8 @@ import ApusBase
 import ApusProtocol
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Advice for commands that repeat finished work")
 struct RepeatedWorkAdviceTests {
     /// The scope around the finished work and the failure.

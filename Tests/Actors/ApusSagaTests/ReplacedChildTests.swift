@@ -5,6 +5,8 @@ import ApusRuntime
 import Foundation
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("A failed child whose parent may have used a fallback")
 struct ReplacedChildTests {
     private static let warning: String = "its parent may have replaced"

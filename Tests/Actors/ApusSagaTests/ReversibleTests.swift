@@ -4,6 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Reversible steps, attempts and recorded inputs")
 struct ReversibleTests {
     private static let fallback: Sale.Script = { workflow, provider in

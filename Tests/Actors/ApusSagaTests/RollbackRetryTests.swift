@@ -4,6 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Retries of owed rollbacks, and the advice about them")
 struct RollbackRetryTests {
     /// Returns a run that owes one refund, and whose service works again.

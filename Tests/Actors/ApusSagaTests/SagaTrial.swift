@@ -4,6 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import Testing
 
+@testable import WorkflowTrials
+
 /// Performs a `SagaCase`, and compares the effects with the run's result and the owed rollbacks.
 struct SagaTrial {
     struct Advice {

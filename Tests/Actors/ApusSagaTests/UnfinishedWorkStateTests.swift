@@ -4,6 +4,8 @@ import ApusProtocol
 import ApusRuntime
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("The reported states of unfinished work")
 struct UnfinishedWorkStateTests {
     private func state(of operation: String = "charge", in billing: Billing) throws -> String? {

@@ -5,6 +5,8 @@ import ApusRuntime
 import ApusTesting
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("Branches whose results are not used")
 struct UnusedBranchTests {
     /// Pays by card and then waits, while the other branch pays from the wallet after a minute.

@@ -3,6 +3,8 @@ import ApusBase
 import ApusProtocol
 import Testing
 
+@testable import WorkflowTrials
+
 @Suite("The status of a workflow while its run retries a rollback")
 struct WorkflowStatusTests {
     private static let insuredOrder: Payer.Script = { workflow, service in
