@@ -6,7 +6,6 @@ import Testing
 
 @testable import ApusExecutor
 @testable import ApusRuntime
-@testable import WorkflowTrials
 
 /// A job that was offered to a `TestWorker`.
 struct TestJob: Hashable {
