@@ -72,7 +72,7 @@ programs: deps ## Build the command-line programs and example nodes without test
 test: build-quick ## Run the quick tier: all modules, a short simulation and one cluster (MODULE=NAME, FILTER=PATTERN)
 	@$(TEST_QUICK_TIER) $(filter_option)
 
-test-system: $(if $(MODULE),build-quick,build) ## Run the system tier: processes, long simulations, clients and the manual (MODULE, FILTER)
+test-system: $(if $(MODULE),build-quick,build) ## Run the system tier: processes, generated cases, clients and the manual (MODULE, FILTER)
 	@touch $(BOTH_TIERS)
 	@./Scripts/install-missing binutils curl nginx-light python3 python3-venv
 ifneq ($(value FILTER)$(MODULE),)
@@ -112,7 +112,11 @@ clean: ## Remove all build output
 	rm -rf dist Benchmarks/.build* Benchmarks/bench-data
 
 ##@ Longer tests
-.PHONY: test-seeds test-product test-upgrade test-sanitized test-containers test-deploy test-inspector test-model soak drills fuzz chaos chaos-local check-apple check-arm64
+.PHONY: test-slow test-seeds test-product test-upgrade test-sanitized test-containers test-deploy test-inspector test-model soak drills fuzz chaos chaos-local check-apple check-arm64
+
+test-slow: build ## Run the groups that a release needs in addition: long simulations, operations under load, newer libraries
+	@./Scripts/install-missing binutils curl python3
+	./Scripts/run-tests $(TEST_FOLDER)/debug simulation maintenance life-cycle newer-libraries
 
 test-seeds: build ## Run many more simulated clusters, random workflows and failovers than the two tiers do
 	APUS_SIMULATION_SEEDS=1000 APUS_SIMULATION_WHOLE=64 APUS_PROGRAMS=10000 APUS_ROUNDS=20 \

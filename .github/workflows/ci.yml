@@ -32,6 +32,7 @@ jobs:
           - lint
           - test
           - test-system
+          - test-slow
           - test-seeds
           - test-upgrade
           - test-sanitized
