@@ -135,14 +135,14 @@ struct NodeTests {
         var configuration = NodeConfiguration(
             dataDirectory: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
         defer { try? FileManager.default.removeItem(atPath: configuration.dataDirectory) }
-        for (version, warningCount) in [(FormatVersion.v3, 0), (.v3, 0), (.v4, 0), (.v3, 1), (.v4, 0)] {
+        for (version, warningCount) in [(FormatVersion.v10, 0), (.v10, 0), (.v11, 0), (.v10, 1), (.v11, 0)] {
             let lines = Mutex<[String]>([])
             let handler = RecordingHandler(logLevel: .warning) { line in lines.withLock { $0.append(line) } }
             configuration.formatVersion = version
             let logger = Logger(label: "test") { _ in handler }
             try await Node.start(Shop(), configuration: configuration, logger: logger) { Issue.record($0) }
                 .stop()
-            let warning = "--keep-format-version has no effect: the data already has version 4"
+            let warning = "--keep-format-version has no effect: the data already has version 11"
             #expect(lines.withLock { $0.count { $0 == warning } } == warningCount)
         }
     }
@@ -152,14 +152,14 @@ struct NodeTests {
         var configuration = NodeConfiguration(
             dataDirectory: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
         defer { try? FileManager.default.removeItem(atPath: configuration.dataDirectory) }
-        for (version, noticeCount) in [(FormatVersion.v8, 0), (.v8, 0), (.v9, 1), (.v9, 0)] {
+        for (version, noticeCount) in [(FormatVersion.v10, 0), (.v10, 0), (.v11, 1), (.v11, 0)] {
             let lines = Mutex<[String]>([])
             let handler = RecordingHandler(logLevel: .notice) { line in lines.withLock { $0.append(line) } }
             configuration.formatVersion = version
             let logger = Logger(label: "test") { _ in handler }
             try await Node.start(Shop(), configuration: configuration, logger: logger) { Issue.record($0) }
                 .stop()
-            let notices = lines.withLock { $0.filter { $0.hasPrefix("raised the format version to 9") } }
+            let notices = lines.withLock { $0.filter { $0.hasPrefix("raised the format version to 11") } }
             #expect(notices.count == noticeCount)
         }
     }

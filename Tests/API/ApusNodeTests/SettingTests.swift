@@ -40,7 +40,7 @@ extension NodeOptions {
         "--jwt-kind": "a", "--jwt-key": "{sub}/*", "--mesh": "127.0.0.1:3", "--advertise": "n:3",
         "--dial-from": "127.0.0.2", "--advertise-clients": "https://n:2", "--zone": "b",
         "--join": "127.0.0.1:4", "--ca-file": "ca", "--token-file": "j", "--journal-mib": "5",
-        "--rebuild-delay-seconds": "6", "--keep-format-version": "2", "--backup-to": "b",
+        "--rebuild-delay-seconds": "6", "--keep-format-version": "10", "--backup-to": "b",
         "--backup-retention": "2d", "--backup-base-every": "2h", "--disk-reserve-mib": "7", "--shards": "17",
         "--client-threads": "9", "--no-polling": "ON", "--max-running-steps": "9000",
         "--max-waiting-steps": "11", "--max-memory": "64M", "--job-lease-seconds": "12",

@@ -28,7 +28,7 @@ struct PeerCodingTests {
         }
     }
 
-    @Test("Blobs have fixed encodings, and are not forwarded before format version 4")
+    @Test("Blobs have fixed encodings")
     func blobEncodingsAreStable() throws {
         var write = BlobWrite(
             id: "i", name: "n", contentType: nil, from: .webhook(holder: "h", queue: "q", eventKey: "e"))
@@ -39,10 +39,9 @@ struct PeerCodingTests {
         ]
         for (use, suffix) in golden {
             let request = ActorRequest(target: try Self.address("a"), operation: .blob(use))
-            let bytes = PeerCall(id: 1, body: .request(request.downgraded(to: .v4))).encoded()
-            #expect(Array(bytes.suffix(suffix.count)) == suffix)
+            let bytes = PeerCall(id: 1, body: .request(request)).encoded()
+            #expect(Array(bytes.dropLast(2).suffix(suffix.count)) == suffix)
             #expect(try PeerCall.decode(bytes).encoded() == bytes)
-            #expect(request.downgraded(to: .v3).operation.definition == .action)
         }
         var record = BlobRecord(id: "i", name: "n", contentType: "t")
         (record.size, record.stage, record.holder, record.expiresAt) = (5, .held, "h", 9)
@@ -50,15 +49,13 @@ struct PeerCodingTests {
         #expect(try BlobRecord.decode(record.encoded()) == record)
     }
 
-    @Test("The caller's identity is encoded in format version 3 and later")
-    func theCallerIsSentFromFormatVersion3() throws {
+    @Test("The caller's identity follows its idempotency key")
+    func callerFollowsKey() throws {
         var request = ActorRequest(target: try Self.address("a"), operation: .destroy, identity: .key("k"))
         request.caller = "c"
-        let bytes = PeerCall(id: 1, body: .request(request.downgraded(to: .v3))).encoded()
-        #expect(bytes.suffix(6) == [3, 1, 107, 1, 99, 8])
+        let bytes = PeerCall(id: 1, body: .request(request)).encoded()
+        #expect(bytes.suffix(8) == [3, 1, 107, 1, 99, 8, 0, 0])
         #expect(try PeerCall.decode(bytes).encoded() == bytes)
-        let older = PeerCall(id: 1, body: .request(request.downgraded(to: .v2))).encoded()
-        #expect(older.suffix(4) == [2, 1, 107, 8])
     }
 
     @Test("A forwarded call keeps whether it may create its actor", arguments: [true, false])
@@ -129,18 +126,20 @@ struct PeerCodingTests {
             target: try Self.address("a"), operation: .action("add", input: Payload("5")),
             identity: .session(SessionID(high: 1, low: 2), sequence: 3, acknowledged: 2), timeLeftMillis: 250)
         let call = PeerCall(id: 300, body: .request(request))
-        #expect(
-            call.encoded() == [1, 0xAC, 2, 1, 4] + Array("cart".utf8) + [2, 1] + Array("a".utf8) + [1]
-                + Array("x".utf8) + [
-                    1, 0xFA, 1, 1, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3, 2, 5, 3,
-                ]
-                + Array("add".utf8) + [1] + Array("5".utf8))
+        let pieces: [[UInt8]] = [
+            [0xAC, 2, 1, 4], Array("cart".utf8), [2, 1, 97, 1, 120],
+            [1, 0xFA, 1, 1, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3, 2, 5, 3], Array("add".utf8),
+            [1, 53],
+        ]
+        let callBytes: [UInt8] = Array(pieces.joined())
+        #expect(call.encoded() == [2] + callBytes + [0, 0])
+        #expect(try PeerCall.decode([1] + callBytes).encoded() == call.encoded())
         let answer = PeerResponse(
             id: 300,
             body: .failure(ActorError("no", "m", group: "g", metadata: ["k": "v"])))
-        #expect(
-            answer.encoded() == [1, 0xAC, 2, 2, 1] + Array("g".utf8) + [2] + Array("no".utf8) + [1]
-                + Array("m".utf8) + [1, 1] + Array("k".utf8) + [1] + Array("v".utf8))
+        let answerBytes: [UInt8] = [0xAC, 2, 2, 1, 103, 2, 110, 111, 1, 109, 1, 1, 107, 1, 118]
+        #expect(answer.encoded() == [2] + answerBytes)
+        #expect(try PeerResponse.decode([1] + answerBytes).encoded() == answer.encoded())
         #expect(MessageBatchFrame(id: 300, [9, 8]).encoded() == [1, 0xAC, 2, 9, 8])
     }
 

@@ -51,9 +51,7 @@ struct PeerExchangeTests {
         let host: Broadcaster
         let box = Box()
 
-        /// Creates one endpoint. If `isOld` is true, it simulates an older release, which mistakes a
-        /// subscription's start position for part of the event name.
-        init(_ number: UInt64, isOld: Bool = false) throws {
+        init(_ number: UInt64) throws {
             let ring = try #require(HashRing(partitionCount: 1, seed: (1, 2)))
             let identity = NodeIdentity(
                 cluster: ClusterID(high: 1, low: 1), node: NodeID(rawValue: number),
@@ -64,17 +62,11 @@ struct PeerExchangeTests {
             mesh.settings.dataQueue.bytesMax = 1 << 10
             let box = box
             transport = try MeshTransport(mesh, on: EventLoop(name: "exchange\(number)")) { _, event in
-                guard case .frame(var frame, let peer) = event else { return }
+                guard case .frame(let frame, let peer) = event else { return }
                 if frame.kind == ClusterFrames.callResponse,
                     case .ending(let error)? = try? PeerResponse.decode(frame.payload).body
                 {
                     box.endings.withLock { $0.append(error) }
-                }
-                if isOld, var call = try? PeerCall.decode(frame.payload),
-                    case .subscribe(let event, let actor, _?) = call.body
-                {
-                    call.body = .subscribe(event: "? " + event, of: actor, start: nil)
-                    frame = Frame(ClusterFrames.call, call.encoded())
                 }
                 box.exchange?.assumeIsolated { $0.receive(frame, from: peer.node) }
             }
@@ -126,9 +118,9 @@ struct PeerExchangeTests {
         await owner.transport.close()
     }
 
-    @Test("A subscription is retried without a position if the owner does not support positions")
-    func resubscribesWithoutPosition() async throws {
-        let (owner, caller) = (try Side(1, isOld: true), try Side(2))
+    @Test("A subscription delivers events, and is repeated after the owner has ended it")
+    func endedSubscriptionIsRepeated() async throws {
+        let (owner, caller) = (try Side(1), try Side(2))
         let address = try await owner.transport.listen(MeshAddress(host: "127.0.0.1", port: 0))
         await caller.transport.connect(NodeID(rawValue: 1), at: [address], lanes: [.data])
         let map = try RoutingTests.map(isOwned: true)
@@ -148,7 +140,7 @@ struct PeerExchangeTests {
                 try await Task.sleep(for: .milliseconds(10))
             }
         }
-        let event = EventDelivery(actor: actor, event: "changed", payload: Payload("1"))
+        let event = EventDelivery(actor: actor, event: "changed", payload: Payload("1"), position: "1.3")
         for stream in owner.host.state.withLock({ $0.subscribers }) {
             stream.yield(.event(event.payload, position: "1.3"))
         }
@@ -163,7 +155,7 @@ struct PeerExchangeTests {
                 try await Task.sleep(for: .milliseconds(10))
             }
         }
-        #expect(caller.box.endings.withLock { $0.map(\.code) } == ["unknown", "moved", "unknown"])
+        #expect(caller.box.endings.withLock { $0.map(\.code) } == ["moved"])
         #expect(owner.host.state.withLock { $0.unsubscribedIDs } == [RequestToken(rawValue: 1)])
         await caller.transport.close()
         await owner.transport.close()

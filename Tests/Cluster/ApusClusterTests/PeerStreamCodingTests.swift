@@ -31,20 +31,18 @@ import Testing
         }
     }
 
-    @Test("A job's blob part is forwarded as bytes, and as JSON before the upgrade")
-    func jobBlobPartsAreBinaryAfterTheUpgrade() throws {
+    @Test("A job's blob part is forwarded as bytes")
+    func jobBlobPartsAreBinary() throws {
         let lease = try #require(Lease("t:7-0123456789abcdef:w"))
         var part = BlobWrite(id: "b", name: nil, contentType: nil, from: .client)
         part.bytes = [255]
         let request = try request(.job(.blob(lease, .write(part))))
         let golden: [UInt8] = [12, 22] + Array(lease.description.utf8) + [1, 98, 0, 0, 0, 0, 0, 0, 1, 255]
-        for version in [FormatVersion.v5, .v6] {
-            var writer = ByteWriter()
-            writer.request(request.downgraded(to: version))
-            #expect(writer.bytes.contains(golden) == (version == .v6))
-            var reader = ByteReader(writer.bytes)
-            #expect(try reader.request().operation.input == request.operation.input)
-        }
+        var writer = ByteWriter()
+        writer.request(request)
+        #expect(writer.bytes.contains(golden))
+        var reader = ByteReader(writer.bytes)
+        #expect(try reader.request().operation.input == request.operation.input)
     }
 
     @Test("Reply parts match their golden bytes")
@@ -59,16 +57,5 @@ import Testing
             #expect(PeerResponse(id: 7, body: .part(part)).encoded() == bytes)
             #expect(try PeerResponse.decode(bytes).encoded() == bytes)
         }
-    }
-
-    @Test("Before the upgrade, calls use version 1 and streams fail with upgradePending")
-    func beforeTheUpgradeCallsUseVersion1AndStreamsWait() throws {
-        let request = try request(.action("tail", input: .null))
-        let older = request.downgraded(to: .v2)
-        #expect(older.stream == nil && PeerCall(id: 7, body: .request(older)).encoded().first == 1)
-        let outcome = CallOutcome.answered(.failure(.streamRequired)).mappingUpgradeErrors(
-            for: request, at: .v2)
-        guard case .answered(.failure(let error)) = outcome else { throw ActorError.internalError }
-        #expect(error.is(.upgradePending))
     }
 }

@@ -31,7 +31,6 @@ struct RelayTests {
         _ = try await running.startAll()
         let control = try #require(running.members[1]).control
         let marked = ClusterLab.node(3)
-        _ = try await withTimeout("the upgrade") { await control.maps.first { $0.formatVersion >= .v5 } }
         #expect(try await control.propose([.markSlow(marked, true)]) == [.accepted])
         _ = try await withTimeout("the evacuation") {
             await control.maps.first { !$0.partitions.contains { $0.includes(marked) } }

@@ -19,15 +19,10 @@ struct UpgradeTests {
 
         init(_ lab: ClusterLab) { self.lab = lab }
 
-        func start(
-            _ number: Int, speaking versions: ProtocolVersions = .current, keeping: FormatVersion = .current
-        ) async throws {
+        func start(_ number: Int, keeping: FormatVersion = .current) async throws {
             members[number] = try await lab.start(
                 number,
-                configure: {
-                    $0.protocolVersions = versions
-                    $0.automaticFormatVersion = keeping
-                },
+                configure: { $0.automaticFormatVersion = keeping },
                 host: { store, _ in
                     let host = RecordingHost(store)
                     hosts[number] = host
@@ -54,22 +49,20 @@ struct UpgradeTests {
         }
     }
 
-    @Test("Every member raises its format version after the last older node is replaced")
-    func versionRisesAtEveryMemberAfterLastOlderNodeIsReplaced() async throws {
-        let cluster = RunningCluster(try ClusterLab(formatVersion: .v1))
+    @Test("Every member raises its format version once no node keeps the older one")
+    func versionRisesAtEveryMember() async throws {
+        let cluster = RunningCluster(try ClusterLab(formatVersion: .v10))
         try await cluster.start(1)
         try await cluster.start(2)
-        try await cluster.start(3, speaking: .first)
+        try await cluster.start(3, keeping: .v10)
         let map = try await cluster.waitForMap("three nodes") { ClusterLab.isSettled($0, nodes: 3) }
         let first = try #require(cluster.members[1])
         let old = try #require(map[ClusterLab.node(3)])
-        try await withTimeout("the older node's release") {
-            while await first.formats.upgrade.release(of: old) != .legacy { await Task.yield() }
+        try await withTimeout("the third node's release") {
+            while await first.formats.upgrade.release(of: old) == .unknown { await Task.yield() }
         }
-        let outcome = await first.transport.send(Frame(ClusterFrames.formatStatus), to: old.id, on: .control)
-        #expect(outcome == .invalid("node 3 runs an older release that cannot read format.status frames"))
-        #expect(cluster.markedVersions == [nil, nil, nil] && first.control.maps.formatVersion == .v1)
-        #expect(cluster.hosts[1]?.store.formatVersion == .v1)
+        #expect(cluster.markedVersions == [.v10, .v10, .v10] && first.control.maps.formatVersion == .v10)
+        #expect(cluster.hosts[1]?.store.formatVersion == .v10)
 
         await cluster.members[3]?.abandon()
         try await cluster.start(3)

@@ -43,7 +43,6 @@ import Testing
             committed: LogPosition(rawValue: applied))
         var configuration = PartitionConfiguration(
             epoch: second, revision: 3, owner: owner, inSync: [owner.replica])
-        configuration.savesTails = true
         configuration.dataLossGeneration = isForced ? 1 : 0
         _ = replica.handle(.configured(configuration), now: 1)
         let next: LogRecord = record(shared + 1, epoch: 2)

@@ -78,7 +78,7 @@ struct BucketUsageTests {
         var writer = HeartbeatWriter(timeline, node: 1)
         for time: UInt64 in 1...2_000 {
             if random.next() % 100 == 0 { writer = HeartbeatWriter(timeline, node: 1) }
-            try await writer.write(heartbeat(at: time), rotatesFiles: true)
+            try await writer.write(heartbeat(at: time))
             try #require(try await timeline.heartbeats()[1]?.time == time)
         }
         #expect(bucket.state.withLock { $0.versions.values.sorted() } == [200, 900, 900])
@@ -94,22 +94,21 @@ struct BucketUsageTests {
         var writer = HeartbeatWriter(timeline, node: 1)
         var stored: [UInt64?] = []
         for time: UInt64 in 1...9 {
-            try? await writer.write(heartbeat(at: time), rotatesFiles: true)
+            try? await writer.write(heartbeat(at: time))
             stored.append(try await timeline.heartbeats()[1]?.time)
         }
         #expect(stored == [1, 2, 3, 3, 5, 6, 7, 7, 9])
     }
 
-    @Test("A node keeps its first heartbeat file in an older format, and leaves it at the upgrade")
-    func olderFormatKeepsFirstFile() async throws {
+    @Test("A node leaves the heartbeat file of a release that did not number its heartbeats")
+    func unnumberedFileIsLeft() async throws {
         let folder = MemoryBackupStore()
         let timeline = Timeline(store: folder, name: "a.b")
         var writer = HeartbeatWriter(timeline, node: 1)
-        for time: UInt64 in 1...1_000 {
-            try await writer.write(heartbeat(at: time), rotatesFiles: false)
-        }
+        let unnumbered: [UInt8] = Array(try JSONEncoder().encode(heartbeat(at: 1_000)))
+        try await timeline.write(unnumbered, to: timeline.file(Heartbeat.File(node: 1)))
         #expect(folder.names == ["continuous/a.b/nodes/1.json"])
-        try await writer.write(heartbeat(at: 1_001), rotatesFiles: true)
+        try await writer.write(heartbeat(at: 1_001))
         try await timeline.deleteHeartbeats(before: try #require(writer.currentFile))
         #expect(folder.names == ["continuous/a.b/nodes/1-1.json"])
         #expect(try await timeline.heartbeats()[1]?.time == 1_001)

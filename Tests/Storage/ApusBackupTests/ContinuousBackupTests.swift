@@ -204,7 +204,7 @@ struct ContinuousBackupTests {
 
     @Test("A restore has the newer format version only with records from after the upgrade")
     func restoreBeforeUpgradeKeepsOldFormat() async throws {
-        let node = try await ShippingNode(version: .v4)
+        let node = try await ShippingNode(version: .v10)
         try await node.write(0, at: 10)
         node.stop()
         try node.upgrade()
@@ -213,7 +213,7 @@ struct ContinuousBackupTests {
         node.setClock(to: 50)
         try await node.restart()
         let current = Int(FormatVersion.current.rawValue)
-        for (second, version) in [(10, 4), (39, 4), (40, current), (50, current)] {
+        for (second, version) in [(10, 10), (39, 10), (40, current), (50, current)] {
             #expect(try await node.restoredVersion(at: UInt64(second)) == version, "at \(second) s")
         }
         // A lost generation may have had the newer format.

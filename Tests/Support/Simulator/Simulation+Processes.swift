@@ -10,13 +10,8 @@ extension Simulation {
     static func machine(_ node: NodeID) -> Int { Int(node.rawValue) - 1 }
 
     var cluster: ClusterID { cluster(of: 0) }
-    var formats: FormatVersions {
-        if let plan = settings.lifeCycle { return FormatVersions(plan.formatVersion) }
-        // Half of the lossy plans save uncertain tails, and the others set the whole copy aside.
-        if settings.storage != nil { return FormatVersions(settings.seed % 8 == 3 ? .v8 : .v6) }
-        guard settings.measuresHealth else { return FormatVersions(journal: 2, map: 1) }
-        return FormatVersions(settings.inSyncMin > 1 ? FormatFeature.slowReplicasLeave.firstVersion : .v5)
-    }
+    /// The format of the previous release, which `ControlPlaneDrill` upgrades. Life cycles use the newest.
+    var formats: FormatVersions { FormatVersions(settings.lifeCycle == nil ? .oldestWritable : .current) }
 
     func profile(_ machine: Int) -> NodeProfile {
         let address: MeshAddress = SimulatedDiscovery.address(machines[machine].address)

@@ -102,7 +102,7 @@ extension ProcessTests {
                 MeshAddress(host: "127.0.0.1", port: UInt16(fixture.allMembers[0].meshPort)))
             let reason = try #require(await reasons.stream.first { _ in true })
             print(reason)
-            let words = "versions 1 to 2, but the peer supports 7 to 9: upgrade the older program"
+            let words = "versions 2 to 2, but the peer supports 7 to 9: upgrade the older program"
             #expect("\(reason)".contains(words))
             #expect(reason.needsOperator)
             await transport.close()

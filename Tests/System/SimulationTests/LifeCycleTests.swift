@@ -29,14 +29,10 @@ import Testing
 
     /// Scripts after whose last event a majority must serve, although machine 0 is stopped or removed.
     enum Scenario: CaseIterable {
-        case restartsWithoutFounder, releasedDamage, swapWithoutThirdVoter, sleeperMissesAllVoters
+        case restartsWithoutFounder, swapWithoutThirdVoter, sleeperMissesAllVoters
 
         var settings: SimulationSettings {
             var settings = SimulationSettings.lifeCycle(seed: 1, members: 3, replacements: 0)
-            let outage: [ScriptedEvent.Kind] = [
-                .cut(from: [1, 2, 3], to: [1, 2, 3]), .stop([1, 2, 3]), .start([1, 2, 3]), .stop([1, 2, 3]),
-                .healNetwork, .start([1, 2, 3]),
-            ]
             let events: [ScriptedEvent.Kind]
             switch self {
             case .restartsWithoutFounder:
@@ -44,11 +40,6 @@ import Testing
                     .stop([0]), .cut(from: [1, 2], to: [1, 2]), .stop([1, 2]), .start([1, 2]), .stop([1, 2]),
                     .healNetwork, .start([1, 2]),
                 ]
-            case .releasedDamage:
-                settings.machineCount = 4
-                events = [.replace(0)] + outage
-                settings.lifeCycle?.formatVersion = .v8
-                settings.lifeCycle?.upgradeMicros = Self.time(of: events.count - 1)
             case .swapWithoutThirdVoter: events = [.stop([0]), .exchangeAddresses([1, 2]), .start([1, 2])]
             case .sleeperMissesAllVoters:
                 // The next voter is machine 1, which machine 2 knows only as a non-voter.

@@ -1,7 +1,6 @@
 #if SYSTEM_TIER
 import ApusBase
 import ApusProtocol
-import ApusStorage
 import ApusWorkflowCore
 import Foundation
 import TestSupport
@@ -9,6 +8,7 @@ import TestTiers
 import Testing
 
 @testable import ApusRuntime
+@testable import ApusStorage
 
 /// The searchable values of one actor, as plain data.
 private struct Sample {
@@ -64,9 +64,8 @@ private final class Population {
     private var records: [SealedRecord] = []
     private var random: SplitMix64
 
-    init(seed: UInt64, version: FormatVersion) throws {
+    init(seed: UInt64) throws {
         configuration.partitionCount = Self.partitionCount
-        configuration.formatVersion = version
         random = SplitMix64(seed: seed)
         store = try Self.open(configuration)
     }
@@ -79,7 +78,6 @@ private final class Population {
 
     func upgrade() throws {
         try store.close()
-        configuration.formatVersion = .v3
         store = try Self.open(configuration)
     }
 
@@ -241,7 +239,7 @@ private final class Population {
 
     @Test("Pages and counts equal a scan of all actors, while actors change and are destroyed")
     func agreesWithAScan() async throws {
-        let population = try Population(seed: 1, version: .v3)
+        let population = try Population(seed: 1)
         defer { population.remove() }
         var random = SplitMix64(seed: 2)
         try await population.applyRandomChanges(500)
@@ -252,8 +250,10 @@ private final class Population {
 
     @Test("A state store of an earlier format gets its index with the first change after the upgrade")
     func builtAfterAnUpgrade() async throws {
-        let population = try Population(seed: 3, version: .v2)
+        let population = try Population(seed: 3)
         defer { population.remove() }
+        // Releases 0.1 and 0.2 did not mark their directories.
+        population.store.applier.storeSet.markedVersion = nil
         try await population.applyRandomChanges(200)
         #expect(try population.store.index(of: PartitionID(0)) == nil)
         try population.upgrade()
@@ -264,7 +264,7 @@ private final class Population {
 
     @Test("Key patterns restrict pages and counts, also together with a prefix")
     func keyPatternsRestrictResults() async throws {
-        let population = try Population(seed: 5, version: .v3)
+        let population = try Population(seed: 5)
         defer { population.remove() }
         try await population.applyRandomChanges(200)
         for (texts, prefix) in [(["a/*"], nil), (["*/1*", "a*/1"], nil), (["ab/2*", "a/*"], "ab")] {

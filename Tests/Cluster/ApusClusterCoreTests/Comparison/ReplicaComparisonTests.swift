@@ -69,5 +69,6 @@ import Testing
         status.report?.differingPartitions = [PartitionID(4)]
         #expect(status.encoded().suffix(2) == [1, 4])
         #expect(try FormatStatus.decode(status.encoded()) == status)
+        #expect(try FormatStatus.decode(status.encoded() + [99]) == status, "later fields are skipped")
     }
 }

@@ -96,23 +96,14 @@ import Testing
         #expect(client.map?[partition]?.owner == client.instance)
     }
 
-    @Test(
-        "Steps can delay a handover in format version 3 and later, and the leader is notified of the delay",
-        arguments: [false, true])
-    mutating func stepsCanDelayHandover(isUpgraded: Bool) throws {
+    @Test("Steps can delay a handover, and the leader is notified of the delay")
+    mutating func stepsCanDelayHandover() throws {
         let leader = voterGroup.elect()
-        if isUpgraded {
-            let members = try #require(client.map).nodes.map(\.instance.replica)
-            Self.run([.raiseFormatVersion(.v3, members: members)], &voterGroup, leader)
-            run(ticks: 20)
-        }
         let handoverRequest = try handoverRequest()
         _ = client.handle(.handOver([handoverRequest]))
         _ = client.handle(.delayHandover(partition, handoverRequest.epoch, ticks: 300))
-        #expect(run(ticks: isUpgraded ? 299 : 99).isEmpty)
-        #expect(
-            voterGroup.servers[leader].nodesDelayingHandover
-                == (isUpgraded ? [InMemoryVoterGroup.node(0)] : []))
+        #expect(run(ticks: 299).isEmpty)
+        #expect(voterGroup.servers[leader].nodesDelayingHandover == [InMemoryVoterGroup.node(0)])
         #expect(run(ticks: 1) == [.handOver(partition, handoverRequest.epoch, .insist)])
     }
 

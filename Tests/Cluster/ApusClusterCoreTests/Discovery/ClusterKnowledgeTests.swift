@@ -37,7 +37,11 @@ import Testing
             log = Raft.PersistentState(founding: voters, state: state.encoded())
             #expect(try log?.latestMap() == logged)
         }
-        let savedMap = try saved.map { try #require(SavedMap(decoding: SavedMap.encode($0))) }
+        let savedMap = try saved.map { map in
+            let hasChecksum: Bool = map.formatVersion >= .v9
+            let bytes: [UInt8] = hasChecksum ? SavedMap.encode(map) : MapUpdate.snapshot(map).encoded()
+            return try #require(SavedMap(decoding: bytes))
+        }
         let stored = StoredKnowledge(peers: peers, savedMap: savedMap, log: log)
         return ClusterKnowledge(of: id(2), at: address(place), stored: stored)
     }
@@ -110,8 +114,7 @@ import Testing
     @Test("The saved map has a checksum from format version 9, which detects every flipped bit")
     func savedMapHasChecksum() {
         let older = Self.map(50, [2, 3, 4], format: .v8)
-        #expect(SavedMap.encode(older) == MapUpdate.snapshot(older).encoded())
-        #expect(SavedMap(decoding: SavedMap.encode(older))?.isVerified == false)
+        #expect(SavedMap(decoding: MapUpdate.snapshot(older).encoded())?.isVerified == false)
         let body = MapUpdate.snapshot(Self.replaced).encoded()
         let checksum = CRC32C.checksum(body)
         let bytes = SavedMap.encode(Self.replaced)

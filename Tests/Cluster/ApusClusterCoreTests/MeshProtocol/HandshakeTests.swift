@@ -91,7 +91,7 @@ struct HandshakeTests {
         #expect(
             right
                 == MeshPeer(
-                    node: two.node, incarnation: two.incarnation, store: two.store, lane: .data, version: 1))
+                    node: two.node, incarnation: two.incarnation, store: two.store, lane: .data, version: 2))
         #expect(left.node == Self.dialler.node && left.store == Self.dialler.store && left.lane == .data)
     }
 
@@ -99,7 +99,7 @@ struct HandshakeTests {
     func helloMatchesGoldenBytes() throws {
         let hello = Hello(Self.dialler, lane: .bulk)
         let expected: [UInt8] =
-            [1, 0, 0, 0, 1, 0, 0, 0] + [1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]
+            [2, 0, 0, 0, 2, 0, 0, 0] + [1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]
             + [1, 0, 0, 0, 0, 0, 0, 0] + [5, 0, 0, 0] + [9, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0]
             + [0, 1, 0, 0] + [7, 0, 0, 0, 0, 0, 0, 0] + [2]
         #expect(hello.payload == expected)
@@ -128,7 +128,7 @@ struct HandshakeTests {
             Issue.record("not established")
             return
         }
-        #expect(peer.version == 1)
+        #expect(peer.version == 2)
     }
 
     @Test("A peer from another cluster is rejected") func rejectsOtherCluster() {
@@ -139,10 +139,10 @@ struct HandshakeTests {
 
     @Test("An incompatible protocol version is rejected") func rejectsOtherVersion() {
         var other = Self.dialler
-        other.versions = ProtocolVersions(oldest: 2, newest: 3)
+        other.versions = ProtocolVersions(oldest: 1, newest: 1)
         expect(
             Self.run(other), .versionMismatch,
-            "versions 1 to 1, but the peer supports 2 to 3: upgrade the older"
+            "versions 2 to 2, but the peer supports 1 to 1: upgrade the older"
         )
     }
 

@@ -6,20 +6,30 @@ import Testing
 struct FormatUpgradeTests {
     /// Three nodes that exchange their status over a perfect network. Node 1 leads.
     private struct Cluster {
-        var plane = ControlPlane(nodes: 3)
-        /// The upgrade state of each upgraded node. A node without an entry runs release 0.2.
+        var plane = ControlPlane(zones: ["", "", ""], version: .v10)
+        /// The upgrade state of each node, which runs the previous release until it is upgraded.
         var nodes: [UInt64: FormatUpgrade] = [:]
         var markedNodes: Set<UInt64> = []
         var slowDisks: Set<UInt64> = []
+        private var processes: [UInt64: UInt64] = [:]
 
-        mutating func upgrade(_ node: UInt64, keeping version: FormatVersion = .v3) {
-            let status = FormatStatus(release: "new", supported: .v3, automatic: version)
+        init() {
+            for node: UInt64 in 1...3 { start(node, supporting: .v10, keeping: .v10) }
+        }
+
+        mutating func start(_ node: UInt64, supporting version: FormatVersion, keeping kept: FormatVersion) {
+            let status = FormatStatus(release: "1", supported: version, automatic: kept, marked: .v10)
             nodes[node] = FormatUpgrade(me: NodeID(rawValue: node), status: status)
+            nodes[node]?.setFirstEra(.zero)
+            processes[node, default: 0] += 1
+        }
+
+        mutating func upgrade(_ node: UInt64, keeping version: FormatVersion = .v11) {
+            start(node, supporting: .v11, keeping: version)
         }
 
         func link(_ node: UInt64) -> FormatUpgrade.Link {
-            let isNew = nodes[node] != nil
-            return .init(store: ControlPlane.store(Int(node)), process: isNew ? 2 : 1, reportsStatus: isNew)
+            .init(store: ControlPlane.store(Int(node)), process: processes[node, default: 0])
         }
 
         mutating func run(ticks: Int = 30) {
@@ -37,7 +47,6 @@ struct FormatUpgradeTests {
         private mutating func perform(_ effect: FormatUpgrade.Effect, at node: UInt64) {
             switch effect {
             case .send(let status, let peer):
-                #expect(nodes[peer.rawValue] != nil, "an older release cannot read a status")
                 let link = link(node)
                 nodes[peer.rawValue]?.receive(status, from: NodeID(rawValue: node), over: link)
             case .mark(let version):
@@ -57,57 +66,50 @@ struct FormatUpgradeTests {
         cluster.upgrade(1)
         cluster.upgrade(2)
         cluster.run()
-        #expect(cluster.markedNodes.isEmpty && cluster.plane.map.formatVersion == .v1)
+        #expect(cluster.markedNodes.isEmpty && cluster.plane.map.formatVersion == .v10)
         cluster.upgrade(3)
         cluster.slowDisks = [3]
         cluster.run()
-        #expect(cluster.markedNodes == [1, 2] && cluster.plane.map.formatVersion == .v1)
+        #expect(cluster.markedNodes == [1, 2] && cluster.plane.map.formatVersion == .v10)
         cluster.slowDisks = []
         cluster.run()
-        #expect(
-            cluster.plane.map.formatVersion == .v3 && cluster.plane.map.constants.formats.supportsAccessTokens
-        )
+        #expect(cluster.plane.map.formatVersion == .v11)
     }
 
     @Test("A node that is down or was rolled back prevents the format upgrade")
     func nodeThatIsDownOrWasRolledBackPreventsRaise() {
         var cluster = Cluster()
-        for node: UInt64 in 1...3 { cluster.upgrade(node, keeping: .v1) }
+        for node: UInt64 in 1...3 { cluster.upgrade(node, keeping: .v10) }
         cluster.run()
         var rolledBack = cluster
-        rolledBack.nodes[3] = nil
+        rolledBack.start(3, supporting: .v10, keeping: .v10)
         cluster.plane.declareDown(3)
         for var cluster in [cluster, rolledBack] {
             cluster.nodes[1]?.request()
             cluster.run()
-            #expect(cluster.markedNodes.isEmpty && cluster.plane.map.formatVersion == .v1)
+            #expect(cluster.markedNodes.isEmpty && cluster.plane.map.formatVersion == .v10)
         }
     }
 
-    @Test(
-        "A node that pins its format version postpones the upgrade until an operator requests it",
-        arguments: [FormatVersion.v1, .v2])
-    func pinnedNodePostponesUpgrade(kept: FormatVersion) {
+    @Test("A node that pins its format version postpones the upgrade until an operator requests it")
+    func pinnedNodePostponesUpgrade() {
         var cluster = Cluster()
         cluster.upgrade(1)
         cluster.upgrade(2)
-        cluster.upgrade(3, keeping: kept)
+        cluster.upgrade(3, keeping: .v10)
         cluster.run()
-        #expect(cluster.markedNodes.isEmpty && cluster.plane.map.formatVersion == .v1)
+        #expect(cluster.markedNodes.isEmpty && cluster.plane.map.formatVersion == .v10)
         cluster.nodes[2]?.request()
         cluster.run()
-        #expect(cluster.plane.map.formatVersion == .v3)
+        #expect(cluster.plane.map.formatVersion == .v11)
     }
 
     @Test("W250: version 11 waits for the first era of every node, and stores the highest")
     func upgradeStoresFirstEra() {
-        var cluster = Cluster(plane: ControlPlane(zones: ["", "", ""], version: .v10))
-        for node: UInt64 in 1...3 {
-            let status = FormatStatus(release: "new", supported: .v11, automatic: .v11)
-            cluster.nodes[node] = FormatUpgrade(me: NodeID(rawValue: node), status: status)
-        }
+        var cluster = Cluster()
+        for node: UInt64 in 1...3 { cluster.upgrade(node) }
         let highest = MessageEra(of: Epoch(rawValue: 13), first: .zero)
-        cluster.nodes[1]?.setFirstEra(.zero)
+        cluster.nodes[2]?.setFirstEra(nil)
         cluster.nodes[3]?.setFirstEra(MessageEra(of: Epoch(rawValue: 4), first: .zero))
         cluster.run()
         #expect(cluster.nodes[2]?.needsFirstEra(in: cluster.plane.map) == true)
@@ -117,17 +119,6 @@ struct FormatUpgradeTests {
         cluster.run()
         #expect(cluster.plane.map.formatVersion == .v11)
         #expect(cluster.plane.map.firstEra == highest)
-    }
-
-    @Test("A cluster without message eras reaches version 11 without reporting any")
-    func upgradeWithoutErasNeedsNoReports() {
-        var cluster = Cluster()
-        for node: UInt64 in 1...3 {
-            let status = FormatStatus(release: "new", supported: .v11, automatic: .v11)
-            cluster.nodes[node] = FormatUpgrade(me: NodeID(rawValue: node), status: status)
-        }
-        cluster.run()
-        #expect(cluster.plane.map.formatVersion == .v11)
     }
 
     @Test("An upgrade is rejected if the members changed; once applied, it excludes older programs")
@@ -152,7 +143,7 @@ struct FormatUpgradeTests {
     func upgradeMatchesGoldenBytes() throws {
         let status = FormatStatus(release: "1", supported: .v3, automatic: .v2, marked: .v1, requested: .v3)
         #expect(status.encoded() == [1, 1, 49, 3, 2, 1, 3])
-        #expect(try FormatStatus.decode([1, 1, 49, 3, 2, 1, 3, 99]) == status, "later fields are skipped")
+        #expect(try FormatStatus.decode([1, 1, 49, 3, 2, 1, 3]) == status)
         var low = status
         low.isLowOnDisk = true
         #expect(low.encoded() == [1, 1, 49, 3, 2, 1, 3, 1])

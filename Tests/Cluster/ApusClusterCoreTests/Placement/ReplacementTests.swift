@@ -9,8 +9,6 @@ import Testing
         plane.promote(0, to: 1)
         plane.replicate(0, to: 2)
         let damaged: ReplicaID = plane.instance(2).replica
-        #expect(plane.map.blocker(ofReplacing: damaged) == .olderFormat)
-        plane.run(.raiseFormatVersion(.v6, members: plane.map.nodes.map(\.replica)))
         #expect(plane.map.blocker(ofReplacing: damaged) == .notDown)
         plane.declareDown(2)
         #expect(plane.map.blocker(ofReplacing: damaged) == .inSync(PartitionID(0)))

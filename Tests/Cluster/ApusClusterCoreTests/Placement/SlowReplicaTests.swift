@@ -5,11 +5,9 @@ import Testing
 
 @Suite("Bypassing the replicas of slow nodes") struct SlowReplicaTests {
     /// Returns a cluster whose only partition is in sync on nodes 1 to 3, of which node 3 is slow.
-    private static func plane(
-        zones: [String] = ["", "", ""], inSyncMin: Int = 2, version: FormatVersion = .v10
-    ) -> ControlPlane {
+    private static func plane(zones: [String] = ["", "", ""], inSyncMin: Int = 2) -> ControlPlane {
         var plane = ControlPlane(
-            zones: zones, partitions: 1, replicationFactor: 3, inSyncMin: inSyncMin, version: version)
+            zones: zones, partitions: 1, replicationFactor: 3, inSyncMin: inSyncMin, version: .v10)
         plane.promote(0, to: 1)
         plane.replicate(0, to: 2)
         plane.replicate(0, to: 3)
@@ -18,12 +16,11 @@ import Testing
         return plane
     }
 
-    @Test("D47: a slow replica leaves only from version 10, with a minimum of two, and if two zones remain")
+    @Test("D47: a slow replica leaves only with a minimum of two, and if two zones remain")
     func slowReplicaLeavesOnlyIfSpare() {
         #expect(Self.plane().bypassedNodes == [3])
         #expect(Self.plane(zones: ["a", "b", "c"]).bypassedNodes == [3])
         #expect(Self.plane(zones: ["a", "a", "b"]).bypassedNodes == [])
-        #expect(Self.plane(version: .v9).bypassedNodes == [])
         #expect(Self.plane(inSyncMin: 1).bypassedNodes == [])
         #expect(Self.plane(inSyncMin: 3).bypassedNodes == [])
     }

@@ -41,13 +41,12 @@ import Testing
         expectApplied(plane.map, after: former)
     }
 
-    @Test("A change of a node, a setting, the bootstrap or the format reaches unchanged partitions")
+    @Test("A change of a node, a setting or the bootstrap reaches unchanged partitions")
     func changeOutsidePartitionsIsApplied() {
         let changes: [(inout ClusterMap) -> Void] = [
             { $0.nodes[1].liveness = .down },
             { $0.settings.inSyncMin = 2 },
             { $0.bootstrap = .replicating(replicaCount: 2) },
-            { $0.constants.formats = FormatVersions(.current) },
         ]
         for change in changes {
             var changed: ClusterMap = plane.map

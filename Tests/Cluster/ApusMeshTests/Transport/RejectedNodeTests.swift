@@ -123,7 +123,7 @@ struct RejectedNodeTests {
     func rejectsMismatchedIdentities() async throws {
         let lab = try TestMesh()
         var version = TestMesh.identity(1)
-        version.versions = ProtocolVersions(oldest: 2, newest: 2)
+        version.versions = ProtocolVersions(oldest: 1, newest: 1)
         var constants = TestMesh.identity(1)
         constants.constants.partitionCount = 64
         for (identity, part) in [(version, "upgrade the older program"), (constants, "64 on the peer")] {

@@ -51,16 +51,16 @@ struct FormatVersionTests {
 
     @Test("A kept version leaves the directory readable by older releases until it is raised")
     func keptVersionLeavesDirectoryReadableByOlderReleasesUntilItIsRaised() throws {
-        try append(keeping: .v2, creationBody("a"))
-        try open(keeping: .v2).close()
-        #expect(try firstLine() == "apus-store 1")
-        #expect(try tableVersion() == "1")
+        try append(keeping: .v10, creationBody("a"))
+        try open(keeping: .v10).close()
+        #expect(try firstLine() == "apus-store 10")
+        #expect(try tableVersion() == "10")
 
         let raised = try open()
         #expect(try firstLine() == "apus-store 11", "marked before the store accepts a record")
         try raised.close()
-        try append(keeping: .v2, creationBody("b"))
-        let store = try open(keeping: .v2)
+        try append(keeping: .v10, creationBody("b"))
+        let store = try open(keeping: .v10)
         #expect(store.markedVersion == .v11, "a mark never decreases")
         #expect(try store.actors(in: partition, kind: nil, limit: 9, after: nil).count == 2)
         try store.close()
@@ -100,7 +100,7 @@ struct FormatVersionTests {
     @Test("A record above 16 MiB opens with its data")
     func recordAbove16MiBOpensWithItsData() throws {
         let state = [UInt8](repeating: 7, count: 17 << 20)
-        try append(keeping: .v2, creationBody("a", [.set(.state, state)]))
+        try append(creationBody("a", [.set(.state, state)]))
         let store = try open()
         let isWhole = try store.actor(actor, in: partition)?.state == state
         #expect(isWhole)
@@ -165,14 +165,5 @@ struct FormatVersionTests {
         let found = try StoreExamination(of: scratch.subpath("data"))
         let expected = StoreError.newerFormat(what: "the identity file", found: 12, newest: 11)
         #expect(found.hasNewerFormat && found.faults == [expected.description])
-    }
-
-    @Test(
-        "Schedules reveal that release 0.2 has used a directory", arguments: [ItemSpace.message, .schedule])
-    func schedulesRevealThatRelease02HasUsedDirectory(space: ItemSpace) throws {
-        try append(creationBody("a", [.wake(at: 5), .put(space, id: [1], [2])]))
-        let store = try open()
-        #expect(try store.containsVersion2Data() == (space == .schedule))
-        try store.close()
     }
 }

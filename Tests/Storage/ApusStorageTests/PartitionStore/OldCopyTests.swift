@@ -134,17 +134,16 @@ import Testing
         #expect(try StoreFile.fileNames(in: folder).isEmpty)
     }
 
-    @Test(
-        "R300: a stop stores its commit positions from format version 8", arguments: [FormatVersion.v7, .v8])
-    func finalCommitsAreStored(version: FormatVersion) throws {
+    @Test("R300: a stop stores its commit positions")
+    func finalCommitsAreStored() throws {
         let commits = [
             PartitionID(1): FinalCommit(epoch: Epoch(rawValue: 2), position: LogPosition(rawValue: 300))
         ]
         var bytes: [UInt8] = StopRecord(commits: commits).encoded()
         #expect(Array(bytes.dropLast(4)) == [1, 1, 1, 2, 0xAC, 2])
-        let node = try ModeledStore(scratch.subpath("data")) { $0.formatVersion = version }
+        let node = try ModeledStore(scratch.subpath("data"))
         try node.store.saveFinalCommits(commits)
-        #expect(node.store.storedFinalCommits() == (version == .v8 ? commits : [:]))
+        #expect(node.store.storedFinalCommits() == commits)
         bytes[4] ^= 4
         try StoreFile.replace(scratch.subpath("data/lanes/0/stop"), with: bytes)
         #expect(node.store.storedFinalCommits().isEmpty)

@@ -149,7 +149,7 @@ struct SalvageTests {
 
     @Test(
         "D107: without page checksums, lost blocks and files leave each actor intact or named",
-        arguments: TestTier.choose(quick: [FormatVersion.v5], system: [.v1, .v2, .v3, .v4, .v5]))
+        arguments: TestTier.choose(quick: [FormatVersion.v5], system: [.v3, .v4, .v5]))
     func olderFormatsAreSalvaged(version: FormatVersion) throws {
         let fixture = try SalvageFixture(seed: UInt64(version.rawValue), crashes: true, version: version)
         var random = SplitMix64(seed: UInt64(version.rawValue))

@@ -5,9 +5,6 @@ import ApusBase
 package struct LifeCyclePlan: Hashable, Sendable {
     /// The number of machines that form the cluster at first. The others are replacements.
     package var memberCount: Int
-    /// Processes that start before this time save and dial their peers as release 0.8 does.
-    package var upgradeMicros: UInt64 = 0
-    package var formatVersion: FormatVersion = .current
 }
 
 extension SimulationSettings {
@@ -38,13 +35,8 @@ extension SimulationSettings {
         settings.extremes.compactionBytes = writer.pick(2_000, 4 << 20, 4 << 20)
         settings.extremes.retainedEntries = writer.pick(0, 1024)
         settings.extremes.refusesConnections = writer.pick(true, false)
-        let isUpgraded: Bool = writer.pick(true, false, false)
-        writer.write(members: members, replacements: replacements, movesNodes: !isUpgraded)
-        if isUpgraded {
-            settings.lifeCycle?.upgradeMicros = writer.now + 1
-            writer.restart(Array(0..<settings.machineCount))
-        }
-        settings.lifeCycle?.formatVersion = isUpgraded ? .v8 : writer.pick(.v8, .v9, .current)
+        let movesNodes: Bool = writer.pick(false, true, true)
+        writer.write(members: members, replacements: replacements, movesNodes: movesNodes)
         settings.script += writer.events
         settings.faultyMicros = writer.now + 100_000
         return settings

@@ -23,9 +23,8 @@ struct SimulatedDiscovery {
     static func address(_ number: Int) -> MeshAddress { MeshAddress(host: "m\(number)", port: 1) }
 
     func didStart(_ machine: SimulatedMachine, _ process: SimulatedProcess) {
-        guard let plan = simulation.settings.lifeCycle else { return }
-        let isReleased: Bool =
-            simulation.now < plan.upgradeMicros || simulation.settings.disabledRule?.forgetsPeers == true
+        guard simulation.settings.lifeCycle != nil else { return }
+        let isReleased: Bool = simulation.settings.disabledRule?.forgetsPeers == true
         let stored = StoredKnowledge(
             peers: machine.disk.peers, savedMap: isReleased ? nil : savedMap(of: machine),
             log: isReleased ? nil : machine.disk.raft)
