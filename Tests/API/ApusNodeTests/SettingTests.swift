@@ -143,6 +143,10 @@ extension NodeOptions {
             (["--data=new"], ["APUS_JOIN": "n:1", "APUS_MESH": ""], "APUS_JOIN requires --mesh"),
             (["--mesh=127.0.0.1:1"], ["APUS_TOKEN_FILE": "t"], "APUS_TOKEN_FILE requires --join"),
             (["--zone=b"], [:], "--zone requires --mesh"),
+            (
+                ["--keep-format-version=9"], [:],
+                #"--keep-format-version is "9"; expected a whole number from 10"#
+            ),
             (["--dev"], ["APUS_MESH": "127.0.0.1:1"], "--dev cannot be combined with APUS_MESH"),
             (["--open"], ["APUS_OPERATOR_TOKEN": "t"], "--open cannot be combined with APUS_OPERATOR_TOKEN;"),
             ([], ["APUS_OPERATOR_TOKEN": ""], "APUS_OPERATOR_TOKEN is set but empty"),

@@ -3,7 +3,7 @@
 // The archive has these parts:
 //   base-data, stopped-data   the directory of a killed node, and of the same node after a normal stop
 //   held-data                 a copy that was restored with `--hold`, and has served and stopped; `check` releases it
-//   adopted-member            the single node's directory after `apus cluster init`; serve it with `--mesh HOST:PORT`.
+//   adopted-member            the single node's directory after `apus cluster init`; read it with `apus cluster recover`.
 //                             Its keys belong to no other cluster.
 //   base-backups/on-demand, base-backups/continuous   backups of the single node
 //   base-backups/held         a backup of the held copy, which restores as a held copy

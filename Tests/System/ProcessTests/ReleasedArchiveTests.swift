@@ -66,26 +66,25 @@ extension ProcessTests {
         }
 
         @Test(
-            "The stopped members of a released cluster start with every actor, message and token",
+            "A member of a cluster below format version 10 refuses to start, and changes no file",
             arguments: ReleasedCluster.versions)
-        func stoppedMembersKeepTheirData(version: String) async throws {
+        func stoppedMembersAreRefused(version: String) async throws {
             try await ReleasedCluster.withFixture { fixture in
-                let cluster = try await ReleasedCluster.unpack(version, into: fixture.directory)
-                let addresses = try ReleasedCluster.members.map { _ in "127.0.0.1:\(try FreePorts.take())" }
-                let peers = addresses.enumerated().map { "\($0.offset + 1) \($0.element)\n" }.joined()
-                var nodes: [ChildProcess] = []
-                defer { for node in nodes { node.send(SIGKILL) } }
-                for (member, address) in zip(ReleasedCluster.members, addresses) {
+                _ = try await ReleasedCluster.unpack(version, into: fixture.directory)
+                let format: UInt8 = try ReleasedFixture.named(version).formatVersion
+                for member in ReleasedCluster.members {
                     let data = "\(fixture.directory)/\(member)"
-                    try Data("apus-peers 1\n\(peers)".utf8).write(to: URL(filePath: data + "/cluster/peers"))
-                    let options = ["--mesh", address]
-                    nodes.append(try fixture.spawnNode(options, data: data, environment: Self.environment))
-                }
-                let port = try nodes[0].port(in: try await nodes[0].line(containing: "listening on "))
-                try await cluster.check(at: "http://127.0.0.1:\(port)")
-                for node in nodes {
-                    #expect(node.isRunning, "\(node.output.text)")
-                    try await node.terminateAtOnce()
+                    let before: [String: String] = try Self.digests(in: data)
+                    let options = ["--mesh", "127.0.0.1:\(try FreePorts.take())"]
+                    let node = try fixture.spawnNode(options, data: data, environment: Self.environment)
+                    defer { node.send(SIGKILL) }
+                    #expect(try await node.waitForExit() == .exited(1))
+                    let phrases: [String] = [
+                        "has format version \(format),", "release 0.11", "`apus cluster upgrade`",
+                        "`apus cluster recover`",
+                    ]
+                    for phrase in phrases { #expect(node.output.text.contains(phrase)) }
+                    #expect(try Self.digests(in: data) == before)
                 }
             }
         }
@@ -100,6 +99,17 @@ extension ProcessTests {
                 try await Self.apus("backup", "release", "--node", url)
                 try await cluster.check(at: url)
             }
+        }
+
+        /// Returns the digest of each file below `folder`, and an empty text for each folder.
+        private static func digests(in folder: String) throws -> [String: String] {
+            var digests: [String: String] = [:]
+            for path in try FileManager.default.subpathsOfDirectory(atPath: folder) { digests[path] = "" }
+            for path in try ReleasedExport.files(in: folder) {
+                let bytes = Array(try Data(contentsOf: URL(filePath: "\(folder)/\(path)")))
+                digests[path] = HashFunction.sha256.hash(bytes).hex
+            }
+            return digests
         }
 
         /// Returns the folder of a backup that has the data of the source.

@@ -9,6 +9,7 @@ struct ReleasedFixture: Decodable, CustomTestStringConvertible {
 
     let version: String
     let commit: String
+    let formatVersion: UInt8
     let directories: [String]
     let members: [String]?
     let backups: [String]?

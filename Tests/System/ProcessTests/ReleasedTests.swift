@@ -1,3 +1,4 @@
+import ApusBase
 import Foundation
 import TestSupport
 import Testing
@@ -22,8 +23,16 @@ extension ProcessTests {
             let members = release.members ?? []
             try await Self.concurrently(release.directories + members) { name in
                 try await release.withArchive { fixture in
-                    let options = try members.contains(name) ? Self.meshOptions() : []
-                    try await fixture.startNode(options, data: "\(fixture.directory)/\(name)")
+                    let data = "\(fixture.directory)/\(name)"
+                    if !members.contains(name) {
+                        try await fixture.startNode(data: data)
+                    } else if release.formatVersion >= FormatVersion.oldestWritable.rawValue {
+                        try await fixture.startNode(try Self.meshOptions(), data: data)
+                    } else {
+                        try await Self.run(
+                            "apus", ["cluster", "recover", data, "--data", fixture.dataDirectory])
+                        try await Self.bootstrapCluster(in: fixture)
+                    }
                     try await Self.check(release, in: fixture)
                 }
             }
@@ -49,10 +58,7 @@ extension ProcessTests {
             let release = try ReleasedFixture.named("0.8.0")
             try await release.withArchive { fixture in
                 try await Self.restore("cluster-backup", in: fixture)
-                try await fixture.startNode(try Self.meshOptions())
-                let url = try await Self.url(of: fixture)
-                let bootstrap = ["cluster", "init", "--nodes", "1", "--replication-factor", "1"]
-                try await Self.run("apus", bootstrap + ["--node", url], environment: Self.operatorToken)
+                try await Self.bootstrapCluster(in: fixture)
                 try await Self.check(release, in: fixture)
             }
         }
@@ -96,6 +102,14 @@ extension ProcessTests {
         ) async throws {
             let source = "\(fixture.directory)/\(backup)"
             try await run("apus", ["backup", "restore", source, "--data", fixture.dataDirectory] + options)
+        }
+
+        /// Starts the fixture's node, and makes it a cluster with the data that is staged in its directory.
+        private static func bootstrapCluster(in fixture: ProcessFixture) async throws {
+            try await fixture.startNode(try meshOptions())
+            let bootstrap = ["cluster", "init", "--nodes", "1", "--replication-factor", "1"]
+            try await run(
+                "apus", bootstrap + ["--node", try await url(of: fixture)], environment: operatorToken)
         }
 
         private static func formCluster(_ first: ProcessFixture, _ second: ProcessFixture) async throws {
