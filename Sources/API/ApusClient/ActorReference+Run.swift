@@ -39,8 +39,7 @@ extension ActorReference {
                         wasCancelled: true)
                 case .runFailed: throw RunFailure(error) ?? error
                 case .actorDestroyed: throw ActorError.notFound(address)
-                // Fall back to a subscription if the node is too old, or if the token lacks the call scope.
-                case .actionNotFound, .upgradePending: return try await observeEnd()
+                // Fall back to a subscription if the token lacks the call scope.
                 case .forbidden where error.requiresOnlyCallScope: return try await observeEnd()
                 case _ where error.isTransient: try await Task.sleep(for: .milliseconds(250))
                 default: throw error

@@ -13,7 +13,7 @@ package struct ActorPage: Sendable {
         }
     }
 
-    /// It is nil in a response to a client, and if a node of an earlier release has contributed.
+    /// It is nil in a response to a client.
     package var coverage: Coverage?
     package var actors: [(address: ActorAddress, description: Payload)] = []
     package var hasMore = false

@@ -45,12 +45,10 @@ struct ConnectionNodeTests {
     private let operatorToken = String(repeating: "k", count: 40)
     private let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
 
-    private func withNode(version: FormatVersion = .current, _ body: (Node) async throws -> Void) async throws
-    {
+    private func withNode(_ body: (Node) async throws -> Void) async throws {
         var configuration = NodeConfiguration(
             dataDirectory: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
         defer { try? FileManager.default.removeItem(atPath: configuration.dataDirectory) }
-        configuration.formatVersion = version
         try configuration.gateway.access.require(operatorToken: operatorToken)
         let node = try await Node.start(Rooms(), configuration: configuration, logger: logger) {
             Issue.record($0)
@@ -116,14 +114,8 @@ struct ConnectionNodeTests {
         }
     }
 
-    @Test("An older format version rejects connections and HTTP cannot connect")
-    func anOlderFormatVersionRejectsConnectionsAndHTTPCannotConnect() async throws {
-        try await withNode(version: .v2) { node in
-            let ann = try await client("ann", of: node)
-            let error = await #expect(throws: ActorError.self) { try await ann.room("a").openConnection() }
-            #expect(error?.is(.upgradePending) == true)
-            await ann.close()
-        }
+    @Test("HTTP cannot connect")
+    func httpCannotConnect() async throws {
         try await withNode { node in
             let error = await #expect(throws: (any Error).self) {
                 try await send(.POST, "/v2/actors/room/a/actions/apus:connect", #"{"number":1}"#, to: node)

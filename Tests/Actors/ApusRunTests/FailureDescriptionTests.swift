@@ -16,20 +16,17 @@ struct FailureDescriptionTests {
         var errorDescription: String? { "It expired." }
     }
 
-    @Test(
-        "Attempts, steps and runs store a description from format version 6",
-        arguments: [FormatVersion.v5, .v6])
-    func descriptionIsStored(version: FormatVersion) async throws {
+    @Test("Attempts, steps and runs store a description")
+    func descriptionIsStored() async throws {
         try await runLive { workflow, _ in
             try await workflow.forEach("cards", over: [1]) { branch, _ -> Int in
                 try await branch.step("charge", retry: .never) { () -> Int in throw CardError.declined }
             }
         } _: { node in
-            node.store.formatVersion = version
             try await node.create()
             #expect(try await node.settledStatus() == "failed")
             node.crash()
-            let expected: String? = version == .v6 ? "It expired." : nil
+            let expected: String = "It expired."
             let history: Payload = try await Payload(node.history("lab", "a"))
             let step: Payload = try #require(
                 history["entries"]?.elements?.first { $0["kind"]?.string == "step" })

@@ -28,11 +28,9 @@ struct StepInputTests {
     /// Deploys `new` after the first attempt of `old`. Returns the final status and the deploy check's
     /// findings.
     private func change(
-        from old: @escaping LabActor.Script, to new: @escaping LabActor.Script,
-        at version: FormatVersion = .current
+        from old: @escaping LabActor.Script, to new: @escaping LabActor.Script
     ) async throws -> String {
         try await runLive(old) { node in
-            node.store.formatVersion = version
             try await node.create()
             try await node.waitFor("the first attempt's outcome") {
                 let status = try await Payload(node.history("lab", "a"))["entries"]?.elements?.first?[
@@ -44,7 +42,6 @@ struct StepInputTests {
                 RegistryReader.kinds(of: Lab(EffectLog(), new)), cluster: saved.clusterID)
             let findings: [String] = try await checker.findings(of: saved).map(\.reason)
             node.effects.record("fixed")
-            node.store.formatVersion = .current
             try node.deploy(Lab(node.effects, new))
             try await node.send("lab", "a", "jobs", #""end""#)
             let status: String = try await node.settledStatus()
@@ -119,7 +116,7 @@ struct StepInputTests {
         #expect(try await change(from: old, to: Self.paying([Renamed()])).hasPrefix("stalled"))
     }
 
-    @Test("Adding or removing an input stalls nothing, also during an upgrade", arguments: [false, true])
+    @Test("Adding or removing an input stalls nothing", arguments: [false, true])
     func inputCanBeAdded(isRetrying: Bool) async throws {
         let plain: LabActor.Script = { workflow, log in
             try await workflow.step("pay", retry: Self.hourly) { if isRetrying { try log.requireFixed() } }
@@ -128,7 +125,6 @@ struct StepInputTests {
         let withInput = Self.paying(1, isRetrying: isRetrying)
         #expect(try await change(from: plain, to: withInput) == "completed")
         #expect(try await change(from: withInput, to: plain) == "completed")
-        #expect(try await change(from: withInput, to: withInput, at: .v6) == "completed")
     }
 
     @Test("Every form passes its input, commits, compensates and shows its input")

@@ -54,28 +54,6 @@ struct StepKeyTests {
         }
     }
 
-    @Test("W11: a step that is in flight during an upgrade keeps its key")
-    func upgradeKeepsStepKey() async throws {
-        let script: LabActor.Script = { workflow, log in
-            _ = try await workflow.next("take", from: \.jobs)
-            try await workflow.step("charge", timeout: nil) {
-                log.record("charge")
-                if log.entries.count == 1 { try await Task.sleep(for: .seconds(3_600)) }
-            }
-        }
-        let keys = try await WorkflowHarness { Lab($0, script) }.run(.live) { node -> [String] in
-            node.store.formatVersion = .v2
-            try await node.create("lab", "a", input: #"{"start":1}"#)
-            try await node.send("lab", "a", "jobs", #""A""#)
-            try await node.waitFor("the charge") { node.effects.entries.count == 1 }
-            node.store.formatVersion = .v3
-            node.crash()
-            #expect(try await node.settledStatus() == "completed")
-            return node.effects.entries.map(\.idempotencyKey)
-        }.observation
-        #expect(keys.count == 2 && keys[0] == keys[1])
-    }
-
     @Test("W11: another message or another input gets other keys and random values")
     func differentWorkGetsDifferentKeys() async throws {
         let before = try await effects(["A", "B"])

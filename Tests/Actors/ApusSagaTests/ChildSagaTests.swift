@@ -136,12 +136,6 @@ struct ChildSagaTests {
         #expect(try shop.status(Self.child) == "completed" && shop.owed().isEmpty)
     }
 
-    @Test("A start with a rollback waits for format version 9")
-    func olderClusterStallsStart() throws {
-        let shop = try SagaShop([:], format: .v8, Self.parent)
-        #expect(try shop.status() == "stalled" && shop.provider.balance == 0)
-    }
-
     @Test("A parent reports a child as kept only if it has received a result", arguments: [false, true])
     func unawaitedChildIsUnknown(awaits: Bool) throws {
         let shop = try SagaShop(["card": awaits ? .up : .losesResponses]) { workflow, _ in

@@ -78,14 +78,6 @@ struct ChildStateTests {
         try expectRollback(of: child, is: isDropped ? "unknown" : "rolledBack", balance: isDropped ? 100 : 0)
     }
 
-    @Test("The history of format version 9 proves nothing about a child")
-    func olderFormatIsUnknown() throws {
-        let shop = try SagaShop([:], format: .v9, child: Self.finalPayment, Self.parent)
-        #expect(try state(in: shop) == "unknown")
-        try shop.send(.cancel(rollback: true))
-        #expect(try state(in: shop) == "unknown")
-    }
-
     @Test("A child is rolled back if an operator has completed its rollback")
     func completedRollbackIsRolledBack() throws {
         let shop = try SagaShop([:], Self.parent)

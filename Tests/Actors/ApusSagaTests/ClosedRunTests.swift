@@ -56,10 +56,8 @@ struct ClosedRunTests {
         try await workflow.awaitRun("paid", \Sales.sale, key)
     }
 
-    private func shopAfterOutage(
-        format: FormatVersion = .current, _ parent: @escaping Sale.Script
-    ) throws -> SagaShop {
-        let shop = try SagaShop(["screen": .rejecting], format: format, child: Self.screenedPayment, parent)
+    private func shopAfterOutage(_ parent: @escaping Sale.Script) throws -> SagaShop {
+        let shop = try SagaShop(["screen": .rejecting], child: Self.screenedPayment, parent)
         shop.provider.set([:])
         try #require(try shop.status(Self.child) == "failed")
         return shop
@@ -195,12 +193,10 @@ struct ClosedRunTests {
         #expect(try shop.status(Self.child) == "completed" && shop.closer(of: Self.child) == nil)
     }
 
-    @Test(
-        "An ordinary child, and any child before format version 10, stays independent",
-        arguments: [false, true])
-    func ordinaryChildIsIndependent(isOlderFormat: Bool) throws {
-        let shop = try shopAfterOutage(format: isOlderFormat ? .v9 : .current) { workflow, _ in
-            try await workflow.start("pay", \Sales.sale, "child", rollback: isOlderFormat)
+    @Test("An ordinary child stays independent")
+    func ordinaryChildIsIndependent() throws {
+        let shop = try shopAfterOutage { workflow, _ in
+            try await workflow.start("pay", \Sales.sale, "child", rollback: false)
             try await workflow.awaitRun("paid", \Sales.sale, "child")
         }
         #expect(try shop.remedies(forFailed: Self.child).first?[1] == "recover")

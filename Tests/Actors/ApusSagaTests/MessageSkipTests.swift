@@ -279,11 +279,11 @@ struct MessageSkipTests {
         #expect(error?.code == "not_recoverable")
     }
 
-    @Test("A failed message keeps its error from format version 8", arguments: [FormatVersion.v7, .v8])
-    func failureNeedsFormat8(format: FormatVersion) throws {
-        let billing = try Billing(Billing.consumer, format: format) { $0.shipping = .rejecting }
+    @Test("A failed message keeps its error")
+    func failureIsKept() throws {
+        let billing = try Billing(Billing.consumer) { $0.shipping = .rejecting }
         let errors: [String?] = try billing.deadLetters().map { $0["failure"]?["error"]?["message"]?.string }
-        #expect(errors == [format == .v8 ? "rejected" : nil])
-        #expect(((try? billing.settle(Self.skip)) != nil) == (format == .v8))
+        #expect(errors == ["rejected"])
+        #expect(throws: Never.self) { try billing.settle(Self.skip) }
     }
 }

@@ -10,10 +10,9 @@ import Testing
 @Suite("Owed rollbacks, and rollbacks that mirror their operations")
 struct OwedRollbackTests {
     private func owing(
-        _ script: @escaping Payer.Script, _ mode: ActorOptions.FailedRollbacks = .owe,
-        format: FormatVersion = .current
+        _ script: @escaping Payer.Script, _ mode: ActorOptions.FailedRollbacks = .owe
     ) throws -> Billing {
-        try Billing(script, options: ActorOptions(failedRollbacks: mode), format: format) { state in
+        try Billing(script, options: ActorOptions(failedRollbacks: mode)) { state in
             state.shipping = .rejecting
             state.refunding = .rejecting
         }
@@ -88,14 +87,23 @@ struct OwedRollbackTests {
         #expect(try billing.refunds == [!isResolved, false] && billing.owed.isEmpty)
     }
 
-    @Test("A rollback that fails before format version 8 blocks a restart, and is stored after the upgrade")
-    func earlierFailureIsAdopted() throws {
-        let billing = try owing(Billing.attempt, format: .v7)
-        #expect(try billing.sendIfAllowed(.restart()) == nil)
-        let error = #expect(throws: ActorError.self) { try billing.send(.restart(), .rollback) }
-        #expect(error?.is(.upgradePending) == true)
-        billing.node.store.formatVersion = .current
+    /// Returns a run whose failed rollback is only in its history, as before format version 8.
+    private func owingOnlyInHistory(_ script: @escaping Payer.Script) throws -> Billing {
+        let billing: Billing = try owing(script)
+        try billing.node.store.rewriteItems(in: .owedRollback) { _ in nil }
+        try billing.node.store.rewriteRuns { run in
+            run.owedRollbackCount = 0
+            run.lastOwedRollback = 0
+        }
+        billing.node.store.crash()
         billing.node.restart()
+        return billing
+    }
+
+    @Test("A rollback that failed before format version 8 blocks a restart, and is stored")
+    func earlierFailureIsAdopted() throws {
+        let billing = try owingOnlyInHistory(Billing.attempt)
+        #expect(try billing.sendIfAllowed(.restart()) == nil)
         try order(1, from: billing)
         #expect(try billing.owed.count == 1)
         #expect(try billing.node.json("run", "owedRollbacks", of: Billing.payer) == "1")
@@ -103,23 +111,13 @@ struct OwedRollbackTests {
 
     @Test("A run that ended before format version 8 lists its failed rollback", arguments: [false, true])
     func earlierFailureOfEndedRunIsListed(isResolved: Bool) throws {
-        let billing = try owing(Billing.saga, format: .v7)
-        billing.node.store.formatVersion = .current
-        billing.node.restart()
+        let billing = try owingOnlyInHistory(Billing.saga)
         let owed = try #require(try billing.owed.first)
         #expect(owed["idempotencyKey"]?.string == billing.service.state.charges[0].key)
         billing.repair()
         try billing.send(isResolved ? .resolveRollback(owed["id"]?.integer) : .recover, reason: "by hand")
         #expect(try billing.owed.isEmpty)
         #expect(billing.refunds == [!isResolved])
-    }
-
-    @Test("A restart warns exactly if it forgets an owed rollback", arguments: [FormatVersion.v7, .v8])
-    func restartWarnsOfForgottenRollback(format: FormatVersion) throws {
-        let billing = try owing(Billing.consumer, format: format)
-        let warns: Bool = try billing.send(.restart()).contains("will not be listed")
-        billing.node.store.formatVersion = .current
-        #expect(try warns == billing.owed.isEmpty)
     }
 
     /// Credits the price to two wallets, and reverses both in one turn.

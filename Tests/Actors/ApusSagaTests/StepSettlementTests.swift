@@ -100,8 +100,8 @@ struct StepSettlementTests {
         #expect(commands?.contains("the run was resumed; reason: fixed") == true)
     }
 
-    @Test("A step stores its last lines from format version 8", arguments: [FormatVersion.v7, .v8])
-    func lastLinesAreStored(format: FormatVersion) throws {
+    @Test("A step stores its last lines")
+    func lastLinesAreStored() throws {
         let script: Payer.Script = { workflow, _ in
             try await workflow.step("export") { attempt in
                 for page in 0..<30 { attempt.logger.info("read", metadata: ["page": "\(page)"]) }
@@ -112,14 +112,10 @@ struct StepSettlementTests {
             }
             throw Unretryable("stop")
         }
-        let billing = try Billing(script, format: format)
+        let billing = try Billing(script)
         try billing.node.run(for: .hours(2))
         #expect(billing.node.logLines(with: "é").count == 5)
         let step: Payload = try #require(try billing.entry("export"))
-        guard format == .v8 else {
-            #expect(step["log"] == nil)
-            return
-        }
         let lines: [Payload] = step["log"]?.elements ?? []
         let attempts: [UInt64] = lines.compactMap { $0["attempt"]?.integer }
         #expect(attempts.count == 50)

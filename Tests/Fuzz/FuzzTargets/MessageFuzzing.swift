@@ -79,7 +79,7 @@ extension FuzzTarget {
         var kept = try? UndeliveredMessages(firstID: bytes) {
             $0 == bytes ? sampleUndelivered.encoded() : nil
         }
-        _ = kept?.add(sampleUndelivered, format: .current)
+        _ = kept?.add(sampleUndelivered)
         guard let message = try? UndeliveredMessage.decode(bytes) else { return nil }
         return (try? UndeliveredMessage.decode(message.encoded())) == message
             ? nil : "a message changed on its way: \(message)"

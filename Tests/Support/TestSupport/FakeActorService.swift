@@ -274,6 +274,13 @@ package final class FakeActorService: ActorService {
     }
 }
 
+extension FakeActorService: ActorSearching {
+    package var attributeSchemas: [String: AttributeSchema] { [:] }
+
+    /// Finds no actors.
+    package func search(_ search: ActorSearch) -> SearchResult { SearchResult(merging: [], for: search) }
+}
+
 extension RequestIdentity {
     /// The request identity with `acknowledged` set to 0. Deduplication uses it as the key, because a retry
     /// may carry a higher `acknowledged` value than the original request.

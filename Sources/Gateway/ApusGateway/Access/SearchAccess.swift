@@ -118,21 +118,10 @@ struct SearchAccess {
         let search = try await restricted(asked)
         // Read the actor list directly if the search has no filters and is ordered by key. The list is
         // already in that order, so the search index is not needed.
-        let listed: ActorPage? =
-            search.isPlainListing && !search.filter.leavesOut ? try await scan(search) : nil
-        // A node of an earlier release counts its partitions only in a search.
-        if let listed, listed.coverage != nil { return matches(of: search, in: listed) }
-        do {
+        guard search.isPlainListing, !search.filter.leavesOut else {
             return try await result(of: search).page(for: search)
-        } catch  where error.is(.upgradePending) {
-            guard search.isPlainListing else { throw asked.isPlainListing ? forbidden(scope) : error }
-            if let listed { return matches(of: search, in: listed) }
-            return matches(of: search, in: try await scan(search))
         }
-    }
-
-    private func matches(of search: ActorSearch, in page: ActorPage) -> ActorPage {
-        search.filter.selectMatches(from: page, limit: search.limit, now: search.now)
+        return search.filter.selectMatches(from: try await scan(search), limit: search.limit, now: search.now)
     }
 
     func counts(_ asked: ActorSearch) async throws(ActorError) -> Payload {
@@ -146,11 +135,9 @@ struct SearchAccess {
         try await service.searchIndex.search(search).requiringAllPartitions()
     }
 
-    /// Reads one page of the actor list. This also works with nodes of older
-    /// releases, which have no search index.
+    /// Reads one page of the actor list.
     private func scan(_ search: ActorSearch) async throws(ActorError) -> ActorPage {
         let filter = search.filter
-        let limit = search.limit
         // Return no actors for an invalid or reserved kind name, for which `list` would return internal
         // entries.
         if let kind = filter.kinds.first,
@@ -162,7 +149,7 @@ struct SearchAccess {
         }
         return try await service.completePage(
             kind: filter.kinds.first, after: search.cursor?.address,
-            limit: filter.leavesOut ? ActorFilter.lookedAtMax : limit)
+            limit: search.limit)
     }
 
     /// The search attributes of the kinds that the caller may list.

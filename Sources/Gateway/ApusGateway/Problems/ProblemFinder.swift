@@ -33,10 +33,6 @@ struct ProblemFinder {
             case .task: try await addTasks()
             }
         }
-        // Nodes of earlier releases find only the queues that are over their capacity.
-        if unchecked.contains(.attention(.fullQueue)) {
-            try await addActors(with: .fullQueue, from: .attention(.backlog))
-        }
         return ProblemsDocument {
             $0.totals = ProblemReason.allCases.map(total)
             $0.problems = ProblemReason.allCases.flatMap { problems[$0] ?? [] }

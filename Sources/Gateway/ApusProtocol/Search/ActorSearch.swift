@@ -186,7 +186,6 @@ package protocol ActorSearching: Sendable {
     /// The search attributes of each kind.
     var attributeSchemas: [String: AttributeSchema] { get }
     /// Searches the service's partitions. The result reflects every previously acknowledged change.
-    /// - Throws: `cluster.upgrade_pending` if some nodes may not support searching.
     func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult
 }
 
@@ -194,20 +193,8 @@ extension ActorService {
     /// The service's search index.
     package var searchIndex: any ActorSearching {
         get throws(ActorError) {
-            guard let searching = self as? any ActorSearching else { throw .searchNeedsUpgrade }
+            guard let searching = self as? any ActorSearching else { throw .internalError }
             return searching
         }
     }
-}
-
-extension ActorError {
-    package static func needsUpgrade(_ reason: AttentionReason) -> ActorError {
-        upgradePending("the filter \"attention\"", needs: reason.firstVersion)
-    }
-
-    package static let targetGroupsNeedUpgrade: ActorError = upgradePending(
-        "grouping by target", needs: .targetGroups)
-    package static let keyFilterNeedsUpgrade: ActorError = upgradePending(
-        "the filter \"key\"", needs: .keyFilter)
-    package static let searchNeedsUpgrade = upgradePending("this search", needs: .search)
 }

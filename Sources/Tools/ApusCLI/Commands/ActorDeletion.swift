@@ -21,25 +21,11 @@ struct ActorDeletion: Sendable {
         guard !isPreview else { return try await predictOutcome(target) }
         let filter: ActorFilter = target.delegator == nil ? filter : ActorFilter()
         let condition = CommandCondition(run: target.run, filter: filter, skipsKept: !includesKept)
-        var node = node
-        node.waitsForUpgrade = false
-        do throws(OperatorFailure) {
-            let json = try await node.perform(.delete(condition), on: target.address, key: UUID().uuidString)
-            let outcome: SteeringOutcome = try node.decode(from: json)
-            return outcome.changed
-                ? .deleted(status: target.status ?? "unknown", detail: outcome.detail)
-                : outcome == .kept ? .kept : .changed
-        } catch .refused(let error)
-            where [.upgradePending, .methodNotAllowed, .routeNotFound].contains(error.typedCode)
-        {
-            // Below format version 4, nodes have no conditional delete. Check the condition first, and then
-            // delete the actor in a separate request.
-            let outcome = try await predictOutcome(target)
-            if case .deleted = outcome {
-                _ = try await node.perform(.destroy, on: target.address, key: UUID().uuidString)
-            }
-            return outcome
-        }
+        let json = try await node.perform(.delete(condition), on: target.address, key: UUID().uuidString)
+        let outcome: SteeringOutcome = try node.decode(from: json)
+        return outcome.changed
+            ? .deleted(status: target.status ?? "unknown", detail: outcome.detail)
+            : outcome == .kept ? .kept : .changed
     }
 
     /// Fetches the actor and returns the outcome that deleting it would have, without deleting it.
@@ -60,8 +46,6 @@ struct ActorDeletion: Sendable {
 
     private func consequences(for target: ActorSelection.Target) async throws(OperatorFailure) -> [String] {
         guard isPreview else { return [] }
-        var node = node
-        node.waitsForUpgrade = false
         do throws(OperatorFailure) {
             let (plan, _) = try await node.read(ReadDeletionPlan(), of: target.address)
             return plan.consequences

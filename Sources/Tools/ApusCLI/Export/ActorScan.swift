@@ -12,7 +12,7 @@ final class ActorScan {
     private static let namedFailuresMax: Int = 20
     /// The errors that every other actor would have too.
     private static let generalErrors: [ActorError.Code] = [
-        .upgradePending, .routeNotFound, .methodNotAllowed, .unauthenticated,
+        .routeNotFound, .methodNotAllowed, .unauthenticated,
     ]
 
     private let source: any ActorSource

@@ -10,11 +10,7 @@ struct NodeActorSource: ActorSource {
     private let node: NodeConnection
     private let skippedSubAgents: SkippedSubAgents = SkippedSubAgents()
 
-    init(_ connection: NodeConnection) {
-        var node: NodeConnection = connection
-        node.waitsForUpgrade = false
-        self.node = node
-    }
+    init(_ connection: NodeConnection) { node = connection }
 
     func forEachBatch(
         matching filter: ActorFilter, fields: Set<String>, _ body: ([any SelectedActor]) async throws -> Void

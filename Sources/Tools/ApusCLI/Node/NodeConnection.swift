@@ -191,8 +191,6 @@ package struct NodeConnection: NodeClient {
         _ address: ActorAddress, _ subject: ReadHistoryPage.Subject = .current,
         onceWithin time: Duration? = responseTimeout
     ) async throws(OperatorFailure) -> [UInt8] {
-        var node = self
-        node.waitsForUpgrade = false
         var pages = HistoryPages()
         var cursor: String?
         var restartCount: Int = 0
@@ -200,10 +198,8 @@ package struct NodeConnection: NodeClient {
             do throws(OperatorFailure) {
                 let read = ReadHistoryPage(subject, after: cursor)
                 cursor = pages.append(
-                    Payload(try await node.perform(.read(read), on: address, onceWithin: time)))
+                    Payload(try await perform(.read(read), on: address, onceWithin: time)))
                 if cursor == nil { return pages.document.bytes }
-            } catch .refused(let cause) where cause.is(.upgradePending) {
-                return try await perform(subject.unpagedOperation, on: address, onceWithin: time)
             } catch .refused(let cause) where cause.is(.streamExpired) && restartCount < Self.restartsMax {
                 restartCount += 1
                 // Concurrent readers displace each other's cursors, so they must restart at different times.

@@ -80,11 +80,9 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
     deinit { try? FileManager.default.removeItem(atPath: directory) }
 
     private func withNode<R: Registry>(
-        _ registry: R, needsTokens: Bool = false, version: FormatVersion = .current,
-        _ body: (Client<R>, NodeConnection) async throws -> Void
+        _ registry: R, needsTokens: Bool = false, _ body: (Client<R>, NodeConnection) async throws -> Void
     ) async throws {
         var configuration = NodeConfiguration(dataDirectory: directory, port: 0)
-        configuration.formatVersion = version
         configuration.settings.idleOverride = .seconds(3_600)
         var settings = ClientConfiguration()
         if needsTokens {
@@ -287,18 +285,6 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
             }
             try await client.invoice("-1").set(Account(total: 1))
             try #require(try await keys("attr.total=1", node) == ["-1", "1"])
-        }
-    }
-
-    @Test("Below format version 3, turns succeed and their attributes are indexed after the upgrade")
-    func attributesAreIndexedAfterUpgrade() async throws {
-        try await withNode(Billing(), version: .v2) { client, node in
-            try await client.invoice("a").set(Account(customer: "ada"))
-            #expect(try await keys("prefix=a&status=completed,running", node) == ["a"])
-            #expect(try await rejection("/actors?attr.customer=ada", node)?.is(.upgradePending) == true)
-        }
-        try await withNode(Billing()) { (_, node) async throws in
-            #expect(try await eventually { try await keys("attr.customer=ada", node) == ["a"] })
         }
     }
 

@@ -187,7 +187,7 @@ struct MessageCodingTests {
         for number in 0..<250 as Range<UInt64> {
             var next = message
             next.failedAt = number
-            table.perform(messages.add(next, format: .v5))
+            table.perform(messages.add(next).filter { $0 != UndeliveredMessages.attentionMark })
             if number % 7 == 0 {
                 let items = Dictionary(uniqueKeysWithValues: table.items.map { ($0.id, $0.value) })
                 messages = try UndeliveredMessages(firstID: TurnOperation.itemID(1)) { items[$0] }
@@ -204,7 +204,9 @@ struct MessageCodingTests {
         #expect(table.items.count == 250)
         var large = message
         large.body = [UInt8](repeating: 0, count: 3 << 20)
-        for _ in 0..<3 { table.perform(messages.add(large, format: .v5)) }
+        for _ in 0..<3 {
+            table.perform(messages.add(large).filter { $0 != UndeliveredMessages.attentionMark })
+        }
         #expect(try recentMessages() == [large])
         table.perform(messages.removeFirst(200))
         #expect(messages.numbers == 201..<254 && table.items.count == 53)

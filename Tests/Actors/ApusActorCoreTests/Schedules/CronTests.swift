@@ -59,11 +59,10 @@ struct CronTests {
     func timesMatchCrontab(_ expression: String, _ expected: [String]) throws {
         #expect(
             try next(expression, "Etc/UTC", after: "2026-12-31T23:59:59Z", count: expected.count) == expected)
-        #expect(try !CronExpression(expression).isExtended)
     }
 
     @Test(
-        "Relative days, full names and whole-range steps match the calendar and need format version 3",
+        "Relative days, full names and whole-range steps match the calendar",
         arguments: [
             ("0 0 L * *", ["2027-01-31", "2027-02-28", "2027-03-31", "2027-04-30"]),
             ("0 0 l 2 ?", ["2027-02-28", "2028-02-29"]),
@@ -89,7 +88,6 @@ struct CronTests {
         #expect(
             try next(expression, "Etc/UTC", after: "2026-12-31T23:59:59Z", count: days.count)
                 == days.map { $0 + " 00:00 +0" })
-        #expect(try CronExpression(expression).isExtended)
     }
 
     @Test(

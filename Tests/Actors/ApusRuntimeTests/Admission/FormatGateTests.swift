@@ -2,10 +2,10 @@ import Apus
 import ApusBase
 import ApusExecutor
 import ApusProtocol
-import ApusRuntime
 import ApusStorage
 import Testing
 
+@testable import ApusRuntime
 @testable import WorkflowTrials
 
 private struct LabeledBox: Defaulted { var size = 1, label = "glass" }
@@ -41,100 +41,71 @@ private struct Shelves<Box: Defaulted>: Registry { let shelf = Shelf<Box>() }
 
 /// Tests that the host writes only storage formats that the cluster's format version allows.
 @Suite struct FormatGateTests {
-    private static let upgradePendingCode = "cluster.upgrade_pending"
+    /// Returns a program whose ledger needs the current format version to wake.
+    private static func gated(
+        by node: HarnessNode<Warehouse>, script: @escaping Depot.Script = { _, _ in nil }
+    ) -> Warehouse {
+        var warehouse = Warehouse(node.effects, script)
+        warehouse.ledger.wake = { turn in
+            guard node.store.formatVersion == .current else {
+                throw ActorError.upgradePending("waking", needs: FormatVersion.current)
+            }
+            turn.state.count += 100
+        }
+        return warehouse
+    }
 
-    /// Checks that the store contains only item spaces and encodings that release 0.1 can decode.
-    private static func expectVersion1(_ node: HarnessNode<Warehouse>) {
-        let store = node.store
-        #expect(store.usedSpaces.allSatisfy { $0.rawValue <= 10 })
-        for partition in (0..<store.identity.ring.partitionCount).map({ PartitionID($0) }) {
-            for actor in store.actors(in: partition, kind: nil, limit: .max, after: nil) {
-                #expect(actor.run?.first == 1)
-                let history = store.items(of: actor.id, in: partition, space: .history)
-                #expect(history.allSatisfy { $0.body[0] <= 5 })
-                let keys = store.items(of: actor.id, in: partition, space: .deduplication)
-                #expect(keys.allSatisfy { $0.body[0] == 1 })
+    @Test("An encoding that the previous release cannot read is admitted only after the upgrade")
+    func newEncodingWaits() throws {
+        let cases: [(newestReleased: UInt8, operation: (UInt8) -> TurnOperation)] = [
+            (17, { .set(.run, [$0]) }), (20, { .put(.history, id: [1], [$0]) }),
+        ]
+        let previous = RecordAdmission(version: .v10)
+        for (newestReleased, operation) in cases {
+            try previous.check([operation(newestReleased)])
+            let error = #expect(throws: ActorError.self) {
+                try previous.check([operation(newestReleased + 1)])
+            }
+            #expect(error?.awaitedVersion == .v11)
+            try RecordAdmission(version: .v11).check([operation(newestReleased + 1)])
+        }
+    }
+
+    @Test("An `onWake` hook that needs a newer format runs again after the upgrade")
+    func wakeHookIsRepeated() async throws {
+        try await inWarehouse(at: .oldestWritable) { node in
+            try await node.create("ledger", "l")
+            try node.deploy(Self.gated(by: node))
+            #expect(try await node.call("ledger", "l", "add", "1") == "1")
+            node.store.formatVersion = .current
+            try await node.waitFor("the hook has run") {
+                node.clock.advance(by: .seconds(1))
+                return try await node.call("ledger", "l", "add", "0") != "1"
             }
         }
     }
 
-    @Test("A wait for a condition stalls its run until format version 6")
-    func conditionNeedsVersion6() async throws {
+    @Test("A call of another actor that needs a newer format waits for the upgrade")
+    func callWaitsForUpgrade() async throws {
         let script: Depot.Script = { workflow, _ in
-            try await workflow.wait("ready") { _ in true }
-            return try await workflow.next("ask", from: \.asks).body
+            try await workflow.call("add", \Warehouse.ledger, "l") { $0.add(1) }
         }
-        try await inWarehouse(at: .v5, script: script) { node in
-            _ = try await node.errorCode("depot", "a", .getOrCreate(input: nil))
-            _ = try await node.pollUntilStatus("stalled")
-            node.store.formatVersion = .v6
-            #expect(try await node.pollUntilStatus("waiting").waitingFor.contains("asks"))
-        }
-    }
-
-    @Test("Requests that need a newer format fail until the upgrade")
-    func requestsThatNeedANewerFormatFailUntilTheUpgrade() async throws {
-        let script: Depot.Script = { workflow, _ in try await workflow.next("ask", from: \.asks).body }
-        try await inWarehouse(at: .v1, script: script) { node in
-            let write = ActorRequest.Operation.action("write", input: .null)
-            #expect(try await node.errorCode("depot", "a", write, as: .key("k")) == Self.upgradePendingCode)
-            #expect(try await node.refusal(of: "plan", "\"daily\"") == Self.upgradePendingCode)
-            #expect(try await node.manage("depot", "a", .pause(reason: "")) == Self.upgradePendingCode)
-            #expect(try await node.manage("depot", "a", .park(reason: "")) == Self.upgradePendingCode)
-            #expect(try await node.count() == "0")
-            _ = try await node.perform("depot", "b", .action("add", input: Payload("1")), as: .key("k"))
-            #expect(try await node.perform("depot", "b", .destroy) == .destroyed)
-            Self.expectVersion1(node)
-            node.store.formatVersion = .v2
-            #expect(try await node.perform("depot", "a", write, as: .key("k")) == .output(Payload("1")))
-            #expect(try await node.manage("depot", "a", .pause(reason: "")) == "done")
-        }
-    }
-
-    @Test(
-        "A run waits and resumes when the version rises",
-        arguments: ["turn", "commit", "result", "version", "child", "adopted child"],
-        [WorkflowHarness<Warehouse>.Mode.live, .hibernatedAtEveryWait])
-    func aRunWaitsAndResumesWhenTheVersionRises(
-        feature: String, way: WorkflowHarness<Warehouse>.Mode
-    ) async throws {
-        let script: Depot.Script = { workflow, log in
-            try await workflow.step("before") { log.record("before") }
-            switch feature {
-            case "turn": _ = try await workflow.turn("write") { try Depot.write(&$0) }
-            case "commit":
-                try await workflow.step("step") {
-                } commit: { turn in
-                    _ = try Depot.write(&turn)
-                }
-            case "result": return 7
-            case "version": _ = try await workflow.version("change", latest: 2)
-            case "child": try await workflow.start("start", \Warehouse.ledger, "child")
-            default: try await workflow.start("start", \Warehouse.ledger, "child", endOfParent: .cancels)
-            }
-            return nil
-        }
-        try await inWarehouse(at: .v1, way, script: script) { node in
+        try await inWarehouse(at: .oldestWritable) { node in
+            try node.deploy(Self.gated(by: node, script: script))
+            #expect(
+                try await node.errorCode("ledger", "l", .getOrCreate(input: nil)) == "cluster.upgrade_pending"
+            )
             try await node.create("depot", "a")
-            #expect(try await node.pollUntilStatus("stalled").reason.contains("format version 2"))
-            #expect(try await node.call("depot", "a", "add", "10") == "10")
-            #expect(try await node.errorCode("ledger", "child", .describe) == "actor.not_found")
-            Self.expectVersion1(node)
-            if feature == "result" { node.crash() }
-            try await node.pollUntilStatus("stalled")
+            try await node.waitFor("the call is stored") { node.store.usedSpaces.contains(.call) }
+            #expect(try await node.describe("depot", "a").status == "waiting")
             node.store.formatVersion = .current
             try await node.pollUntilStatus("completed")
-            #expect(try await node.count() == (["turn", "commit"].contains(feature) ? "11" : "10"))
-            #expect(node.effects.entries.count == 1)
-            if feature.hasSuffix("child") {
-                #expect(try await node.errorCode("ledger", "child", .describe) == nil)
-            }
         }
     }
 
-    @Test("A collection state sets values aside at version 4, and remains a collection")
-    func collectionStateSetsValuesAsideAtVersion4() async throws {
-        try await inWarehouse(at: .v4) { node in
+    @Test("A collection state sets values aside, and remains a collection")
+    func collectionStateSetsValuesAside() async throws {
+        try await inWarehouse(at: .oldestWritable) { node in
             func setAsideCount() -> Int {
                 let store = node.store
                 return (0..<store.identity.ring.partitionCount).map { PartitionID($0) }.flatMap { partition in
@@ -158,86 +129,6 @@ private struct Shelves<Box: Defaulted>: Registry { let shelf = Shelf<Box>() }
                 try await node.call("shelf", "loop", "count") == "2"
             }
             try await node.waitFor("both states have the values") { setAsideCount() == 2 }
-        }
-    }
-
-    @Test("A step fails without its error value at version 1")
-    func aStepFailsWithoutItsErrorValueAtVersion1() async throws {
-        let script: Depot.Script = { workflow, _ in
-            try await workflow.step("fail", retry: .never) { () -> Void in throw ActorError("no", "no stock")
-            }
-            return nil
-        }
-        try await inWarehouse(at: .v1, script: script) { node in
-            try await node.create("depot", "a")
-            #expect(try await node.pollUntilStatus("failed").failure.contains("no stock"))
-            Self.expectVersion1(node)
-        }
-    }
-
-    @Test("Calls and messages of other actors wait for the upgrade")
-    func callsAndMessagesOfOtherActorsWaitForTheUpgrade() async throws {
-        let script: Depot.Script = { workflow, _ in
-            guard workflow.key.parts == ["a"] else { return nil }
-            let count = try await workflow.call("write", \Warehouse.depot, "b") { $0.write() }
-            try await workflow.turn("note") { $0.state.count = count }
-            return nil
-        }
-        try await inWarehouse(at: .v1, script: script) { node in
-            try await node.create("depot", "a")
-            try await node.waitFor("the call arrives") {
-                try await node.errorCode("depot", "b", .describe) == nil
-            }
-            node.clock.advance(by: .seconds(600))
-            #expect(try await node.describe("depot", "a").status == "waiting")
-            Self.expectVersion1(node)
-            node.store.formatVersion = .v2
-            try await node.pollUntilStatus("completed")
-            #expect(try await [node.count("a"), node.count("b")] == ["1", "1"])
-        }
-    }
-
-    @Test("Migrations and schedules of new code wait for the upgrade")
-    func migrationsAndSchedulesOfNewCodeWaitForTheUpgrade() async throws {
-        for migrates in [true, false] {
-            try await inWarehouse(at: .v1) { node in
-                try await node.create("ledger", "l")
-                var next = Warehouse()
-                if migrates { next.ledger.migrations = ["CREATE TABLE entries (amount)"] }
-                next.ledger.plansAtWake = !migrates
-                try node.deploy(next)
-                let add = ActorRequest.Operation.action("add", input: Payload("1"))
-                #expect(
-                    try await node.errorCode("ledger", "l", add) == (migrates ? Self.upgradePendingCode : nil)
-                )
-                #expect(try await node.errorCode("ledger", "new", add) == Self.upgradePendingCode)
-                Self.expectVersion1(node)
-                node.store.formatVersion = .v2
-                try await node.waitFor("the actor catches up automatically") {
-                    node.clock.advance(by: .seconds(1))
-                    return node.store.usedSpaces.contains(migrates ? .page : .schedule)
-                }
-                #expect(try await node.call("ledger", "l", "add", "1") == (migrates ? "1" : "2"))
-            }
-        }
-    }
-
-    /// Release 0.2 wrote version 2 formats even in clusters that release 0.1 had created at version 1.
-    @Test("An actor that already stores newer formats keeps working")
-    func anActorThatAlreadyStoresNewerFormatsKeepsWorking() async throws {
-        let script: Depot.Script = { workflow, _ in try await workflow.next("ask", from: \.asks).body }
-        try await inWarehouse(at: .v2, script: script) { node in
-            _ = try await node.call("depot", "sql", "write")
-            _ = try await node.call("depot", "clock", "plan", "\"daily\"")
-            try await node.create("depot", "paused")
-            _ = try await node.manage("depot", "paused", .pause(reason: ""))
-            node.store.formatVersion = .v1
-            node.crash()
-            #expect(try await node.call("depot", "sql", "write") == "2")
-            #expect(try await node.manage("depot", "paused", .resume) == "done")
-            #expect(try await node.refusal(of: "write", at: "paused") == Self.upgradePendingCode)
-            node.clock.advance(by: .days(1))
-            try await node.waitFor("the schedule fires") { try await node.count("clock") == "101" }
         }
     }
 }

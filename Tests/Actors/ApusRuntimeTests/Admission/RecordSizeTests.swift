@@ -71,7 +71,7 @@ import Testing
 
     @Test(
         "Ephemeral steps are recorded before they fill a record",
-        arguments: [FormatVersion.v1, .current])
+        arguments: [FormatVersion.oldestWritable, .current])
     func ephemeralStepsAreRecordedBeforeTheyFillARecord(version: FormatVersion) async throws {
         let script: Depot.Script = { workflow, _ in
             for page in 0..<5 {
@@ -132,20 +132,6 @@ import Testing
                 #expect(node.store.items(of: id, in: partition, space: .message).isEmpty)
                 #expect(node.store.items(of: .partition, in: partition, space: .completion).isEmpty)
             }
-        }
-    }
-
-    @Test("An oversized rewind waits for version 3 and changes nothing")
-    func anOversizedRewindWaitsForVersion3AndChangesNothing() async throws {
-        try await inWarehouse(at: .v2, script: Self.importer) { node in
-            try await Self.fill(node)
-            #expect(try await node.manage("depot", "a", .rewind(to: "begin")) == "cluster.upgrade_pending")
-            #expect(try await node.count() == "5")
-            #expect(try await node.pollUntilStatus("waiting").waitingFor.contains("asks"))
-            #expect(node.effects.entries.count == 1)
-            node.store.formatVersion = .v3
-            #expect(try await node.manage("depot", "a", .rewind(to: "begin")) == "done")
-            try await node.poll(until: { $0.state.contains(#""count":10"#) })
         }
     }
 

@@ -144,25 +144,6 @@ struct LargeDatabaseChangeTests {
             ])
     }
 
-    @Test("Before format version 3, a change that exceeds one record is refused")
-    func olderFormatRejectsLargeChange() async throws {
-        let (seen, _, _) = try await WorkflowHarness { _ in Archives() }.run(.live) { node in
-            _ = try await node.call("archive", "a", "fill", "1")
-            node.store.formatVersion = .v2
-            try node.deploy(
-                Archives(["INSERT INTO items SELECT 2, zeroblob(14000000) FROM json_each('[1,2,3,4,5]')"]))
-            let refusal = try await node.errorCode("archive", "a", .action("total", input: .null))
-            let upload = try await node.sendDatabaseRequest(
-                .replace, #"{"offset":0,"size":20480000,"bytes":""}"#)
-            let rows = try await node.sendDatabaseRequest(.query, #"{"sql":"SELECT n FROM items"}"#)
-            return [refusal ?? "", upload, rows]
-        }
-        #expect(
-            seen == [
-                "cluster.upgrade_pending", "cluster.upgrade_pending", #"{"columns":["n"],"rows":[[1]]}"#,
-            ])
-    }
-
     @Test("A new actor whose migration fails is rejected with the same error as an existing one")
     func failedMigrationRejectsNewActor() async throws {
         let (seen, _, _) = try await WorkflowHarness { _ in Archives(["CREATE TABEL wrong (a)"]) }.run(.live)

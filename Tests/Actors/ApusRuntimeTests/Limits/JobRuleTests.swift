@@ -44,27 +44,6 @@ struct JobRuleTests {
         }
     }
 
-    @Test("Format version 5 protects running jobs too, and stalls a remote step with a limit")
-    func version5ProtectsJobs() async throws {
-        try await runLive(Self.script(retries: 0)) { node in
-            node.store.formatVersion = .v5
-            try await node.create()
-            let job = try await node.take(as: "w").job
-            try await node.send("beat", job, #""checkpoint":1"#)
-            node.crash()
-            #expect(try await node.manage("lab", "a", .pause(reason: "")).hasSuffix("not_pausable"))
-            try node.deploy(Lab(node.effects, Self.script(task: "other")))
-            #expect(try await node.send("finish", job, #""output":[]"#).text == "lease.lost")
-            let worker = try await TestWorker("w", task: "other", at: node)
-            let start = try await node.send("start", #require(worker.offers.first))
-            #expect(start["attempt"]?.integer == 2 && start["checkpoint"] == nil)
-            try node.deploy(Lab(node.effects, Self.script(limit: .concurrency("api", 1))))
-            try await node.create("b")
-            try await node.expect("b", "stalled")
-            return true
-        }
-    }
-
     @Test(
         "W95: an output names only complete blobs of its own job",
         arguments: [

@@ -74,19 +74,6 @@ import Testing
         }
     }
 
-    @Test("The backlog has a lower maximum until it can be paged")
-    func theBacklogHasALowerMaximumUntilItCanBePaged() async throws {
-        try await runLive(oneCallScript) { node in
-            node.store.formatVersion = .v4
-            node.configure { $0.unpagedStepsMax = 2 }
-            try await saturate(node, queueing: ["b", "c"])
-            #expect(try await node.errorCode("lab", "d", .getOrCreate(input: nil)) == "node.overloaded")
-            node.store.formatVersion = .v5
-            #expect(try await node.errorCode("lab", "d", .getOrCreate(input: nil)) == nil)
-            return true
-        }
-    }
-
     /// A workflow in which the actor `parent` starts `child` when it receives a job. All other actors call
     /// the service.
     private var parentChildScript: LabActor.Script {
@@ -272,7 +259,6 @@ import Testing
             [settings.runningStepsMax, settings.waitingStepsMax, settings.liveActorsMax] == [
                 2_048, 5_000_000, 4_096,
             ])
-        #expect(settings.unpagedStepsMax == 131_072)
     }
 
     #if os(Linux)

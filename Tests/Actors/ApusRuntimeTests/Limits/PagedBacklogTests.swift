@@ -91,16 +91,13 @@ import Testing
     }
 
     /// Queues "b", "c" and "d" behind the running step of "a", and waits until they have left memory.
-    private func queuedHost(
-        _ service: SlowService, hasLimit: Bool, version: FormatVersion = .current
-    ) async throws -> HeldHost {
+    private func queuedHost(_ service: SlowService, hasLimit: Bool) async throws -> HeldHost {
         let script: LabActor.Script = { workflow, _ in
             try await workflow.step("call", limit: hasLimit ? .concurrency("api", 1) : nil, timeout: nil) {
                 try await service.call()
             }
         }
         let node = try HeldHost(script, capacity: (running: 1, resident: 1))
-        node.store.formatVersion = version
         for (index, key) in ["a", "b", "c", "d"].enumerated() {
             try node.submit(key, .getOrCreate(input: nil), key: key)
             _ = await node.arrivals(index + 1)
@@ -130,26 +127,6 @@ import Testing
         node.store.failReads(of: nil)
         await advance(node, seconds: 1_000) { service.calls.count == 4 }
         #expect(service.calls == ["a", "b", "c", "d"])
-    }
-
-    @Test("Nothing is paged before format version 5", arguments: [false, true])
-    func nothingIsPagedBeforeFormatVersion5(hasLimit: Bool) async throws {
-        let service = SlowService()
-        let node = try await queuedHost(service, hasLimit: hasLimit, version: .v4)
-        func hasPagedItems() -> Bool {
-            (0..<node.store.identity.ring.partitionCount).contains { partition in
-                [ItemSpace.claimBacklog, .limitBacklog].contains {
-                    !node.store.base.items(of: .partition, in: PartitionID(partition), space: $0).isEmpty
-                }
-            }
-        }
-        #expect(!hasPagedItems())
-        node.store.formatVersion = .v5
-        try node.submit("e", .getOrCreate(input: nil), key: "e")
-        #expect(await eventually { hasPagedItems() })
-        service.finish()
-        await advance(node, seconds: 1_000) { service.calls.count == 5 }
-        #expect(service.calls == ["a", "b", "c", "d", "e"])
     }
 }
 #endif

@@ -473,19 +473,6 @@ struct RemoteStepTests {
         }
     }
 
-    @Test("A remote step stalls its run until the format version is 5")
-    func remoteStepNeedsVersion5() async throws {
-        try await withSteps { node in
-            node.store.formatVersion = .v4
-            try await node.create()
-            try await node.expect("a", "stalled")
-            #expect(try await TestWorker("w", at: node).hasEnded && node.storedLimitItems == 0)
-            node.store.formatVersion = .v5
-            try await node.advance(seconds: 5)
-            #expect(try await node.take(as: "w").start["attempt"]?.integer == 1)
-        }
-    }
-
     /// The expected state of one actor's run.
     private struct Model {
         var holder: (job: TestJob, silentSeconds: Int)?

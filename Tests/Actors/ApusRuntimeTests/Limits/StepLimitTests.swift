@@ -349,38 +349,20 @@ import Testing
         }
     }
 
-    @Test("An older cluster stalls the run until its upgrade")
-    func anOlderClusterStallsTheRunUntilItsUpgrade() async throws {
-        service.finish()
-        try await runLive(oneCallScript) { node in
-            node.store.formatVersion = .v2
-            try await node.create("a")
-            try await node.expect("a", "stalled")
-            await #expect(throws: ActorError.self) { try await node.override(#"{"concurrency":2}"#) }
-            #expect(node.store.usedSpaces.isDisjoint(with: [.claim, .limit]))
-            node.store.formatVersion = .current
-            node.clock.advance(by: .seconds(5))
-            try await node.expect("a", "completed")
-            return true
-        }
-    }
-
     @Test(
         "A deploy applies a changed or removed limit to hibernated runs",
         arguments: [
             nil, StepLimit.concurrency("api", 5), .concurrency("other", 1), .rate("api", 9, per: .days(300)),
-        ], [FormatVersion.v3, .current])
-    func deployAppliesChangedLimit(limit: StepLimit?, version: FormatVersion) async throws {
+        ])
+    func deployAppliesChangedLimit(limit: StepLimit?) async throws {
         @Sendable func script(_ limit: StepLimit?) -> LabActor.Script {
             { workflow, _ in try await workflow.step("call", limit: limit) {} }
         }
         try await runLive(script(.rate("api", 1, per: .days(300)))) { node in
-            node.store.formatVersion = version
             try await node.create("a")
             try await node.expect("a", "completed")
             try await node.createInOrder("b", "c")
             for key in ["b", "c"] { try await node.hibernate(key) }
-            node.store.formatVersion = .current
             try node.deploy(Lab(node.effects, script(limit)))
             try await node.waitFor("the queue is empty") {
                 node.clock.advance(by: .milliseconds(100))

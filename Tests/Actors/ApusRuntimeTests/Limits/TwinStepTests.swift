@@ -7,6 +7,8 @@ import ApusStorage
 import TestTiers
 import Testing
 
+@testable import ApusTesting
+@testable import ApusWorkflowCore
 @testable import WorkflowTrials
 
 @Suite("A remote step and its local twin", .systemTier, .timeLimit(.minutes(10)))
@@ -38,23 +40,25 @@ struct TwinStepTests {
         }
     }
 
-    @Test("W120: before format version 7, a changed input restarts both twins", arguments: stages, [0, 3])
+    @Test("W120: a changed input restarts a job that has not stored its input", arguments: stages, [0, 3])
     func changedInputRestartsOlderJobs(stage: Stage, retries: Int) async throws {
         guard stage != .runningAgain || retries > 0 else { return }
         var code = TwinCode(isRemote: false, retries: retries, isInRace: false)
-        let local = try await observe(code, .changeInput, at: stage, hibernates: true, format: .v6)
+        let local = try await observe(code, .changeInput, at: stage, hibernates: true, storesInput: false)
         code.isRemote = true
-        #expect(try await observe(code, .changeInput, at: stage, hibernates: true, format: .v6) == local)
+        #expect(
+            try await observe(code, .changeInput, at: stage, hibernates: true, storesInput: false) == local)
     }
 
-    @Test("W120: before format version 7, removing the retries does not accept the old input's result")
+    @Test("W120: removing the retries does not accept the result of an input that was not stored")
     func removedRetriesKeepNoOldInput() async throws {
         let code = TwinCode(isRemote: true, retries: 3, isInRace: false)
         let attempts = TwinAttempts()
         let status: String = try await runLive(code.script(attempts)) { node in
-            node.store.formatVersion = .v6
             let run = TwinRun(node, code: code, attempts: attempts)
             try await reach(.running, in: run)
+            try await run.restart { node.crash() }
+            try removeJobInputs(from: node.store)
             try await run.deploy { code in
                 code.input = "large"
                 code.retries = 0
@@ -66,18 +70,18 @@ struct TwinStepTests {
     }
 
     private func observe(
-        _ code: TwinCode, _ event: Event, at stage: Stage, hibernates: Bool, format: FormatVersion = .current
+        _ code: TwinCode, _ event: Event, at stage: Stage, hibernates: Bool, storesInput: Bool = true
     ) async throws -> [String] {
         let attempts = TwinAttempts()
         return try await runLive(code.script(attempts)) { node in
-            node.store.formatVersion = format
             node.configure { $0.idleOverride = .seconds(1) }
             node.crash()
             let run = TwinRun(node, code: code, attempts: attempts)
             try await reach(stage, in: run)
             try await run.settle(seconds: hibernates ? 3 : 0)
             if code.isRemote, hibernates { #expect(try await !node.describe("lab", "a").isAwake) }
-            try await apply(event, to: run, at: stage)
+            if !storesInput { try removeJobInputs(from: node.store) }
+            try await apply(event, to: run, at: stage, storesInput: storesInput)
             try await run.finish()
             return run.observations
         }
@@ -100,7 +104,7 @@ struct TwinStepTests {
         try await run.node.override(#"{"concurrency":0}"#)
     }
 
-    private func apply(_ event: Event, to run: TwinRun, at stage: Stage) async throws {
+    private func apply(_ event: Event, to run: TwinRun, at stage: Stage, storesInput: Bool) async throws {
         let node = run.node
         switch event {
         case .pause: try await run.send(.pause(reason: ""), .resume)
@@ -123,7 +127,8 @@ struct TwinStepTests {
         case .restoreActor: try await restoreActor(of: run)
         case .changeTask: try await run.deploy { $0.task = "render-2" }
         // A job keeps its input, so it also ends like a local step that is not disturbed.
-        case .changeInput where keepsInput(run, at: stage) && !run.code.isRemote: break
+        case .changeInput where keepsInput(run, at: stage, storesInput: storesInput) && !run.code.isRemote:
+            break
         case .changeInput: try await run.deploy { $0.input = "large" }
         case .makeLocal: try await run.deploy { $0.isRemote = false }
         case .removeStep: try await run.deploy { $0.removesStep = true }
@@ -137,8 +142,21 @@ struct TwinStepTests {
         }
     }
 
-    private func keepsInput(_ run: TwinRun, at stage: Stage) -> Bool {
-        guard run.node.store.formatVersion >= .v7 else { return stage == .running && run.code.retries == 0 }
+    /// Leaves only the hash of each job's input, as in data from before format version 7.
+    private func removeJobInputs(from store: MemoryStore) throws {
+        try store.rewriteItems(in: .history) { bytes in
+            var entry = try HistoryEntry.decode(bytes)
+            guard case .step(let state, let attempts, var log, let startedAt) = entry.operation else {
+                return bytes
+            }
+            log.origin?.input = nil
+            entry.operation = .step(state, attempts: attempts, log: log, startedAt: startedAt)
+            return entry.encoded()
+        }
+    }
+
+    private func keepsInput(_ run: TwinRun, at stage: Stage, storesInput: Bool) -> Bool {
+        guard storesInput else { return stage == .running && run.code.retries == 0 }
         return [.running, .failed, .runningAgain].contains(stage)
     }
 

@@ -89,14 +89,4 @@ struct DroppedDataLogTests {
         }
         try await waitUntil(warning) { lines.text.withLock { $0.contains(warning) } }
     }
-
-    @Test(
-        "The log explains why a dead letter was deleted",
-        arguments: [(FormatVersion.v6, "needs format version 7")])
-    func deletedDeadLetterNamesItsCause(version: FormatVersion, cause: String) throws {
-        let node = try SteppedNode(Desks()) { $0.queueBacklogBytesMax = 0 }
-        node.store.formatVersion = version
-        try node.send("1", to: "failing", of: "desk/a")
-        #expect(node.logLines(with: #"was deleted, because queue "failing:failed" \#(cause)"#).count == 1)
-    }
 }

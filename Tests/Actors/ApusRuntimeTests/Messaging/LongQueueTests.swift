@@ -83,48 +83,6 @@ struct LongQueueTests {
         }
     }
 
-    @Test("W171: a backlog that blocks its consumer's calls in format version 6 drains after the upgrade")
-    func backlogOfAnOlderFormatDrains() async throws {
-        let notes = try await runLive { workflow, _ in
-            guard workflow.key.parts == ["e"] else {
-                try await workflow.turn("burst") { turn in
-                    for number in 0..<12 { turn.send("\(number)", to: \.jobs, of: \Lab.lab, "e") }
-                }
-                return
-            }
-            _ = try await workflow.next("go", from: \.numbers)
-            for index in 0..<12 {
-                let job = try await workflow.next("job \(index)", from: \.jobs).body
-                // Actors "c" and "e" share a partition, so this call follows the burst in its stream.
-                _ = try await workflow.call("ask \(index)", \Lab.lab, "c") { $0.add(1) }
-                try await workflow.turn("note \(index)") { $0.state.notes.append(job) }
-            }
-        } _: { node in
-            node.configure { $0.unpagedQueueBytesMax = 0 }
-            usePaging(node)
-            node.store.formatVersion = .v6
-            try await node.create("c")
-            try await node.waitFor("the queue is full") {
-                try await MessageTests.description(node, "e").contains(#""jobs":5"#)
-            }
-            try await node.send("lab", "e", "numbers", "1")
-            try await node.waitFor("the consumer waits for its call") {
-                try await node.history("lab", "e").contains("ask 0")
-            }
-            #expect(!node.store.usedSpaces.contains(.queueIndex))
-            node.store.formatVersion = .v7
-            node.crash()
-            try await node.waitFor("the backlog has drained") {
-                node.clock.advance(by: .seconds(1))
-                return try await node.describe("lab", "e").status == "completed"
-            }
-            #expect(node.store.usedSpaces.contains(.queueIndex))
-            #expect(!node.store.usedSpaces.contains(.undelivered))
-            return try await node.notes("e")
-        }
-        #expect(notes == "[" + (0..<12).map { "\"\($0)\"" }.joined(separator: ",") + "]")
-    }
-
     @Test("A restore brings back the stored messages, and keeps those that arrived later")
     func restoreRebuildsTheIndex() async throws {
         let notes = try await runLive(Self.consumer(of: 4)) { node in

@@ -120,17 +120,15 @@ private struct GraphScenario {
     private var random: SplitMix64
     private var passerbyPosts: [ShakyNode.Call] = []
 
-    init(seed: UInt64, hasSmallQueues: Bool = false, format: FormatVersion = .current) throws {
+    init(seed: UInt64, hasSmallQueues: Bool = false) throws {
         self.hasSmallQueues = hasSmallQueues
         random = SplitMix64(seed: ~seed)
         var settings = HostSettings(shards: 2, idleOverride: seed % 2 == 0 ? .zero : .days(1))
         settings.outboxMemoryBytesMax = [0, 6_000, 40_000][Int(seed % 3)]
         settings.queueWindowBytesMax = [0, 2_000][Int(seed / 2 % 2)]
         settings.loadedKeysMax = settings.queueWindowBytesMax / 64
-        settings.unpagedQueueBytesMax = 1_000
         if hasSmallQueues { settings.queueBacklogBytesMax = 3_000 }
         node = try ShakyNode(Graph(), settings: settings, seed: seed)
-        node.store.formatVersion = format
         // Each shard can exceed the budget by one message.
         let memoryBytesMax = settings.outboxMemoryBytesMax + settings.shards * (Self.paddingBytesMax + 1_000)
         node.afterRound = { #expect($0.outboxMemoryBytes <= memoryBytesMax, "seed \(seed)") }
@@ -160,8 +158,7 @@ private struct GraphScenario {
             try node.submit(.action("post", input: input), to: "peer/\(pick(peers))")
             passerbyPosts.append(try node.submit(.action("post", input: .null), to: "passerby/a"))
             node.shake(rounds: number(0...40))
-            let mayDestroy = node.store.formatVersion >= .v7
-            if number(1...3) == 1, mayDestroy { try node.submit(.destroy, to: "passerby/a") }
+            if number(1...3) == 1 { try node.submit(.destroy, to: "passerby/a") }
         }
     }
 
@@ -247,18 +244,6 @@ struct MessageGraphTests {
         try scenario.send(bursts: Self.bursts)
         let tally = try scenario.check()
         #expect(tally.reported > tally.misaddressed, "a queue was full")
-        try drain(&scenario)
-    }
-
-    @Test(
-        "W60: streams that are blocked at format version 6 continue after the upgrade",
-        arguments: 31..<TestTier.choose(quick: 32 as UInt64, system: 37))
-    func blockedStreamsContinueAfterUpgrade(seed: UInt64) throws {
-        var scenario = try GraphScenario(seed: seed, format: .v6)
-        try scenario.send(bursts: Self.bursts)
-        #expect(try scenario.count().missing > 0, "letters wait in the outboxes")
-        scenario.node.store.formatVersion = .current
-        #expect(try scenario.check().queued > 0, "the paused peers have a backlog")
         try drain(&scenario)
     }
 }

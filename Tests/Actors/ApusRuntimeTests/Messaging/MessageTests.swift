@@ -326,36 +326,6 @@ struct MessageTests {
         }
     }
 
-    @Test("W60: messages that are returned together are all kept, even if their sender cannot be loaded")
-    func returnedMessagesAreKept() async throws {
-        let script: LabActor.Script = { workflow, _ in
-            guard workflow.key.parts == ["a"] else { return try await workflow.sleep("nap", for: .days(9)) }
-            try await workflow.turn("send") { turn in
-                for number in 0..<8 { turn.send("\(number)", to: \.jobs, of: \Lab.lab, "e") }
-            }
-        }
-        try await runLive(script) { node in
-            node.configure { $0.unpagedQueueBytesMax = 0 }
-            node.crash()
-            // Use format version 3. In later versions, messages wait until their target's kind is deployed
-            // instead of returning to the sender.
-            node.store.formatVersion = .v3
-            try await node.create()
-            try await node.waitFor("the queue is full") {
-                try await Self.description(node, "e").contains(#""jobs":5"#)
-            }
-            try node.deploy(BarrierOnly())
-            try await node.waitFor("the batch has returned") {
-                node.clock.advance(by: .seconds(1))
-                return node.store.usedSpaces.contains(.undelivered)
-            }
-            await node.host.settle()
-            try node.deploy(Lab(node.effects, script))
-            #expect(try await Self.description(node, "a").contains(#""undelivered":{"count":3"#))
-            return 0
-        }
-    }
-
     /// Whether the history of "a" contains the response to a call.
     private static func hasResponse(_ store: MemoryStore) throws -> Bool {
         let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))

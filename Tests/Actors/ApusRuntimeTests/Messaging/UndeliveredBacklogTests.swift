@@ -26,6 +26,11 @@ private struct Applicant: DurableActor {
         let pingAll: Action<[String], NoOutput> = .init { turn, keys in
             for key in keys { turn.call(\Town.applicant, key) { $0.ping() } }
         }
+        let submitMany: Action<Int, NoOutput> = .init { turn, count in
+            for number in 1...count {
+                turn.call(\Town.office, "e") { $0.file(Form(number: number, padding: "")) }
+            }
+        }
         let submit: Action<Order, NoOutput> = .init { turn, order in
             let form = Form(number: order.number, padding: String(repeating: "x", count: order.bytes))
             turn.call(\Town.office, order.office) { $0.file(form) }
@@ -47,6 +52,8 @@ private struct Town: Registry {
     let applicant: Applicant = Applicant()
     let office: Office = Office()
 }
+
+private struct OfficeOnly: Registry { let office: Office = Office() }
 
 @Suite("Backlogs of undelivered messages", .systemTier)
 struct UndeliveredBacklogTests {
@@ -93,6 +100,23 @@ struct UndeliveredBacklogTests {
         if recordsBeforeCrash.isMultiple(of: 2) { node.forgetRequests() }
         try node.run(for: .seconds(20))
         #expect(try openOffice(resendingFrom: Self.sender, on: node) == "[1,2,3,4,5,6,7]")
+    }
+
+    @Test("W60: messages that are returned together are all kept, even if their sender cannot be loaded")
+    func returnedMessagesAreKept() throws {
+        let node = try SteppedNode(Town())
+        try node.perform(.getOrCreate(input: nil), on: Self.sender)
+        // Crash after the turn, so that its messages return to a program that lacks the sender's kind.
+        node.restart(crashingAfter: 1)
+        try node.submit(.action("submitMany", input: Payload("3")), to: Self.sender)
+        for _ in 0..<1_000 where !node.store.isCrashed { _ = node.host.step() }
+        try #require(node.store.isCrashed && !node.store.usedSpaces.contains(.undelivered))
+        node.forgetRequests()
+        try node.deploy(OfficeOnly())
+        try node.run(for: .seconds(20))
+        #expect(node.store.usedSpaces.contains(.undelivered))
+        try node.deploy(Town())
+        #expect(try openOffice(resendingFrom: Self.sender, on: node) == "[1,2,3]")
     }
 
     @Test("The messages of a destroyed sender keep their age, and are not logged again")
@@ -183,15 +207,6 @@ struct UndeliveredBacklogTests {
         #expect(throws: ActorError.self) { try node.describe(Self.holder) }
     }
 
-    @Test("Before format version 7, the loss of a sender's messages is logged")
-    func olderFormatLogsTheLoss() throws {
-        let node = try SteppedNode(Town())
-        node.store.formatVersion = .v6
-        try submit(1...3, on: node)
-        try node.perform(.destroy, on: Self.sender)
-        #expect(node.logLines(with: "was destroyed with its undelivered messages").count == 1)
-    }
-
     @Test("A count groups the messages of all senders by their target")
     func messagesAreGroupedByTarget() async throws {
         _ = try await WorkflowHarness { _ in Town() }.run(.live) { node in
@@ -211,8 +226,6 @@ struct UndeliveredBacklogTests {
             await #expect(throws: ActorError.self) {
                 try await node.host.search(ActorSearch(groupings: [.target]))
             }
-            node.store.formatVersion = .v6
-            await #expect(throws: ActorError.targetGroupsNeedUpgrade) { try await node.host.search(search) }
             return true
         }
     }

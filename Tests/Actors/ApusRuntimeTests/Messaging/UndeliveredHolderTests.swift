@@ -73,16 +73,10 @@ struct UndeliveredHolderTests {
         }
     }
 
-    @Test("Neither a client nor an older format version creates a holder")
-    func holderNeedsReturnedMessageAndVersion() async throws {
+    @Test("A client cannot create a holder")
+    func holderNeedsReturnedMessage() async throws {
         _ = try await WorkflowHarness { _ in Hotel() }.run(.live) { node in
             await #expect(throws: ActorError.self) { try await node.create(Self.holder, "a") }
-            node.store.formatVersion = .v5
-            try await node.create("guest", "a")
-            _ = try await node.perform("guest", "a", .destroy)
-            try await node.waitFor("the messages have returned") {
-                await node.host.status().text.contains(#""messagesUndelivered":3"#)
-            }
             await #expect(throws: ActorError.self) { try await node.describe(Self.holder, "a") }
             return true
         }

@@ -142,20 +142,5 @@ struct ScheduleZoneTests {
         #expect(try await call(host, "hours") == .output(Payload("[12,12]")))
         try await host.stop()
     }
-
-    @Test(
-        "A rule that older nodes cannot read waits for format version 3",
-        arguments: [["0 0 L * *", "UTC"], ["*/60 * * * *", "Europe/Berlin"], ["0 9 * * *", "+02:00"]])
-    func newRuleWaitsForUpgrade(_ rule: [String]) async throws {
-        let store = HeldStore()
-        store.formatVersion = .v2
-        let host = try start(store)
-        try await call(host, "plan", ["0 9 * * MON-FRI", "Europe/Berlin"])
-        let error = await #expect(throws: ActorError.self) { try await call(host, "plan", rule) }
-        #expect(error?.code == "upgrade_pending")
-        store.formatVersion = .v3
-        try await call(host, "plan", rule)
-        try await host.stop()
-    }
 }
 #endif

@@ -68,12 +68,9 @@ private struct DiskHost {
     let host: ActorHost
     let clock: ManualClock
 
-    init(
-        _ directory: String, _ clock: ManualClock, _ policy: RetentionPolicy, _ version: FormatVersion
-    ) async throws {
+    init(_ directory: String, _ clock: ManualClock, _ policy: RetentionPolicy) async throws {
         var configuration = StoreConfiguration(directory: directory)
         configuration.partitionCount = 1
-        configuration.formatVersion = version
         configuration.applyInterval = .milliseconds(5)
         self.clock = clock
         store = ExaminedStore(try PartitionStore.open(configuration))
@@ -126,22 +123,18 @@ private struct DiskHost {
     deinit { try? FileManager.default.removeItem(atPath: directory) }
 
     @Test(
-        "Retention applies a changed policy, and with an index examines only the actors that are due (D240)",
-        arguments: [[FormatVersion.v6, .v6], [.v6, .v7], [.v7, .v7]],
-        [RetentionPolicy.Start.lastUse, .endOfRun])
-    func retentionExaminesOnlyDueActors(versions: [FormatVersion], start: RetentionPolicy.Start) async throws
-    {
-        var node = try await DiskHost(directory, clock, RetentionPolicy(idle: .days(365)), versions[0])
+        "Retention applies a changed policy, and examines only the actors that are due (D240)",
+        arguments: [RetentionPolicy.Start.lastUse, .endOfRun])
+    func retentionExaminesOnlyDueActors(start: RetentionPolicy.Start) async throws {
+        var node = try await DiskHost(directory, clock, RetentionPolicy(idle: .days(365)))
         try await node.use(0..<80)
         _ = try await node.advance(by: .days(5))
         try await node.use(70..<90)
         try await node.host.stop()
 
-        node = try await DiskHost(
-            directory, clock, RetentionPolicy(completed: .days(7), from: start), versions[1])
-        let isIndexed: Bool = versions[1] == .v7
-        if isIndexed { try await node.waitForIndex() }
-        #expect(try await node.advance(by: .days(2) - .seconds(1)) == (isIndexed ? 0 : 90))
+        node = try await DiskHost(directory, clock, RetentionPolicy(completed: .days(7), from: start))
+        try await node.waitForIndex()
+        #expect(try await node.advance(by: .days(2) - .seconds(1)) == 0)
         #expect(try node.actors().count == 90)
         let dueCount: Int = start == .lastUse ? 70 : 80
         #expect(try await node.advance(by: .seconds(1)) == dueCount)
@@ -153,7 +146,7 @@ private struct DiskHost {
 
     @Test("The sweep of idempotency keys examines only the actors that have keys (D240)")
     func keySweepExaminesOnlyActorsWithKeys() async throws {
-        let node = try await DiskHost(directory, clock, .forever, .v7)
+        let node = try await DiskHost(directory, clock, .forever)
         try await node.use(0..<70, as: .key("once"))
         try await node.use(70..<80)
         _ = try await node.advance(by: .minutes(30))

@@ -117,11 +117,10 @@ import Testing
         }
     }
 
-    @Test("The key of a running action rejects other requests", arguments: [FormatVersion.v2, .v3])
-    func theKeyOfARunningActionIsBound(version: FormatVersion) async throws {
+    @Test("The key of a running action rejects other requests")
+    func theKeyOfARunningActionIsBound() async throws {
         let (gate, open) = AsyncStream<Void>.makeStream()
         _ = try await WorkflowHarness { Kiosk(log: $0, gate: gate) }.run(.live) { node in
-            node.store.formatVersion = version
             let sell = Operation.action("sell", input: Payload("1"))
             let first = Task { try await node.perform("till", "a", sell, as: .key("k")) }
             try await node.waitFor("the action runs") { node.effects.entries.count == 1 }
@@ -136,14 +135,23 @@ import Testing
         }
     }
 
+    /// Encodes a stored response as releases before format version 3 did.
+    private static func removingFingerprint(from entry: [UInt8]) throws -> [UInt8] {
+        var reader = ByteReader(entry.dropFirst())
+        var writer = ByteWriter(version: 1)
+        writer.varint(try reader.varint())
+        writer.byte(try reader.byte())
+        writer.blob(try reader.blob())
+        return writer.bytes
+    }
+
     @Test("Keys of earlier releases match their retries and reject other operations")
     func keysOfEarlierReleasesMatchTheirRetriesAndRejectOtherOperations() async throws {
         try await runLive(Self.idleScript) { node in
-            node.store.formatVersion = .v2
             let add = Operation.action("add", input: Payload("1"))
             _ = try await node.perform("lab", "a", .getOrCreate(input: nil), as: .key("create"))
             _ = try await node.perform("lab", "a", add, as: .key("add"))
-            node.store.formatVersion = .v3
+            try node.store.rewriteItems(in: .deduplication, Self.removingFingerprint)
             node.crash()
             #expect(try await node.perform("lab", "a", add, as: .key("add")) == .output(Payload("1")))
             let send = Operation.send(queue: "numbers", body: Payload("1"))

@@ -80,22 +80,14 @@ struct SchedulePartTests {
         #expect(next.parts.wakeTime == nil)
     }
 
-    @Test("A failure is stored as a status only from format version 8", arguments: [FormatVersion.v7, .v8])
-    func failureNeedsFormatVersion8(version: FormatVersion) throws {
-        host.admission.version = version
+    @Test("A failure is stored as a status")
+    func failureIsStored() throws {
         host.result(of: "plan", "-1")
         fire(after: 60)
         host.commit()
         let table: ScheduleTable = try host.reactivated().parts.schedules.table
-        #expect(table.statuses.hasFailure == (version == .v8))
+        #expect(table.statuses.hasFailure)
         #expect(table.lastFiring(of: "add")?.number == 1)
-    }
-
-    @Test("Schedules need format version 2")
-    func schedulesNeedFormatVersion2() {
-        host.admission.version = .v1
-        #expect(host.result(of: "plan", "5") == "cluster.upgrade_pending")
-        #expect(schedules.table.isEmpty)
     }
 
     @Test("The same history generates the same distinct schedule names")

@@ -71,19 +71,6 @@ extension FakeHost: StreamHost {
         #expect(host.result(of: "count") == "0")
     }
 
-    @Test("An older format version stores no stream")
-    func anOlderFormatVersionStoresNoStream() throws {
-        host.admission = RecordAdmission(version: .v2)
-        #expect(host.result(of: "add", "1") == "cluster.upgrade_pending")
-        #expect(host.records.isEmpty)
-        // Destroying an actor clears every item space. In this format version, `admit` must drop the stream
-        // deletion instead of rejecting the record.
-        var body = TurnBody(actor: host.id)
-        body.append(.deleteRange(.stream, from: [], through: [0xFF]))
-        try host.admission.admit(&body)
-        #expect(body.isEmpty)
-    }
-
     @Test("Values share the next record and become visible with its commit")
     func valuesShareTheNextRecordAndBecomeVisibleWithItsCommit() throws {
         try emit("1")

@@ -106,24 +106,6 @@ struct StreamingPartTests {
         #expect(turns == 2)
     }
 
-    @Test("A late retry after an upgrade repeats no turn")
-    func aLateRetryAfterAnUpgradeRepeatsNoTurn() throws {
-        var turns = 0
-        for version in [FormatVersion.v2, .v3] {
-            host.admission = RecordAdmission(version: version)
-            _ = start(key: "k")
-            let action = try #require(host.tasks.last).action
-            let body = { (_: Timestamp) in
-                turns += 1
-                return (RecordedValue(bytes: [49], value: 1), TurnEffects())
-            }
-            host.parts.actions.runTurn(nil, of: action, body, host) { _ in }
-            host.parts.streaming.finish(action, .success(Payload.null.bytes), host)
-            host.now = host.now + .hours(23)
-        }
-        #expect(turns == 1)
-    }
-
     @Test("The results of turns expire without hibernation")
     func theResultsOfTurnsExpireWithoutHibernation() throws {
         _ = start(key: "k")

@@ -17,17 +17,15 @@ private struct Office: Registry {
 struct TracePartTests {
     private let trace = TraceContext(traceparent: RecordingTracer.traceparent(1), tracestate: "a=1")
 
-    @Test("A trace is written only if all nodes can read it", arguments: [FormatVersion.v2, .v3])
-    func aTraceIsWrittenOnlyIfAllNodesCanReadIt(version: FormatVersion) throws {
+    @Test("An actor and its messages store their trace")
+    func traceIsStored() throws {
         let host = try FakeHost(Office())
-        host.admission.version = version
         host.record(host.parts.traces.create(in: trace, host)) {}
         host.commit()
         let next = try host.reactivated()
-        let expected = version == .v3 ? trace : nil
-        #expect(next.parts.traces.origin(next) == expected)
+        #expect(next.parts.traces.origin(next) == trace)
         let message = host.message(.call(action: "a", input: []), to: host.address, in: trace)
-        #expect(try ActorMessage.decode(message.encoded()).trace == expected)
+        #expect(try ActorMessage.decode(message.encoded()).trace == trace)
     }
 
     @Test("A trap ends the span of its turn")

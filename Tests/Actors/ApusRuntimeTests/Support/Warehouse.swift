@@ -46,11 +46,6 @@ struct Depot: DurableActor {
                 turn.schedule(after: .days(1), named: "\(number)") { $0.ignore(fillerText(63 << 10)) }
             }
         }
-        let plan = Action<String, NoOutput> { (turn, name) -> Void in
-            turn.state.count += 1
-            turn.schedule(every: .days(1), named: name) { $0.add(100) }
-        }
-        let write = Action<NoInput, Int> { turn, _ in try Depot.write(&turn) }
     }
 
     let log: EffectLog
@@ -58,19 +53,12 @@ struct Depot: DurableActor {
     /// Raises the turn timeout, because encoding 17 MiB can exceed the default on a busy machine.
     var options: ActorOptions { ActorOptions(turnTimeout: .seconds(600)) }
 
-    static func write(_ turn: inout Turn<Depot>) throws -> Int {
-        try turn.db.execute("CREATE TABLE IF NOT EXISTS stock (item)")
-        try turn.db.execute("INSERT INTO stock VALUES (1)")
-        turn.state.count += 1
-        return turn.state.count
-    }
-
     func onWake(_ turn: inout Turn<Self>) throws { turn.state.wakes += 1 }
 
     func run(_ workflow: inout Workflow<Self>) async throws -> Int? { try await script(&workflow, log) }
 }
 
-/// An actor to which a test can add a database or a schedule by deploying new code.
+/// An actor whose `onWake` hook a test can change by deploying new code.
 struct StockLedger: DurableActor {
     struct State: DurableState { var count = 0 }
     struct Queues: Declarations { let entries = Queue<Int>() }
@@ -81,12 +69,9 @@ struct StockLedger: DurableActor {
         }
     }
 
-    var migrations: [SQL] = []
-    var plansAtWake = false
+    var wake: @Sendable (inout Turn<StockLedger>) throws -> Void = { _ in }
 
-    func onWake(_ turn: inout Turn<Self>) throws {
-        if plansAtWake { turn.schedule(every: .days(1), named: "daily") { $0.add(100) } }
-    }
+    func onWake(_ turn: inout Turn<Self>) throws { try wake(&turn) }
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         let amount = try await workflow.next("entry", from: \.entries).body

@@ -60,8 +60,6 @@ struct Actions: Feature {
     }
 
     private func checkReadOnlyTool(absentKey key: String, _ world: World) async throws {
-        // Earlier formats cannot forward the restriction to the actor's owner.
-        guard world.deployment.formatVersion >= .v3 else { return }
         let arguments = #"{"key":"\#(key)","input":"2026-12-31T00:00:00Z"}"#
         let parameters = #"{"name":"subject_echoDate","arguments":\#(arguments)}"#
         let response = try await world.send(

@@ -44,8 +44,6 @@ struct Agents: Feature {
 
     static var targets: [String] { ActorKeys.workers }
 
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
-
     static func randomOperation(_ dice: inout Dice) -> Operation { .generate(dice.nextID()) }
 
     func perform(_ operation: Operation, on actor: TestActor) async throws {

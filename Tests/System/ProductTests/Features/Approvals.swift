@@ -29,8 +29,6 @@ struct Approvals: Feature {
 
     static var targets: [String] { ActorKeys.workers }
 
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
-
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let id = dice.nextID()
         return dice.pick([.start(id), .start(id), .approve, .approve, .stop, .approveOther(id), .collect])

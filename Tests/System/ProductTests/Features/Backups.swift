@@ -46,8 +46,6 @@ struct Backups: Feature {
 
     static var targets: [String] { [ActorKeys.deployment] }
 
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
-
     static func randomOperation(_ dice: inout Dice) -> Operation {
         if dice.oneIn(40) { return .pruneFromOtherCluster }
         if dice.oneIn(20) { return .createInBucket }
@@ -74,7 +72,7 @@ struct Backups: Feature {
             if let timeline { writers.insert(timeline) }
             latest = Backup(of: world, in: folder, options: options)
             destination = (folder, options)
-            if !world.isReference, deployment.formatVersion.supports(.exports) {
+            if !world.isReference {
                 try await compareExports(of: world, backup: ["--from", folder] + options)
             }
             return

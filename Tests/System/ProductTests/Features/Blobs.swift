@@ -21,9 +21,6 @@ struct Blobs: Feature {
 
     static var targets: [String] { ActorKeys.workers }
     static var closingOperations: [Operation] { [.download] }
-    static func needsCurrentFormat(_ operation: Operation) -> Bool {
-        if case .download = operation { false } else { true }
-    }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let id = dice.nextID()
@@ -38,7 +35,10 @@ struct Blobs: Feature {
     }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
-        isUsed = isUsed || Self.needsCurrentFormat(operation)
+        switch operation {
+        case .download: break
+        default: isUsed = true
+        }
         let path = "/v2\(actor.path)/blobs"
         switch operation {
         case .upload(let number):

@@ -30,8 +30,6 @@ struct Causes: Feature {
 
     static var targets: [String] { ActorKeys.workers }
 
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
-
     static func randomOperation(_ dice: inout Dice) -> Operation {
         dice.oneIn(3) ? .awaitVerdict : .decline(dice.nextID())
     }

@@ -90,7 +90,6 @@ struct Chats: Feature {
 
     static var targets: [String] { [ActorKeys.deployment] }
     static var closingOperations: [Operation] { [.approve, .stopAndAsk, .readTranscript] }
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let id = dice.nextID()

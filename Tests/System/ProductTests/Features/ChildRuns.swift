@@ -20,8 +20,6 @@ struct ChildRuns: Feature {
 
     static func openingOperations(_ dice: inout Dice) -> [Operation] { [.start(dice.nextID())] }
 
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
-
     static func randomOperation(_ dice: inout Dice) -> Operation {
         dice.oneIn(2) ? .start(dice.nextID()) : .finishChild
     }

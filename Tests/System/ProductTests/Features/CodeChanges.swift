@@ -36,7 +36,6 @@ struct CodeChanges: Feature {
 
     static var targets: [String] { [ActorKeys.deployment] }
     static var closingOperations: [Operation] { [.finish] }
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         if dice.oneIn(3) { return .deploy(dice.pick(DeployStyle.allCases)) }

@@ -12,7 +12,6 @@ struct ConcurrentCommands: Feature {
     private var kiosk: KioskLedger = KioskLedger()
 
     static var targets: [String] { [ActorKeys.deployment] }
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
     static var closingOperations: [Operation] {
         ([.order(remainder: 0)] + KioskLedger.closingOperations).map(Operation.kiosk)
     }

@@ -32,7 +32,6 @@ struct Connections: Feature {
     var hasClients: Bool { !clients.isEmpty }
 
     static var targets: [String] { ActorKeys.workers }
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
     static func user(of client: Int) -> String { "user-\(client % 2)" }
 
     static func openingOperations(_ dice: inout Dice) -> [Operation] {

@@ -95,7 +95,6 @@ struct TillModel {
     private var resolvedCount: Int = 0
 
     mutating func send(_ id: Int, beside actor: TestActor) async throws {
-        guard actor.deployment.formatVersion == .current else { return }
         if !orders.isEmpty, id.isMultiple(of: 3) {
             for body in [#"{"preview":true}"#, #"{"rollback":\#(id.isMultiple(of: 2))}"#] {
                 let restart = try await actor.world.send(.POST, "/actors/till/\(actor.key)/restart", body)

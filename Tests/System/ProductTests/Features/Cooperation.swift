@@ -90,7 +90,6 @@ struct Cooperation: Feature {
         [.mail(-1), .mail(-2), .noteEarly(-4), .resend, .close, .mail(-3), .noteEarly(-5), .destroy]
             + [.backlog(.fill), .backlog(.purge), .backlog(.fill), .backlog(.drain)]
     }
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let id = dice.nextID()

@@ -19,10 +19,6 @@ struct Databases: Feature {
     static var migrations: [SQL] { ["CREATE TABLE entry (id INTEGER NOT NULL, body BLOB)"] }
     static var closingOperations: [Operation] { [.read] }
 
-    static func needsCurrentFormat(_ operation: Operation) -> Bool {
-        if case .report = operation { true } else { false }
-    }
-
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let id = dice.nextID()
         let bytes = dice.pick([10, 5_000, 40_000])

@@ -45,20 +45,18 @@ struct DeadLetters: Feature {
         try await till.check(beside: actor)
         try await depot.check(beside: actor)
         guard actor.exists, let queues, queues.values.contains(where: { !$0.isEmpty }) else { return }
-        if actor.world.deployment.formatVersion == .current {
-            let page = try await actor.world.get("/actors?kind=subject&attention=deadLetters&fields=key")
-            let isFound = page.body["actors"]?.array?.contains {
-                $0["key"]?.array?.first?.string == actor.key
-            }
-            // A cancellation or a failure also keeps the messages that the run was handling.
-            let counts = actor.description?["queues"]
-            let isKept = ["jobs", "signals", "texts", "approvals", "stops", "questions"].contains {
-                counts?["\($0):failed"]?.integer ?? 0 > 0
-            }
-            try verify(
-                isFound == (queues["letters"] != [] || isKept), "a search finds dead letters",
-                "\(actor.key): \(page)")
+        let page = try await actor.world.get("/actors?kind=subject&attention=deadLetters&fields=key")
+        let isFound = page.body["actors"]?.array?.contains {
+            $0["key"]?.array?.first?.string == actor.key
         }
+        // A cancellation or a failure also keeps the messages that the run was handling.
+        let counts = actor.description?["queues"]
+        let isKept = ["jobs", "signals", "texts", "approvals", "stops", "questions"].contains {
+            counts?["\($0):failed"]?.integer ?? 0 > 0
+        }
+        try verify(
+            isFound == (queues["letters"] != [] || isKept), "a search finds dead letters",
+            "\(actor.key): \(page)")
         for (name, expected) in queues {
             let found = try await messages(in: name, actor).map(\.body)
             try verify(

@@ -34,7 +34,6 @@ struct Expiry: Feature {
 
     static var targets: [String] { [ActorKeys.deployment] }
     static var closingOperations: [Operation] { [.wait] }
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         dice.pick([.use, .use, .use, .use, .keep, .unkeep, .delete, .previewDelete, .wait])

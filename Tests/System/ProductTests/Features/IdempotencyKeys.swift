@@ -22,8 +22,6 @@ struct IdempotencyKeys: Feature {
     private var firstRequestByKey: [Int: String] = [:]
     private var expectedValues: [Int] = []
 
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
-
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let route: Route = dice.oneIn(2) ? .action : dice.pick(Route.allCases)
         return .request(key: dice.number(0...2), route: route, value: dice.oneIn(4) ? 2 : 1)

@@ -14,13 +14,6 @@ struct Management: Feature {
 
     static var closingOperations: [Operation] { [.release, .resume] }
 
-    static func needsCurrentFormat(_ operation: Operation) -> Bool {
-        switch operation {
-        case .rewind, .restart: true
-        default: false
-        }
-    }
-
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let rewind = Operation.rewind(entriesBack: dice.number(0...3))
         return dice.pick([

@@ -17,7 +17,6 @@ struct Migrations: Feature {
     static var closingOperations: [Operation] { [.read] }
 
     static func randomOperation(_ dice: inout Dice) -> Operation { dice.oneIn(2) ? .deploy : .read }
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { operation == .deploy }
 
     func perform(_ operation: Operation, on actor: TestActor) async throws {
         let deployment = actor.deployment

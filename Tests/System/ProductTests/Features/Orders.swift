@@ -29,10 +29,6 @@ struct Orders: Feature {
         [.place(dice.nextID(), payment: dice.pick(Payment.allCases))]
     }
 
-    static func needsCurrentFormat(_ operation: Operation) -> Bool {
-        if case .replace = operation { true } else { false }
-    }
-
     static func randomOperation(_ dice: inout Dice) -> Operation {
         guard dice.oneIn(2) else { return .signal(approved: dice.oneIn(2)) }
         return .replace(dice.nextID(), payment: dice.pick(Payment.allCases))

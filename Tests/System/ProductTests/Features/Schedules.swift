@@ -80,7 +80,7 @@ struct Schedules: Feature {
     }
 
     private mutating func manage(_ operation: Operation, index: Int, on actor: TestActor) async throws {
-        guard !pending.isEmpty, actor.deployment.formatVersion >= .v8 else { return }
+        guard !pending.isEmpty else { return }
         let name: String = pending.keys.sorted()[index % pending.count]
         let body: String = #"{"schedule":"\#(name)"}"#
         if case .runNow = operation {

@@ -10,7 +10,6 @@ struct Searches: Feature {
     private var isChecked = false
 
     static func randomOperation(_ dice: inout Dice) -> Operation { .tag(dice.nextID()) }
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         if try await actor.call(Self.self, operation) { isChecked = true }

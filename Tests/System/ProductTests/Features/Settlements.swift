@@ -68,7 +68,6 @@ struct ParcelDepotModel {
 
     /// Settles the blocked parcel, and supplies the next one.
     mutating func advance(beside actor: TestActor) async throws {
-        guard actor.deployment.formatVersion == .current else { return }
         let depot: String = "/v2/actors/parcels/\(actor.key)"
         let next: Int = current + 1
         var supply: (route: String, json: String) = ("queues/parcels", #"{"body":\#(next)}"#)

@@ -26,7 +26,6 @@ struct StepLimits: Feature {
     static var closingOperations: [Operation] {
         [.service(.normal), .reset, .remote(.start), .remote(.finish)]
     }
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func openingOperations(_ dice: inout Dice) -> [Operation] {
         [dice.pick([.service(.hanging), .override(concurrency: 0)])]

@@ -19,8 +19,6 @@ struct StreamedReplies: Feature {
         return dice.pick([.appendOverHTTP(id), .appendInStream(id), .count(above: id / 2)])
     }
 
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
-
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         guard actor.acceptsActions else { return }
         let call = try Call(Self.self, operation).json

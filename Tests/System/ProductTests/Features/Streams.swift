@@ -28,8 +28,6 @@ struct Streams: Feature {
 
     static var targets: [String] { ActorKeys.workers }
 
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
-
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let id = dice.nextID()
         return dice.pick([

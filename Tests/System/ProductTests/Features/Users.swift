@@ -39,8 +39,6 @@ struct Users: Feature {
     }
 
     static func randomOperation(_ dice: inout Dice) -> Operation { .call(user: dice.nextID()) }
-    /// Always true, because format version 2 does not forward the caller's identity between nodes.
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     func perform(_ operation: Operation, on actor: TestActor) async throws {
         guard case .call(let user) = operation, actor.acceptsActions else { return }

@@ -23,8 +23,7 @@ protocol Feature: Sendable {
     /// The operations to perform on each target actor at the end of a script. They unblock pending work and
     /// read results.
     static var closingOperations: [Operation] { get }
-    /// Returns whether the format version must be raised before the operation. It is raised to version 3 for
-    /// the features in `Upgrades.featuresOfVersion3`, and otherwise to the current version.
+    /// Returns whether the format version must be raised before the operation.
     static func needsCurrentFormat(_ operation: Operation) -> Bool
 
     // MARK: Model
@@ -58,7 +57,7 @@ extension Feature {
     static var usage: FeatureUsage { .common }
     static func openingOperations(_ dice: inout Dice) -> [Operation] { [] }
     static var closingOperations: [Operation] { [] }
-    static func needsCurrentFormat(_ operation: Operation) -> Bool { usage == .expensive }
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { false }
 
     mutating func check(_ actor: TestActor) async throws {}
     mutating func handle(_ event: ActorEvent, _ actor: TestActor) {

@@ -95,10 +95,7 @@ struct ScriptRunner {
 
     private func perform<F: Feature>(_ type: F.Type, _ line: Script.Line) async throws {
         let operation = try line.call.decoded(for: type)
-        if F.needsCurrentFormat(operation) {
-            let isReleased: Bool = Upgrades.featuresOfVersion3.contains { $0 == type }
-            try await world.deployment.raiseFormatVersion(to: isReleased ? .v3 : .current)
-        }
+        if F.needsCurrentFormat(operation) { try await world.deployment.raiseFormatVersion(to: .current) }
         world.beginLine()
         guard let index = Features.all.firstIndex(where: { $0 == type }),
             var feature = world.models[line.target]?.features[index] as? F

@@ -84,10 +84,6 @@ final class World {
             let operation = ReadHistoryPage(previous ? .previous : .current, after: cursor, limit: limit)
             let after = cursor.map { "&after=\($0)" } ?? ""
             let page = try await inspect(key, .read(operation), route: route + after)
-            if page.errorCode == "upgrade_pending" {
-                let whole = previous ? "/history?run=previous" : "/history"
-                return try await inspect(key, operation.subject.unpagedOperation, route: whole).description
-            }
             if cursor != nil, !page.isSuccess {
                 // A cursor expires when its partition moves.
                 restarts += 1

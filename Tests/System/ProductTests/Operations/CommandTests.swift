@@ -8,12 +8,9 @@ import Testing
 
 @Suite("Conditions of commands, and the audit log", .timeLimit(.minutes(5)))
 struct CommandTests {
-    private func withWorld(
-        format: FormatVersion = .current, _ body: (World) async throws -> Void
-    ) async throws {
+    private func withWorld(_ body: (World) async throws -> Void) async throws {
         let deployment = try Deployment(nodes: 1, idleTimeout: .seconds(10))
         deployment.registry = Workshop()
-        deployment.formatVersion = format
         do {
             try await deployment.bootstrap()
             try await body(World(deployment, isReference: false))
@@ -57,7 +54,7 @@ struct CommandTests {
 
     @Test("A list fails for an unknown kind, but not for a kind without actors")
     func unknownKindIsAnError() async throws {
-        try await withWorld(format: .v4) { world in
+        try await withWorld { world in
             let port: Int? = world.deployment.ports[0]
             for command in [["schedules", "list"], ["actors", "list"], ["actors", "count"]] {
                 try await world.runCLI(command + ["--kind", "piece"], port: port)
@@ -69,11 +66,9 @@ struct CommandTests {
         }
     }
 
-    @Test(
-        "A planned deletion removes only previewed actors that are unchanged",
-        arguments: [FormatVersion.v3, .v4])
-    func deletionFollowsPlan(format: FormatVersion) async throws {
-        try await withWorld(format: format) { world in
+    @Test("A planned deletion removes only previewed actors that are unchanged")
+    func deletionFollowsPlan() async throws {
+        try await withWorld { world in
             let command = ["actors", "delete", "--kind", "piece", "--plan", world.deployment.newPath()]
             for key in ["kept", "plain", "restarted"] {
                 _ = try await world.send(.PUT, "/actors/piece/" + key)
@@ -87,16 +82,7 @@ struct CommandTests {
             let keys = try await world.get("/actors").body["actors"]?.array?.compactMap { $0["key"] }
             #expect(keys == [["kept"], ["later"], ["restarted"]])
             let response = try await world.send(.POST, "/v2/actors/piece/later/delete")
-            #expect(response.errorCode == (format == .v3 ? "upgrade_pending" : nil))
-        }
-    }
-
-    @Test("A token with the work scope is rejected until the format version is 5")
-    func taskTokenNeedsVersion5() async throws {
-        try await withWorld(format: .v4) { world in
-            let response = try await world.send(.POST, "/access", #"{"may":"work","tasks":["a"]}"#)
-            #expect(response.errorCode == "upgrade_pending")
-            #expect(try await world.send(.POST, "/access", #"{"may":"call"}"#).isSuccess)
+            #expect(response.isSuccess)
         }
     }
 
