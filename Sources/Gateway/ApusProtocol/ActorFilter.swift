@@ -6,10 +6,6 @@ import ApusBase
 /// ActorFilter(statuses: ["failed"], step: "charge", attributes: [AttributeCondition("customer", "c-42")])
 /// ```
 public struct ActorFilter: Hashable, Sendable {
-    /// The maximum number of actors that are scanned for one page of results without the search index. The
-    /// index requires format version 3.
-    public static let lookedAtMax = 500
-
     /// All run statuses, as they appear in actor lists and descriptions.
     public static let statusNames = [
         "pending", "running", "sleeping", "waiting", "retrying", "rollingBack", "paused", "stalled",
@@ -102,7 +98,7 @@ public struct ActorFilter: Hashable, Sendable {
     public var text: String?
 
     /// Whether the filter restricts the status or the minimum age.
-    public var leavesOut: Bool { !statuses.isEmpty || olderSeconds != nil }
+    package var leavesOut: Bool { !statuses.isEmpty || olderSeconds != nil }
 
     /// Creates a filter with the given statuses and fields.
     public init(statuses: Set<String> = [], fields: Set<String> = []) {
@@ -166,29 +162,14 @@ public struct ActorFilter: Hashable, Sendable {
         return .object(description.members(names))
     }
 
-    /// Filters a page by status and minimum age. Returns up to `limit` actors and the cursor
-    /// for the next page. `now` is in microseconds since 1970.
-    package func selectMatches(from page: ActorPage, limit: Int, now: UInt64) -> ActorPage {
-        // Format the cutoff time, so that it can be compared as text. Fixed-width times sort chronologically.
-        let latest = olderSeconds.flatMap { $0 > 0 ? $0 : nil }.map {
-            (now - min(now / 1_000_000, $0) * 1_000_000).instant.text ?? ""
+    /// Returns up to `limit` actors of a page with the selected fields, and the cursor for the next page.
+    package func project(_ page: ActorPage, limit: Int) -> ActorPage {
+        var projected = ActorPage()
+        projected.actors = page.actors.prefix(limit).map { ($0, Self.project($1, to: fields)) }
+        projected.hasMore = page.hasMore || page.actors.count > limit
+        if projected.hasMore, let last = projected.actors.last {
+            projected.nextCursor = SearchPosition(address: last.address)
         }
-        var (found, rest) = (ActorPage(), page.actors[...])
-        while found.actors.count < limit, let (address, description) = rest.popFirst() {
-            found.nextCursor = SearchPosition(address: address)
-            guard !leavesOut || matches(description["run"], latest: latest) else { continue }
-            found.actors.append((address, Self.project(description, to: fields)))
-        }
-        (found.hasMore, found.olderSeconds) = (page.hasMore || !rest.isEmpty, olderSeconds)
-        if !found.hasMore { found.nextCursor = nil }
-        return found
-    }
-
-    /// Returns whether a run has one of the selected statuses, and entered that status no later than
-    /// `latest`.
-    private func matches(_ run: Payload?, latest: String?) -> Bool {
-        guard statuses.isEmpty || run?["status"]?.string.map(statuses.contains) == true else { return false }
-        guard let latest else { return true }
-        return run?["since"]?.string.map { $0 <= latest } ?? false
+        return projected
     }
 }

@@ -121,7 +121,7 @@ struct SearchAccess {
         guard search.isPlainListing, !search.filter.leavesOut else {
             return try await result(of: search).page(for: search)
         }
-        return search.filter.selectMatches(from: try await scan(search), limit: search.limit, now: search.now)
+        return search.filter.project(try await scan(search), limit: search.limit)
     }
 
     func counts(_ asked: ActorSearch) async throws(ActorError) -> Payload {

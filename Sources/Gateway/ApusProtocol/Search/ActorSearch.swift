@@ -138,7 +138,7 @@ package struct ActorSearch: Hashable, Sendable {
 
     package var groupsByTarget: Bool { groupings?.contains(.target) == true }
 
-    /// Whether a scan of the actor list can answer the search, without the search index.
+    /// Whether the search lists actors in key order, and selects them at most by one kind, status and age.
     package var isPlainListing: Bool {
         var basic = ActorFilter(statuses: filter.statuses, fields: filter.fields)
         basic.kinds = filter.kinds

@@ -34,13 +34,6 @@ private struct Notebook: DurableActor {
 
 private struct Desk: Registry { let notebook = Notebook() }
 
-extension FakeHost: StreamHost {
-    var appliedPosition: LogPosition { .zero }
-
-    func streamsAdvanced() {}
-    func streamsDestroyed(_ registry: StreamRegistry) {}
-}
-
 @Suite struct StreamPartTests {
     private let host: FakeHost
     private let writer = StreamRegistry.Writer(step: "ask", number: 1)

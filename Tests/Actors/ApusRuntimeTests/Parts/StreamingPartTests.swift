@@ -9,17 +9,6 @@ import Testing
 @testable import ApusRuntime
 @testable import WorkflowTrials
 
-extension FakeHost: StreamingHost {
-    func confirmOwnership(_ reply: @escaping @Sendable (Bool) -> Void) { reply(isOwner) }
-
-    func onShard<Value: Sendable>(_ body: @escaping (Value) -> Void) -> @Sendable (Value) -> Void {
-        // `nonisolated(unsafe)` is safe here because the test uses only one thread.
-        nonisolated(unsafe) let host = self
-        nonisolated(unsafe) let body = body
-        return { value in host.scheduleNextRound { body(value) } }
-    }
-}
-
 @Suite("Streamed replies without a shard")
 struct StreamingPartTests {
     private final class Reader: Sendable {

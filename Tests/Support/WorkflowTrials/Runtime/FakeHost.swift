@@ -274,3 +274,21 @@ struct FakeStorage: ActorStorage {
         Array(items(in: space).drop { $0.id.lexicographicallyPrecedes(id) }.prefix(limit))
     }
 }
+
+extension FakeHost: StreamHost {
+    var appliedPosition: LogPosition { .zero }
+
+    func streamsAdvanced() {}
+    func streamsDestroyed(_ registry: StreamRegistry) {}
+}
+
+extension FakeHost: StreamingHost {
+    func confirmOwnership(_ reply: @escaping @Sendable (Bool) -> Void) { reply(isOwner) }
+
+    func onShard<Value: Sendable>(_ body: @escaping (Value) -> Void) -> @Sendable (Value) -> Void {
+        // `nonisolated(unsafe)` is safe here because the test uses only one thread.
+        nonisolated(unsafe) let host = self
+        nonisolated(unsafe) let body = body
+        return { value in host.scheduleNextRound { body(value) } }
+    }
+}
