@@ -83,7 +83,7 @@ extension StepCompilerMessages where Self: ~Copyable {
         _ name: String, formerly: String? = nil, limit: StepLimit? = nil,
         retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = nil, _ effect: () async throws -> Void,
-        commit: (inout Turn<Definition>, Void) throws -> Void, rollback: (() async throws -> Void)? = nil
+        commit: (inout Turn<Definition>, Void) throws -> Void
     ) async throws {}
 
     @available(*, unavailable, message: "without a Codable result, `commit:` receives only the turn")
@@ -91,7 +91,7 @@ extension StepCompilerMessages where Self: ~Copyable {
         _ name: String, formerly: String? = nil, limit: StepLimit? = nil,
         retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = nil, _ effect: (StepAttempt) async throws -> Void,
-        commit: (inout Turn<Definition>, Void) throws -> Void, rollback: (() async throws -> Void)? = nil
+        commit: (inout Turn<Definition>, Void) throws -> Void
     ) async throws {}
 
     @available(*, unavailable, message: "without a Codable result, `commit:` receives only the turn")
@@ -99,7 +99,7 @@ extension StepCompilerMessages where Self: ~Copyable {
         _ name: String, formerly: String? = nil, input: Input, limit: StepLimit? = nil,
         retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = nil, _ effect: (Input) async throws -> Void,
-        commit: (inout Turn<Definition>, Void) throws -> Void, rollback: (() async throws -> Void)? = nil
+        commit: (inout Turn<Definition>, Void) throws -> Void
     ) async throws {}
 
     @available(*, unavailable, message: "without a Codable result, `commit:` receives only the turn")
@@ -107,6 +107,6 @@ extension StepCompilerMessages where Self: ~Copyable {
         _ name: String, formerly: String? = nil, input: Input, limit: StepLimit? = nil,
         retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = nil, _ effect: (Input, StepAttempt) async throws -> Void,
-        commit: (inout Turn<Definition>, Void) throws -> Void, rollback: (() async throws -> Void)? = nil
+        commit: (inout Turn<Definition>, Void) throws -> Void
     ) async throws {}
 }

@@ -62,13 +62,11 @@ package final class RemoteJob: Sendable {
     package let progress: Progress?
     /// Whether recorded JSON is equal to the input, even if it is encoded differently.
     package let matchesInput: @Sendable ([UInt8]) -> Bool
-    fileprivate let limit: StepLimit?
 
     init<Input, Output>(
         _ task: RemoteTask<Input, Output>, _ input: Input, _ progress: Progress?, _ limit: StepLimit?
     ) {
         self.task = task.name
-        self.limit = limit
         queue = limit.map(task.queue.restricted) ?? task.queue
         self.progress = progress
         encodeInput = { try StepInput.encode(input) }
@@ -92,40 +90,33 @@ extension Workflow {
     ///
     /// `input` can have 512 KiB of JSON, and the worker can read its blobs. All jobs of the same task receive
     /// the input of the first one. The step takes its slot in `limit` before it waits for a worker. `timeout`
-    /// limits the time without progress. `rollback` runs in the node. `retryIf` receives the type name of the
-    /// handler's error, and comes last so that a trailing closure is `commit`.
+    /// limits the time without progress. The values that the worker emits are appended to the stream
+    /// `progress`. `retryIf` receives the type name of the handler's error, and comes last so that a trailing
+    /// closure is `commit`.
     /// - Throws: ``StepFailure`` when no retries remain.
-    @discardableResult
-    public mutating func step<Input, Output>(
-        _ name: String, formerly: String? = nil, on task: RemoteTask<Input, Output>, input: Input,
-        limit: StepLimit? = nil, retry: RetryPolicy = .default, timeout: Duration? = nil,
-        commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
-        rollback: (@Sendable (Output) async throws -> Void)? = nil,
-        rollbackCommit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
-        retryIf: (@Sendable (String) -> Bool)? = nil
-    ) async throws -> Output {
-        let job = RemoteJob(task, input, nil, limit)
-        return try await job.run(
-            in: self, name, formerly, retry, retryIf, timeout, commit, rollback, rollbackCommit)
-    }
-
-    /// Performs a step on a worker, and appends the values that the worker emits to the stream `progress`.
     @discardableResult
     public mutating func step<Input, Output, Value>(
         _ name: String, formerly: String? = nil, on task: RemoteTask<Input, Output>, input: Input,
-        progress: DurableStream<Value>, limit: StepLimit? = nil, retry: RetryPolicy = .default,
-        timeout: Duration? = nil,
+        progress: DurableStream<Value>? = DurableStream<NoOutput>?.none, limit: StepLimit? = nil,
+        retry: RetryPolicy = .default, timeout: Duration? = nil,
         commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
-        rollback: (@Sendable (Output) async throws -> Void)? = nil,
-        rollbackCommit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil,
         retryIf: (@Sendable (String) -> Bool)? = nil
     ) async throws -> Output {
-        let normalize: @Sendable ([UInt8]) throws -> [UInt8] = {
-            try PayloadCoding.encode(PayloadCoding.decodeInput(Value.self, from: $0))
-        }
-        let job = RemoteJob(task, input, (progress.settings, normalize), limit)
-        return try await job.run(
-            in: self, name, formerly, retry, retryIf, timeout, commit, rollback, rollbackCommit)
+        let job = RemoteJob(task, input, progress?.jobProgress, limit)
+        let attempts: RemoteJob.Attempts = job.attempts(in: driver, retryIf: retryIf)
+        let request = StepRequest(
+            name: name, scope: scope, retry: retry, retryIf: attempts.allowsRetry, timeout: timeout,
+            ephemeral: false, effect: attempts.effect, commit: commit.map { erasure.commit($0, of: name) },
+            limit: limit, formerName: formerly, job: attempts.job, remoteInput: job.encodeInput,
+            result: Output.self)
+        return try recordReader(for: name).value(of: try await driver.step(request), as: Output.self)
+    }
+}
+
+extension DurableStream {
+    /// This stream as the destination of a job's values, which are decoded and encoded again.
+    var jobProgress: RemoteJob.Progress {
+        (settings, { try PayloadCoding.encode(PayloadCoding.decodeInput(Value.self, from: $0)) })
     }
 }
 
@@ -173,28 +164,5 @@ extension RemoteJob {
             let reason: String = (error as? ActorError)?.message ?? "\(error)"
             throw WorkerFailure(.invalidJobOutput(reason), retryAdvice: .byPolicy)
         }
-    }
-
-    fileprivate func run<Definition, Output: Codable & Sendable>(
-        in workflow: borrowing Workflow<Definition>, _ name: String, _ formerly: String?,
-        _ retry: RetryPolicy,
-        _ retryIf: (@Sendable (String) -> Bool)?, _ timeout: Duration?,
-        _ commit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)?,
-        _ rollback: (@Sendable (Output) async throws -> Void)?,
-        _ rollbackCommit: (@Sendable (inout Turn<Definition>, Output) throws -> Void)?
-    ) async throws -> Output {
-        let attempts: Attempts = attempts(in: workflow.driver, retryIf: retryIf)
-        let erasure = workflow.erasure
-        let result: OperationResult = try await workflow.driver.step(
-            StepRequest(
-                name: name, scope: workflow.scope, retry: retry,
-                retryIf: attempts.allowsRetry,
-                timeout: timeout, ephemeral: false, effect: attempts.effect,
-                commit: commit.map { erasure.commit($0, of: name) },
-                rollback: erasure.compensation(rollback, of: name),
-                rollbackCommit: rollbackCommit.map { erasure.commit($0, of: name) }, limit: limit,
-                formerName: formerly,
-                job: attempts.job, remoteInput: encodeInput, result: Output.self))
-        return try workflow.recordReader(for: name).value(of: result, as: Output.self)
     }
 }

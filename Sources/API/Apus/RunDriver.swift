@@ -196,10 +196,8 @@ package final class StepRequest: Sendable {
     package let isEphemeral: Bool
     package let effect: @Sendable () async throws -> RecordedValue
     package let commit: (@Sendable (OperationResult, Timestamp) throws -> TurnEffects)?
+    /// The rollback of a reversible step. It is due unless the step returns a result.
     package let rollback: StepRollback?
-    package let rollsBackFailure: Bool
-    /// Whether the rollback is due unless the step returns a result, and is retried after every error.
-    package let isReversible: Bool
     /// Whether this step compensates another step.
     package let isRollback: Bool
     package let limit: StepLimit?
@@ -214,6 +212,8 @@ package final class StepRequest: Sendable {
     /// The type of the result, or nil for `Void`.
     private let resultType: (any (Codable & Sendable).Type)?
 
+    package var isReversible: Bool { rollback != nil }
+
     // Inlining removes the handling of the arguments that a plain step omits.
     @inline(__always)
     init(
@@ -221,7 +221,7 @@ package final class StepRequest: Sendable {
         timeout: Duration?, ephemeral: Bool, effect: @escaping @Sendable () async throws -> RecordedValue,
         commit: (@Sendable (OperationResult, Timestamp) throws -> TurnEffects)?,
         rollback: StepRollback.Effect? = nil, rollbackCommit: StepRollback.Commit? = nil,
-        rollsBackFailure: Bool = false, isReversible: Bool = false, limit: StepLimit? = nil,
+        limit: StepLimit? = nil,
         formerName: String? = nil,
         job: RemoteJob? = nil, input: StepInput? = nil, remoteInput: (@Sendable () throws -> [UInt8])? = nil,
         result: (any (Codable & Sendable).Type)? = nil
@@ -238,18 +238,12 @@ package final class StepRequest: Sendable {
         self.retry = retry
         self.retryIf = retryIf
         self.timeout = timeout
-        self.isEphemeral = ephemeral
+        self.isEphemeral = ephemeral && commit == nil
         self.effect = effect
         self.commit = commit
-        if rollback == nil, rollbackCommit == nil {
-            self.rollback = nil
-        } else {
-            self.rollback = StepRollback(effect: rollback ?? { _ in }, commit: rollbackCommit) {
-                try remoteInput?() ?? input?.json
-            }
+        self.rollback = rollback.map { effect in
+            StepRollback(effect: effect, commit: rollbackCommit) { try remoteInput?() ?? input?.json }
         }
-        self.rollsBackFailure = rollsBackFailure || isReversible
-        self.isReversible = isReversible
         isRollback = false
     }
 
@@ -271,8 +265,6 @@ package final class StepRequest: Sendable {
         }
         self.commit = commit
         rollback = nil
-        rollsBackFailure = false
-        isReversible = false
         isRollback = true
         formerName = nil
         job = nil

@@ -7,58 +7,24 @@ extension Workflow {
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
-        ephemeral: Bool = false,
-        _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
-        rollback: (@Sendable (Value) async throws -> Void)? = nil
+        ephemeral: Bool = false, _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
+        commit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil
     ) async throws -> Value {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
-            ephemeral: ephemeral, { try await effect(.requiredCurrent) }, rollback: rollback)
+            ephemeral: ephemeral, { try await effect(.requiredCurrent) }, commit: commit)
     }
 
     /// Performs a step whose effect receives the current ``StepAttempt``, including its idempotency key.
     public mutating func step(
         _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
-        ephemeral: Bool = false, rollbackOnFailure: Bool = false,
-        _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
-        rollback: (@Sendable () async throws -> Void)? = nil
+        ephemeral: Bool = false, _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
+        commit: (@Sendable (inout Turn<Definition>) throws -> Void)? = nil
     ) async throws -> VoidOrNotCodable {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
-            ephemeral: ephemeral, rollbackOnFailure: rollbackOnFailure,
-            { try await effect(.requiredCurrent) }, rollback: rollback)
-    }
-
-    /// Performs a step whose effect receives the current ``StepAttempt``, including its idempotency key.
-    @discardableResult
-    public mutating func step<Value: Codable & Sendable>(
-        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
-        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
-        _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
-        commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
-        rollback: (@Sendable (Value) async throws -> Void)? = nil,
-        rollbackCommit: (@Sendable (inout Turn<Definition>, Value) throws -> Void)? = nil
-    ) async throws -> Value {
-        try await step(
-            name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
-            { try await effect(.requiredCurrent) }, commit: commit, rollback: rollback,
-            rollbackCommit: rollbackCommit)
-    }
-
-    /// Performs a step whose effect receives the current ``StepAttempt``, including its idempotency key.
-    public mutating func step(
-        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
-        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
-        rollbackOnFailure: Bool = false, _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
-        commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
-        rollback: (@Sendable () async throws -> Void)? = nil,
-        rollbackCommit: (@Sendable (inout Turn<Definition>) throws -> Void)? = nil
-    ) async throws -> VoidOrNotCodable {
-        try await step(
-            name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
-            rollbackOnFailure: rollbackOnFailure, { try await effect(.requiredCurrent) }, commit: commit,
-            rollback: rollback, rollbackCommit: rollbackCommit)
+            ephemeral: ephemeral, { try await effect(.requiredCurrent) }, commit: commit)
     }
 }
 

@@ -71,25 +71,40 @@ extension Workflow {
     /// ```swift
     /// let total = try await workflow.call("count", \Shop.counter, "a") { $0.increment(4) }
     /// ```
+    ///
+    /// If the run is rolled back, the turn `rollback` receives the action's output. It does not run if the
+    /// action failed. If the call is still in flight, the rollback first waits for its outcome.
     /// - Throws: The `ActorError` that the other actor returns, which is recorded like a result.
     @discardableResult
     public mutating func call<R: Registry, Other: DurableActor, Output: Codable & Sendable>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...,
-        action: (ActionsOf<Other>) -> ActionCall<Output>
+        action: (ActionsOf<Other>) -> ActionCall<Output>,
+        rollback: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil
     ) async throws -> Output {
         let call = try OutgoingCall(action(ActionsOf()), of: ActorAddress.of(kind, key))
+        if let rollback {
+            return try await CompensatedCall(name: name, call: call, rollback: rollback).perform(in: self)
+        }
         // The result is never nil, because the call has no timeout.
         let output = try await driver.call(name, in: scope, call, within: nil) ?? []
         return try recordReader(for: name).read(Output.self, from: output)
     }
 
     /// Calls another actor. Returns `nil` if `timeout` elapses first, although the action may still run.
+    ///
+    /// `rollback` reverses the call even if it took effect after the timeout. The history then shows a race
+    /// between the call and a timer.
     public mutating func call<R: Registry, Other: DurableActor, Output: Codable & Sendable>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...,
         within timeout: Duration,
-        action: (ActionsOf<Other>) -> ActionCall<Output>
+        action: (ActionsOf<Other>) -> ActionCall<Output>,
+        rollback: (@Sendable (inout Turn<Definition>, Output) throws -> Void)? = nil
     ) async throws -> Output? {
         let call = try OutgoingCall(action(ActionsOf()), of: ActorAddress.of(kind, key))
+        if let rollback {
+            let compensated = CompensatedCall(name: name, call: call, rollback: rollback)
+            return try await compensated.perform(in: &self, within: timeout)
+        }
         return try await driver.call(name, in: scope, call, within: timeout)
             .map { try recordReader(for: name).read(Output.self, from: $0) }
     }

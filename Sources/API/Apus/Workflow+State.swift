@@ -19,23 +19,10 @@ extension Workflow {
     /// ```
     ///
     /// The wait sees only the states after the run has reached it. To handle every change, use a queue.
-    /// It reserves nothing: all branches that await one condition continue together. To take a shared
-    /// resource, use ``wait(_:until:commit:)``.
     /// `isMet` must be fast, and must depend only on the state and on constants.
-    public mutating func wait(
-        _ name: String, until isMet: @escaping @Sendable (Definition.State) -> Bool
-    ) async throws {
-        _ = try await waitForCondition(name, timeout: nil, isMet)
-    }
-
-    /// Waits until a condition on the actor's state is true. Returns `false` if `timeout` passes first.
-    public mutating func wait(
-        _ name: String, within timeout: Duration, until isMet: @escaping @Sendable (Definition.State) -> Bool
-    ) async throws -> Bool {
-        try await waitForCondition(name, timeout: timeout, isMet)
-    }
-
-    /// Waits until a condition on the actor's state is true, and changes the actor while it is still true.
+    ///
+    /// All branches that await one condition continue together. To take a shared resource, pass `commit`,
+    /// which changes the actor while the condition is still true:
     ///
     /// ```swift
     /// try await branch.wait("slot") { $0.busy < 2 } commit: { $0.state.busy += 1 }
@@ -46,9 +33,20 @@ extension Workflow {
     /// whenever the condition becomes true, so cap a wide `forEach` with `limit:` instead.
     public mutating func wait(
         _ name: String, until isMet: @escaping @Sendable (Definition.State) -> Bool,
-        commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void
+        commit: (@Sendable (inout Turn<Definition>) throws -> Void)? = nil
     ) async throws {
-        try await CommittedWait.perform(name, until: isMet, commit: commit, in: &self)
+        if let commit {
+            try await CommittedWait.perform(name, until: isMet, commit: commit, in: &self)
+        } else {
+            _ = try await waitForCondition(name, timeout: nil, isMet)
+        }
+    }
+
+    /// Waits until a condition on the actor's state is true. Returns `false` if `timeout` passes first.
+    public mutating func wait(
+        _ name: String, within timeout: Duration, until isMet: @escaping @Sendable (Definition.State) -> Bool
+    ) async throws -> Bool {
+        try await waitForCondition(name, timeout: timeout, isMet)
     }
 
     private func waitForCondition(

@@ -53,20 +53,15 @@ extension Workflow {
     /// operation; later values are the same in both cases.
     ///
     /// If a deploy interrupted the removed step, the run stalls before the next step, which might repeat the
-    /// effect. Rename a step with `formerly:`, or use ``removed(_:was:abandoningAttempt:)``.
-    public mutating func removed(_ name: String, was operation: RemovedOperation) async throws {
-        try await removed(name, was: operation, abandoningAttempt: false)
+    /// effect. Rename a step with `formerly:`, or pass `abandoningAttempt: true`.
+    public mutating func removed(
+        _ name: String, was operation: RemovedOperation, abandoningAttempt: Bool = false
+    ) async throws {
+        try await driver.skipRemoved(name, operation.kind, in: scope, abandonsAttempts: abandoningAttempt)
     }
 
     /// Skips a recorded wait for a condition that the code no longer contains.
     public mutating func removed(_ name: String, was operation: RemovedWait) async throws {
         try await driver.skipRemoved(name, .wait, in: scope, abandonsAttempts: false)
-    }
-
-    /// Skips a removed operation. With `abandoningAttempt`, an interrupted step does not stall the run.
-    public mutating func removed(
-        _ name: String, was operation: RemovedOperation, abandoningAttempt: Bool
-    ) async throws {
-        try await driver.skipRemoved(name, operation.kind, in: scope, abandonsAttempts: abandoningAttempt)
     }
 }

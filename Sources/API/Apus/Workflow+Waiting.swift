@@ -21,24 +21,8 @@ extension Workflow {
     }
 
     /// Takes the oldest message from a queue, waiting for one if necessary.
-    public mutating func next<Body, Reply>(
-        _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>
-    ) async throws -> Message<Body, Reply> {
-        let (node, taken) = try await takeMessages(name, from: [try queueName(queue)], within: nil)
-        return try Message(taken[0], node: node, index: 0, recordReader(for: name))
-    }
-
-    /// Takes the oldest message from a queue. Returns `nil` if none arrives within `timeout`.
-    public mutating func next<Body, Reply>(
-        _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, within timeout: Duration
-    ) async throws -> Message<Body, Reply>? {
-        let (node, taken) = try await takeMessages(name, from: [try queueName(queue)], within: timeout)
-        return try taken.first.map { try Message($0, node: node, index: 0, recordReader(for: name)) }
-    }
-
-    /// Takes the oldest message that satisfies a condition, and waits until there is one.
     ///
-    /// Other messages stay in the queue, where other waits can take them.
+    /// With `isWanted`, messages that do not satisfy it stay in the queue, where other waits can take them.
     ///
     /// ```swift
     /// let approval = try await workflow.next("approval", from: \.approvals) { $0.order == order }
@@ -46,20 +30,20 @@ extension Workflow {
     /// `isWanted` must be fast, and must depend only on the message and on constants.
     public mutating func next<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
-        where isWanted: @escaping @Sendable (Body) -> Bool
+        where isWanted: (@Sendable (Body) -> Bool)? = nil
     ) async throws -> Message<Body, Reply> {
         let (node, taken) = try await takeMessages(
-            name, from: [try queueName(queue)], within: nil, MessageFilter(isWanted))
+            name, from: [try queueName(queue)], within: nil, isWanted.map { MessageFilter($0) })
         return try Message(taken[0], node: node, index: 0, recordReader(for: name))
     }
 
-    /// Takes the oldest message that satisfies a condition. Returns `nil` if none arrives within `timeout`.
+    /// Takes the oldest wanted message from a queue. Returns `nil` if none arrives within `timeout`.
     public mutating func next<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
-        within timeout: Duration, where isWanted: @escaping @Sendable (Body) -> Bool
+        within timeout: Duration, where isWanted: (@Sendable (Body) -> Bool)? = nil
     ) async throws -> Message<Body, Reply>? {
         let (node, taken) = try await takeMessages(
-            name, from: [try queueName(queue)], within: timeout, MessageFilter(isWanted))
+            name, from: [try queueName(queue)], within: timeout, isWanted.map { MessageFilter($0) })
         return try taken.first.map { try Message($0, node: node, index: 0, recordReader(for: name)) }
     }
 

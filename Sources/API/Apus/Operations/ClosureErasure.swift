@@ -44,18 +44,6 @@ struct ClosureErasure<Definition: DurableActor> {
     }
 
     func compensation<Value: Codable & Sendable>(
-        _ rollback: (@Sendable (Value) async throws -> Void)?, of name: String
-    ) -> (@Sendable (OperationResult?) async throws -> Void)? {
-        guard let rollback else { return nil }
-        let record = compensationReader(for: name)
-        return { result in
-            // Nil means that the step failed. This overload compensates only successful steps.
-            guard let result else { return }
-            try await rollback(try record.value(of: result, as: Value.self))
-        }
-    }
-
-    func failureCompensation<Value: Codable & Sendable>(
         _ rollback: @escaping @Sendable (Value?) async throws -> Void, of name: String
     ) -> @Sendable (OperationResult?) async throws -> Void {
         let record = compensationReader(for: name)
@@ -104,12 +92,5 @@ enum EffectErasure {
             try await effect()
             return .void
         }
-    }
-
-    static func compensation(
-        _ rollback: (@Sendable () async throws -> Void)?
-    ) -> (@Sendable (OperationResult?) async throws -> Void)? {
-        guard let rollback else { return nil }
-        return { _ in try await rollback() }
     }
 }

@@ -7,6 +7,8 @@ struct ReversibleStep {
     private let limit: StepLimit?
     private let retry: RetryPolicy
     private let timeout: Duration?
+    var commit: StepRollback.Commit?
+    var rollbackCommit: StepRollback.Commit?
 
     init(_ name: String, formerly: String?, limit: StepLimit?, retry: RetryPolicy, timeout: Duration?) {
         self.name = name
@@ -23,13 +25,13 @@ struct ReversibleStep {
         in workflow: borrowing Workflow<Definition>
     ) async throws -> Value {
         let input = StepInput(input)
-        let reverse: StepRollback.Effect = workflow.erasure.failureCompensation(
+        let reverse: StepRollback.Effect = workflow.erasure.compensation(
             ReversedStep.passing(to: rollback), of: name)
         let request = StepRequest(
             name: name, scope: workflow.scope, retry: retry, retryIf: retryIf, timeout: timeout,
             ephemeral: false,
-            effect: EffectErasure.effect(input.passing(to: effect)), commit: nil,
-            rollback: input.json == nil ? nil : reverse, isReversible: true, limit: limit,
+            effect: EffectErasure.effect(input.passing(to: effect)), commit: commit,
+            rollback: input.json == nil ? nil : reverse, rollbackCommit: rollbackCommit, limit: limit,
             formerName: formerName, input: input, result: Value.self)
         let result: OperationResult = try await run(request, by: workflow.driver)
         return try workflow.recordReader(for: name).value(of: result, as: Value.self)
@@ -47,24 +49,25 @@ struct ReversibleStep {
         let request = StepRequest(
             name: name, scope: workflow.scope, retry: retry, retryIf: retryIf, timeout: timeout,
             ephemeral: false,
-            effect: EffectErasure.effect(input.passing(to: effect)), commit: nil,
-            rollback: input.json == nil ? nil : reverse, isReversible: true, limit: limit,
+            effect: EffectErasure.effect(input.passing(to: effect)), commit: commit,
+            rollback: input.json == nil ? nil : reverse, rollbackCommit: rollbackCommit, limit: limit,
             formerName: formerName, input: input)
         _ = try await run(request, by: workflow.driver)
     }
 
     func perform<Definition, Input, Output>(
-        on task: RemoteTask<Input, Output>, input: Input, retryIf: (@Sendable (String) -> Bool)?,
+        on task: RemoteTask<Input, Output>, input: Input, progress: RemoteJob.Progress?,
+        retryIf: (@Sendable (String) -> Bool)?,
         rollback: @escaping @Sendable (Input, ReversedStep<Output>) async throws -> Void,
         in workflow: borrowing Workflow<Definition>
     ) async throws -> Output {
-        let job = RemoteJob(task, input, nil, limit)
+        let job = RemoteJob(task, input, progress, limit)
         let attempts: RemoteJob.Attempts = job.attempts(in: workflow.driver, retryIf: retryIf)
         let request = StepRequest(
             name: name, scope: workflow.scope, retry: retry, retryIf: attempts.allowsRetry, timeout: timeout,
-            ephemeral: false, effect: attempts.effect, commit: nil,
-            rollback: workflow.erasure.failureCompensation(ReversedStep.passing(to: rollback), of: name),
-            isReversible: true, limit: limit, formerName: formerName, job: attempts.job,
+            ephemeral: false, effect: attempts.effect, commit: commit,
+            rollback: workflow.erasure.compensation(ReversedStep.passing(to: rollback), of: name),
+            rollbackCommit: rollbackCommit, limit: limit, formerName: formerName, job: attempts.job,
             remoteInput: job.encodeInput, result: Output.self)
         let result: OperationResult = try await run(request, by: workflow.driver)
         return try workflow.recordReader(for: name).value(of: result, as: Output.self)

@@ -98,7 +98,7 @@ extension Tool {
 
     /// A tool that is a workflow, which can sleep for days, call other actors and run sub-agents.
     ///
-    /// If the closure throws or the answer is stopped, the `rollback:` closures of its steps run.
+    /// If the closure throws or the answer is stopped, the rollbacks of its operations run.
     public static func workflow<Input: Codable & Sendable, Output: Encodable & SendableMetatype>(
         _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
         _ body: @escaping @Sendable (inout Workflow<Definition>, Input) async throws -> Output

@@ -66,10 +66,8 @@ struct PausedStep {
 
     func fail(_ request: StepRequest, with failure: FailureRecord, detail: String) {
         var operations: [TurnOperation] = end(as: .failed(failure, timedOut: false), failure: failure)
-        if request.rollsBackFailure {
-            operations += StepCompensations(context: run.steps.context).add(
-                failed: request, at: node, result: nil)
-        }
+        let compensations = StepCompensations(context: run.steps.context)
+        operations += compensations.add(failed: request, at: node, result: nil)
         record(run.hooks.onFailure(of: .step("\(entry.path)"), failure), operations, detail: detail)
     }
 

@@ -192,14 +192,12 @@ struct RollbackRunner {
         let isReversed: Mutex<Bool> = Mutex(Rollbacks(in: shared.core.history).hasReversedEffect(node))
         var commit: StepRollback.Commit?
         // Only a completed step has committed anything.
-        if case .step(.completed(let value), _, _, _)? = shared.core.history.recordedOperation(at: step) {
-            if let reverse = handler.rollback.commit {
-                commit = { _, now in
-                    isReversed.withLock { $0 = true }
-                    return try reversed.duringTurn { try reverse(.recorded(value), now) }
-                }
-            } else if handler.hasCommit {
-                warnOfRemainingCommit(of: handler.name)
+        if case .step(.completed(let value), _, _, _)? = shared.core.history.recordedOperation(at: step),
+            let reverse = handler.rollback.commit
+        {
+            commit = { _, now in
+                isReversed.withLock { $0 = true }
+                return try reversed.duringTurn { try reverse(.recorded(value), now) }
             }
         }
         var limit: StepLimit? = handler.limit
@@ -255,15 +253,6 @@ struct RollbackRunner {
                 recorded; reverse the step by hand, or deploy code that computes the earlier input
                 """)
         }
-    }
-
-    private func warnOfRemainingCommit(of step: String) {
-        recorder.warnOnce(
-            about: "commit of \(step)",
-            """
-            step "\(step)" is rolled back, but the changes of its `commit:` remain, and are applied twice if \
-            the step runs again; reverse them in `rollbackCommit:`, or pass an empty closure to keep them
-            """)
     }
 
     private func describe(

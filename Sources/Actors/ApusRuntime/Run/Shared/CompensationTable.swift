@@ -21,8 +21,6 @@ struct CompensationTable {
     struct StepHandler {
         let name: String
         let limit: StepLimit?
-        let hasCommit: Bool
-        let isReversible: Bool
         /// Nil if the step is local.
         let job: RemoteJob?
         /// Nil if the step is remote or has no input.
@@ -66,8 +64,15 @@ struct CompensationTable {
     }
 
     func isOfReversibleStep(_ node: Node) -> Bool {
+        guard case .step? = self[node] else { return false }
+        return true
+    }
+
+    /// Whether a rollback may run beside later code. One that reverses a commit may not, because later code
+    /// would see that commit's changes.
+    func isDeferrable(_ node: Node) -> Bool {
         guard case .step(let handler)? = self[node] else { return false }
-        return handler.isReversible
+        return handler.rollback.commit == nil || !Rollbacks(in: shared.core.history).mayChangeState(node)
     }
 
     /// Adds a pending compensation to an operation, and returns the changes for that operation's record.

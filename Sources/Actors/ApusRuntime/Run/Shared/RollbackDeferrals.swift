@@ -52,7 +52,7 @@ struct RollbackDeferrals {
     /// Whether the workflow itself waits for a rollback, rather than a command or a redelivery.
     private func mayContinue(past step: StepProgress) -> Bool {
         guard shared.core.rollbackCause == nil, host.options.failedRollbacks != .retry,
-            CompensationTable(host, shared).isOfReversibleStep(step.node)
+            CompensationTable(host, shared).isDeferrable(step.node)
         else { return false }
         return !Rollbacks(in: history).precedesRedelivery(step.node, compensating: step.scope)
     }

@@ -32,18 +32,18 @@ struct StepCompensations {
         guard request.rollback != nil else { return [] }
         var operations: [TurnOperation] = table.add(to: step)
         register(request, at: step, result: result)
-        if request.isReversible { operations += table.markWithoutResult(step) }
+        operations += table.markWithoutResult(step)
         return operations
     }
 
-    /// Adds the compensation of a `rollbackOnFailure` step before an attempt starts, so that it survives any
-    /// interruption. That of a reversible step is due from then on, until a result replaces it (W164).
+    /// Adds the compensation of a reversible step before an attempt starts, so that it survives any
+    /// interruption. It is due from then on, until a result replaces it (W164).
     func addBeforeAttempt(of step: StepExecution) -> [TurnOperation] {
-        guard step.request.compensatesFailure else { return [] }
+        guard step.request.isReversible else { return [] }
         let hasEntry: Bool = shared.core.history.rollback(of: step.node) != nil
         var operations: [TurnOperation] = hasEntry ? [] : table.add(to: step.node)
         register(step.request, at: step.node, result: nil)
-        if step.request.isReversible { operations += table.makeDue(under: step.node) }
+        operations += table.makeDue(under: step.node)
         return operations
     }
 
@@ -57,20 +57,9 @@ struct StepCompensations {
     /// `result` is nil if the step has failed or has not finished.
     func register(_ request: StepRequest, at step: WorkflowCore.Node, result: OperationResult?) {
         guard let rollback = request.rollback else { return }
-        let body: @Sendable () async throws -> Void
-        // If the compensation needs a result that could not be stored, it first repeats the step.
-        if result == nil, !request.rollsBackFailure, let attempt = attemptToFetchResult(of: step) {
-            body = {
-                let value = try await request.fetchUnstoredResult(as: attempt)
-                try await rollback.effect(.fresh(value))
-            }
-        } else {
-            body = { try await rollback.effect(result) }
-        }
         let handler = CompensationTable.StepHandler(
-            name: request.name, limit: request.limit, hasCommit: request.commit != nil,
-            isReversible: request.isReversible, job: request.job, input: request.input, rollback: rollback,
-            body: body)
+            name: request.name, limit: request.limit, job: request.job, input: request.input,
+            rollback: rollback, body: { try await rollback.effect(result) })
         table.register(.step(handler), for: step)
     }
 
@@ -84,15 +73,6 @@ struct StepCompensations {
         }
     }
 
-    /// Returns the next attempt of a step that failed only because its result could not be stored.
-    private func attemptToFetchResult(of step: WorkflowCore.Node) -> StepAttempt? {
-        let recorded = shared.core.history.recordedOperation(at: step)
-        guard case .step(.failed(let failure, _), let attempts, _, _)? = recorded,
-            failure.type == FailureRecord.unstorableResult
-        else { return nil }
-        return steps.attempt(attempts + 1, at: step)
-    }
-
     /// Registers the compensation closure of the step at which the replay stops.
     func register(interrupted request: StepRequest) {
         guard recorder.isOpen(request.scope),
@@ -101,25 +81,5 @@ struct StepCompensations {
             recorded.isOpen || recorder.stopsSkippedCode(in: request.scope)
         else { return }
         register(request, at: node, result: recorded.recordedResult.map(OperationResult.recorded))
-    }
-}
-
-extension StepRequest {
-    /// Repeats a step whose result could not be stored, because its compensation needs that result. The step
-    /// keeps its idempotency key. Throws `Unretryable` if it allows only one attempt.
-    fileprivate func fetchUnstoredResult(as attempt: StepAttempt) async throws -> any Sendable {
-        guard retry.retries != 0 else {
-            throw Unretryable(
-                """
-                the result of step "\(name)" could not be stored and the step allows only one attempt; \
-                use rollbackOnFailure to compensate it without a result
-                """)
-        }
-        do {
-            return try await StepAttempt.$current.withValue(attempt) { try await effect() }.value
-        } catch let unstored as UnstorableResult {
-            // The result is still unstorable, but the compensation needs it only in memory.
-            return unstored.value
-        }
     }
 }

@@ -304,9 +304,4 @@ extension StepExecution: AttemptControl {
     }
 }
 
-extension StepRequest {
-    /// Whether the step must be compensated even if it fails or is interrupted.
-    var compensatesFailure: Bool { rollsBackFailure && rollback != nil }
-}
-
 typealias StepContinuation = UnsafeContinuation<OperationResult, any Error>

@@ -141,7 +141,7 @@ struct StepFailures {
         guard let entry else { return }
         let value = result?.value ?? step.unstoredResult
         // A body that returned a value has taken effect, even though the step fails.
-        let needsCompensation = value != nil || (step.request.rollsBackFailure && progress.attempts > 0)
+        let needsCompensation = value != nil || progress.attempts > 0
         let compensation: [TurnOperation] =
             needsCompensation ? compensations.add(failed: step.request, at: step.node, result: value) : []
         let subject = subject(of: step)

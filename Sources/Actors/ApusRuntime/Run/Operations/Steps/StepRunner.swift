@@ -149,7 +149,7 @@ struct StepRunner {
         let isPostponed = host.defersSteps
         let (ticket, decision) = shared.core.open(
             node, in: request.scope, retry: request.retry, isRollback: request.isRollback,
-            compensatesFailure: request.compensatesFailure, isRenamed: request.formerName != nil,
+            compensatesFailure: request.isReversible, isRenamed: request.formerName != nil,
             input: request.input?.json, recorded: recorded, isPostponed: isPostponed,
             needsPermit: permits.areNeeded(for: request, isPostponed: isPostponed), at: host.now)
         let step = register(request, at: node, ticket: ticket, resuming: continuation)
