@@ -72,8 +72,8 @@ struct Fan: DurableActor {
             }
         case .remote: _ = try await branch.step("work", on: RemoteTask<Int, Int>(task), input: item)
         case .compensation:
-            try await branch.step("work") {
-            } rollback: {
+            try await branch.reversible("work", input: NoInput()) { _, _ in
+            } rollback: { _, _ in
             }
         case .child:
             let key = branch.uuid()

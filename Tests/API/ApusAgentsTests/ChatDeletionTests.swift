@@ -7,9 +7,9 @@ import Testing
 /// Pays, and then waits a minute for the delivery.
 private func purchase<Kind: ChatAgent>(_ effects: Effects) -> Tool<Kind> {
     .workflow("buy", "", needsApproval: .when { $0 > 100 }) { (scope, _: Int) -> Void in
-        try await scope.step("pay") {
+        try await scope.reversible("pay", input: NoInput()) { _, _ in
             effects.perform("pay")
-        } rollback: {
+        } rollback: { _, _ in
             effects.perform("refund")
         }
         try await scope.sleep("delivery", for: .minutes(1))

@@ -111,8 +111,8 @@ struct ChatRecoveryTests {
         let old: [Tool<Support>] = [
             set("old"), .step("look", "") { (_: Int) in "seen" },
             .workflow("hold", "") { (scope, _: Assignment) in
-                try await scope.step("reserve") {
-                } rollback: {
+                try await scope.reversible("reserve", input: NoInput()) { _, _ in
+                } rollback: { _, _ in
                 }
                 try await scope.sleep("long", for: .days(1))
             },
@@ -170,11 +170,12 @@ struct ChatRecoveryTests {
         let fill = Tool<Support>.workflow("fill", "") { (scope, _: NoInput) -> Void in
             try await scope.sleep("first", for: .seconds(1))
             try await scope.forEach("all", over: [1, 1_100_000], limit: 1) { branch, size -> Void in
-                try await branch.step("fetch") {
+                try await branch.reversible("fetch", input: NoInput()) { _, _ in
                 } commit: {
                     $0.state.text = String(repeating: "x", count: size)
-                } rollback: {
+                } rollback: { _, _ in
                     effects.perform("undo")
+                } rollbackCommit: { _ in
                 }
             }
         }

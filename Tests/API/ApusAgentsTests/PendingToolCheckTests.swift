@@ -34,7 +34,7 @@ private struct Clerk<Input: Codable & Sendable>: DurableActor {
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         let waiting: Tool<Self> = .workflow(toolName, "") { (scope, _: Input) in
-            try await scope.step("charge", {}, rollback: {})
+            try await scope.reversible("charge", input: NoInput(), { _, _ in }, rollback: { _, _ in })
             try await scope.sleep("wait", for: .days(1))
             return "paid"
         }

@@ -61,9 +61,9 @@ struct Support: ChatAgent {
             },
             .workflow("refund", "Refund", needsApproval: .when { $0 >= 100 }) {
                 [effects] (scope, cents: Int) in
-                try await scope.step("pay", rollbackOnFailure: true) {
+                try await scope.reversible("pay", input: NoInput()) { _, _ in
                     effects.perform("pay")
-                } rollback: {
+                } rollback: { _, _ in
                     effects.perform("unpay")
                 }
                 if cents == 13 { throw ToolError("unlucky amount") }

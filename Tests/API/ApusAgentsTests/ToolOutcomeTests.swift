@@ -100,7 +100,7 @@ struct ToolOutcomeTests {
                     return count < 45 ? .again : .done(count)
                 }
             case .reversedStep, .finalStep:
-                try await scope.step("first", {}, rollback: {})
+                try await scope.reversible("first", input: NoInput(), { _, _ in }, rollback: { _, _ in })
                 if self == .finalStep { try await scope.rollbackCheckpoint("final") }
             case .modelCall:
                 _ = try await scope.generate(

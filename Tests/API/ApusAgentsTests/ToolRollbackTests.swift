@@ -49,9 +49,9 @@ private struct Market: Registry {
 extension Workflow {
     /// The effect "confirm" shows that the payment is recorded, so that a rollback must refund it.
     fileprivate mutating func buy(_ item: String, _ effects: Effects) async throws {
-        try await step("pay") {
+        try await reversible("pay", input: NoInput()) { _, _ in
             effects.perform("pay \(item)")
-        } rollback: {
+        } rollback: { _, _ in
             effects.perform("refund \(item)")
         }
         try await step("confirm") { effects.perform("confirm \(item)") }

@@ -35,9 +35,9 @@ private protocol Member: ChatAgent { var ledger: Ledger { get } }
 extension Member {
     func run(_ workflow: inout Workflow<Self>) async throws {
         let buy = Tool<Self>.workflow("buy", "") { [ledger] (scope, _: Errand) -> Void in
-            try await scope.step("pay") {
+            try await scope.reversible("pay", input: NoInput()) { _, _ in
                 ledger.add("pay")
-            } rollback: {
+            } rollback: { _, _ in
                 ledger.add("refund")
             }
             try await scope.sleep("delivery", for: .days(1))

@@ -490,9 +490,9 @@ struct DeployVerdictTests {
             { workflow in
                 switch release {
                 case 0:
-                    try await workflow.step("reserve") {
+                    try await workflow.reversible("reserve", input: NoInput()) { _, _ in
                         1
-                    } rollback: { _ in
+                    } rollback: { _, _ in
                     }
                 case 1: try await workflow.step("reserve") { 1 }
                 default: try await workflow.removed("reserve", was: .step)

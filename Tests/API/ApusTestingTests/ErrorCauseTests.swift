@@ -62,8 +62,8 @@ private struct Relay: DurableActor {
         case (.deadline, _):
             try await workflow.withDeadline("deadline", in: .days(9)) { try await fail(rest, &$0) }
         case (.compensatedChild, _):
-            try await workflow.step("reserve") {
-            } rollback: {
+            try await workflow.reversible("reserve", input: NoInput()) { _, _ in
+            } rollback: { _, _ in
             }
             fallthrough
         case (.child, _):

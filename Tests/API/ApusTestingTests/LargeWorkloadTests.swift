@@ -35,9 +35,9 @@ struct LargeWorkloadTests {
             try await workflow.loop("nights") { night in
                 if hasCheckpoint { try await night.rollbackCheckpoint("final") }
                 try await night.forEach("all", over: Array(0..<5)) { branch, item in
-                    try await branch.step("check") {
+                    try await branch.reversible("check", input: NoInput()) { _, _ in
                         effects.add(item)
-                    } rollback: {
+                    } rollback: { _, _ in
                     }
                 }
                 try await night.sleep("pause", for: .days(1))

@@ -20,12 +20,13 @@ private struct Booking: DurableActor {
 
     func run(_ workflow: inout Workflow<Self>) async throws -> Int {
         let scenario = workflow.key.parts[1]
-        let seat = try await workflow.step("book", retry: RetryPolicy(retries: 1, initial: .zero)) {
-            (attempt: StepAttempt) -> Int in
+        let seat = try await workflow.reversible(
+            "book", input: NoInput(), retry: RetryPolicy(retries: 1, initial: .zero)
+        ) { (_, attempt: StepAttempt) -> Int in
             effects.add("book \(Tenant.current)")
             if scenario == "down" || scenario == "flaky" && attempt.number == 1 { throw Outage() }
             return 7
-        } rollback: { _ in
+        } rollback: { _, _ in
             effects.add("cancel \(Tenant.current)")
         }
         guard scenario == "flaky" else { return seat }

@@ -400,9 +400,9 @@ struct PendingVerdictTests {
     func repeatedNameDoesNotBlockCompensation() async throws {
         let compensations = Atomic<Int>(0)
         let node = try await TestNode.running { workflow in
-            try await workflow.step("work") {
+            try await workflow.reversible("work", input: NoInput()) { _, _ in
                 1
-            } rollback: { _ in
+            } rollback: { _, _ in
                 compensations.add(1, ordering: .relaxed)
             }
             for _ in 0..<3 where (try? await workflow.next("wait", from: \.go)) != nil { return }

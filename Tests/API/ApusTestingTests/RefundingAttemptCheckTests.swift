@@ -25,17 +25,17 @@ private struct Booking: DurableActor {
             "offers",
             Branch("winner") { branch in
                 try await branch.wait("ready") { $0.hasLoserPaid }
-                try await branch.step("pay") {
+                try await branch.reversible("pay", input: NoInput()) { _, _ in
                     1
-                } rollback: { _ in
+                } rollback: { _, _ in
                     throw RetryAfter(.hours(1))
                 }
                 return 1
             },
             Branch("loser") { branch in
-                try await branch.step("pay") {
+                try await branch.reversible("pay", input: NoInput()) { _, _ in
                     1
-                } rollback: { _ in
+                } rollback: { _, _ in
                 }
                 try await branch.turn("paid") { $0.state.hasLoserPaid = true }
                 try await branch.sleep("wait", for: .hours(24))

@@ -27,9 +27,9 @@ private struct Diary: DurableActor {
         let logger = workflow.logger
         logger.debug("hidden")
         logger.info("start", error: Unretryable("cause"))
-        try await workflow.step("reserve") {
+        try await workflow.reversible("reserve", input: NoInput()) { _, _ in
             logger.info("reserve")
-        } rollback: {
+        } rollback: { _, _ in
             logger.info("release")
         }
         logger.info("reserved")

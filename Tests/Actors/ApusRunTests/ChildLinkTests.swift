@@ -38,9 +38,9 @@ struct ChildLinkTests {
         func run(_ workflow: inout Workflow<Self>) async throws -> String {
             guard let input = try workflow.input else { return "" }
             let log = log
-            try await workflow.step(isChanged ? "other" : "mail") {
+            try await workflow.reversible(isChanged ? "other" : "mail", input: NoInput()) { _, _ in
                 log.record(input)
-            } rollback: {
+            } rollback: { _, _ in
                 log.record("undo")
             }
             if input == "wait" { _ = try await workflow.next("go", from: \.go) }

@@ -39,9 +39,9 @@ private struct Supplier: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws -> String {
         let part = try workflow.input?.part ?? "nothing"
         guard part != "nothing" else { throw Unretryable("nobody asked") }
-        try await workflow.step("order") { [log] in
+        try await workflow.reversible("order", input: NoInput()) { [log] _, _ in
             log.record("ordered \(part)")
-        } rollback: { [log] in
+        } rollback: { [log] _, _ in
             log.record("sent \(part) back")
         }
         try await workflow.sleep("delivery", for: part == "wheel" ? .days(10) : .seconds(5))

@@ -33,11 +33,11 @@ struct CrashLoopTests {
     func onlyErrorsConsumeRetries() async throws {
         let seen = try await runLive { workflow, log in
             for order in 1...2 {
-                try await workflow.step("pay \(order)", retry: .upTo(1)) {
+                try await workflow.reversible("pay \(order)", input: NoInput(), retry: .upTo(1)) { _, _ in
                     log.record("pay")
                     // Attempt 5 throws, attempt 7 succeeds, and all others crash.
                     if StepAttempt.current?.number == 5 { throw Oops("busy") }
-                } rollback: {
+                } rollback: { _, _ in
                     log.record("refund")
                 }
             }
@@ -124,8 +124,8 @@ struct CrashLoopTests {
     @Test("W13: a quarantined run is not rolled back, and resumes once its step stops crashing")
     func quarantinedRunCanResume() async throws {
         let seen = try await runLive { workflow, log in
-            try await workflow.step("first") {
-            } rollback: {
+            try await workflow.reversible("first", input: NoInput()) { _, _ in
+            } rollback: { _, _ in
                 log.record("undo")
             }
             try await workflow.step("deadly") { log.record("deadly") }

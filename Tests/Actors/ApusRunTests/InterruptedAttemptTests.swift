@@ -93,8 +93,8 @@ struct InterruptedAttemptTests {
     @Test("A crash during a step does not count as an attempt of a later compensation")
     func crashDoesNotCountAgainstCompensation() async throws {
         let seen = try await runLive { workflow, log in
-            try await workflow.step("reserve") {
-            } rollback: {
+            try await workflow.reversible("reserve", input: NoInput()) { _, _ in
+            } rollback: { _, _ in
                 log.record("release")
             }
             try await workflow.step("pay", timeout: nil) {

@@ -8,9 +8,9 @@ import Testing
 @Suite("Commands during a compensation")
 struct InterruptedRollbackTests {
     private static let order: LabActor.Script = { workflow, log in
-        try await workflow.step("reserve") {
+        try await workflow.reversible("reserve", input: NoInput()) { _, _ in
             log.record("reserve")
-        } rollback: {
+        } rollback: { _, _ in
             log.record("release")
             if log.entries.count == 2 { try await Task.sleep(for: .seconds(1_000)) }
         }

@@ -14,21 +14,21 @@ import Testing
 struct InterruptedStepTests {
     /// Runs a step that hangs under its first idempotency key and succeeds under any later key.
     private static func charge(_ workflow: inout Workflow<LabActor>, _ log: EffectLog) async throws {
-        try await workflow.step("charge", timeout: nil, rollbackOnFailure: true) { attempt -> Int in
+        try await workflow.reversible("charge", input: NoInput(), timeout: nil) { _, attempt -> Int in
             log.record("charge")
             if log.entries.first(where: { $0.name == "charge" })?.idempotencyKey == attempt.idempotencyKey {
                 try await Task.sleep(for: .seconds(3_600))
             }
             return 7
-        } rollback: { receipt in
-            log.record("refund \(receipt.map(String.init) ?? "unknown")")
+        } rollback: { _, step in
+            log.record("refund \(step.result.map(String.init) ?? "unknown")")
         }
     }
 
     private static let order: LabActor.Script = { workflow, log in
-        try await workflow.step("reserve") {
+        try await workflow.reversible("reserve", input: NoInput()) { _, _ in
             log.record("reserve")
-        } rollback: {
+        } rollback: { _, _ in
             log.record("release")
         }
         try await charge(&workflow, log)
@@ -183,11 +183,11 @@ struct InterruptedStepTests {
     func unstorableResultIsCompensated() async throws {
         let effects = try await inAllModes(expecting: ["failed", "measure", "undo inf", "measure"]) {
             workflow, log in
-            try await workflow.step("measure") { () -> Double in
+            try await workflow.reversible("measure", input: NoInput()) { _, _ -> Double in
                 log.record("measure")
                 return .infinity
-            } rollback: { value in
-                log.record("undo \(value)")
+            } rollback: { _, step in
+                log.record("undo \(step.result ?? 0)")
             }
         } _: { node -> [String] in
             try await node.create()
@@ -232,8 +232,8 @@ struct InterruptedStepTests {
         }
 
         func run(_ workflow: inout Workflow<Self>) async throws {
-            try await workflow.step("reserve") {
-            } rollback: {
+            try await workflow.reversible("reserve", input: NoInput()) { _, _ in
+            } rollback: { _, _ in
             }
             _ = try await workflow.next("go", from: \.go)
         }

@@ -49,8 +49,8 @@ struct RestartDuringRollbackTests {
 
         func run(_ workflow: inout Workflow<Self>) async throws -> String {
             let input = try workflow.requiredInput
-            try await workflow.step("reserve") {
-            } rollback: { [gate] in
+            try await workflow.reversible("reserve", input: NoInput()) { _, _ in
+            } rollback: { [gate] _, _ in
                 try await gate.pass()
             }
             if input == "fail" { throw Rejected() }

@@ -123,9 +123,9 @@ struct RewindTests {
         let expected = ["failed", "actor.not_recoverable", "done", "completed"]
         try await inAllModes(expecting: expected) { workflow, log in
             try await workflow.step("look") { log.record("look") }
-            try await workflow.step("reserve") {
+            try await workflow.reversible("reserve", input: NoInput()) { _, _ in
                 log.record("reserve")
-            } rollback: {
+            } rollback: { _, _ in
                 log.record("release")
             }
             try await workflow.step("charge", retry: .upTo(1)) {

@@ -22,25 +22,26 @@ struct RollbackTests {
         let effects = try await inAllModes(expecting: [
             "failed", "no stock", "failed", "before", "reserve", "charge r-1", "refund 42", "release r-1",
         ]) { workflow, log in
-            try await workflow.step("before") {
+            try await workflow.reversible("before", input: NoInput()) { _, _ in
                 log.record("before")
-            } rollback: {
+            } rollback: { _, _ in
                 log.record("undo before")
             }
             try await workflow.rollbackCheckpoint("from-here")
-            let id = try await workflow.step("reserve") {
+            let id = try await workflow.reversible("reserve", input: NoInput()) { _, _ in
                 log.record("reserve")
                 return "r-1"
-            } rollback: { id in
-                log.record("release \(id)")
+            } rollback: { _, step in
+                log.record("release \(step.result ?? "")")
             }
-            _ = try await workflow.step("charge") {
+            _ = try await workflow.reversible("charge", input: NoInput()) { _, _ in
                 log.record("charge \(id)")
                 return 42
             } commit: { turn, amount in
                 turn.state.count = amount
-            } rollback: { amount in
-                log.record("refund \(amount)")
+            } rollback: { _, step in
+                log.record("refund \(step.result ?? 0)")
+            } rollbackCommit: { _, _ in
             }
             try await workflow.sleep("nap", for: .seconds(5))
             throw Oops("no stock")
@@ -60,9 +61,9 @@ struct RollbackTests {
             expecting: ["failed", "nine", "failed"] + made + made.reversed().map { "undo \($0)" }
         ) { workflow, log in
             @Sendable func make(_ name: String, _ scope: inout Workflow<LabActor>) async throws {
-                try await scope.step(name) {
+                try await scope.reversible(name, input: NoInput()) { _, _ in
                     log.record(name)
-                } rollback: {
+                } rollback: { _, _ in
                     log.record("undo \(name)")
                 }
             }
@@ -102,12 +103,12 @@ struct RollbackTests {
     func rollbackContinuesAfterFailure() async throws {
         try await inAllModes(expecting: ["failed", "end", "failed", "try", "undo first", "true"]) {
             workflow, log in
-            try await workflow.step("first") {
-            } rollback: {
+            try await workflow.reversible("first", input: NoInput()) { _, _ in
+            } rollback: { _, _ in
                 log.record("undo first")
             }
-            try await workflow.step("second") {
-            } rollback: {
+            try await workflow.reversible("second", input: NoInput()) { _, _ in
+            } rollback: { _, _ in
                 log.record("try")
                 throw Unretryable("the shop is closed")
             }
@@ -123,15 +124,15 @@ struct RollbackTests {
     func failedStepNeedsRollbackOnFailure() async throws {
         try await inAllModes(expecting: ["failed", "undo partly"]) { workflow, log in
             do {
-                try await workflow.step("plain") {
+                try await workflow.reversible("plain", input: NoInput()) { _, _ in
                     throw Unretryable("no")
-                } rollback: {
+                } rollback: { _, _ in
                     log.record("never")
                 }
             } catch is StepFailure {}
-            try await workflow.step("partly", rollbackOnFailure: true) {
+            try await workflow.reversible("partly", input: NoInput()) { _, _ in
                 throw Unretryable("half")
-            } rollback: {
+            } rollback: { _, _ in
                 log.record("undo partly")
             }
         } _: { node in
@@ -146,18 +147,19 @@ struct RollbackTests {
             let notes = isCaught ? #"["no such order"]"# : "[]"
             try await inAllModes(expecting: ["failed", "charge", "refund 42", "release", notes]) {
                 workflow, log in
-                try await workflow.step("reserve") {
-                } rollback: {
+                try await workflow.reversible("reserve", input: NoInput()) { _, _ in
+                } rollback: { _, _ in
                     log.record("release")
                 }
                 do {
-                    _ = try await workflow.step("charge") {
+                    _ = try await workflow.reversible("charge", input: NoInput()) { _, _ in
                         log.record("charge")
                         return 42
                     } commit: { _, _ in
                         throw Oops("no such order")
-                    } rollback: { amount in
-                        log.record("refund \(amount)")
+                    } rollback: { _, step in
+                        log.record("refund \(step.result ?? 0)")
+                    } rollbackCommit: { _, _ in
                     }
                 } catch let failure as StepFailure where isCaught {
                     let text = failure.message
@@ -180,23 +182,23 @@ struct RollbackTests {
     @Test("W44: an attempt returns its failure as a value, and can roll back only its own steps")
     func attemptRollsBackOnlyOwnSteps() async throws {
         let (seen, _) = try await labHarness { workflow, log in
-            try await workflow.step("outer") {
-            } rollback: {
+            try await workflow.reversible("outer", input: NoInput()) { _, _ in
+            } rollback: { _, _ in
                 log.record("undo outer")
             }
             let good = try await workflow.attempt("good") { scope in
-                try await scope.step("kept") {
+                try await scope.reversible("kept", input: NoInput()) { _, _ in
                     5
-                } rollback: {
-                    log.record("undo kept \($0)")
+                } rollback: { _, step in
+                    log.record("undo kept \(step.result ?? 0)")
                 }
             }
             let bad = try await workflow.attempt("bad", rollback: true) { scope in
                 try await scope.join(
                     "both",
                     Branch("x") { branch in
-                        try await branch.step("x") {
-                        } rollback: {
+                        try await branch.reversible("x", input: NoInput()) { _, _ in
+                        } rollback: { _, _ in
                             log.record("undo x")
                         }
                     },
@@ -221,18 +223,18 @@ struct RollbackTests {
             try await workflow.loop("checkout-loop") { loop in
                 let order = try await loop.next("wait-order", from: \.jobs)
                 try await loop.rollbackCheckpoint("checkout-checkpoint")
-                _ = try await loop.step("reserve-inventory") {
+                _ = try await loop.reversible("reserve-inventory", input: NoInput()) { _, _ in
                     log.record("reserve \(order.body)")
                     return order.body
-                } rollback: { reservation in
-                    log.record("release \(reservation)")
+                } rollback: { _, step in
+                    log.record("release \(step.result ?? "")")
                 }
-                _ = try await loop.step("charge-card") {
+                _ = try await loop.reversible("charge-card", input: NoInput()) { _, _ in
                     if order.body == "c" { throw Unretryable("refused") }
                     log.record("charge \(order.body)")
                     return order.body
-                } rollback: { charge in
-                    log.record("refund \(charge)")
+                } rollback: { _, step in
+                    if let charged = step.result { log.record("refund \(charged)") }
                 }
                 try await loop.turn("confirm") { $0.state.notes.append(order.body) }
             }
@@ -248,8 +250,8 @@ struct RollbackTests {
         @Sendable func script(_ hasRollback: Bool) -> LabActor.Script {
             { workflow, log in
                 if hasRollback {
-                    try await workflow.step("make") {
-                    } rollback: {
+                    try await workflow.reversible("make", input: NoInput()) { _, _ in
+                    } rollback: { _, _ in
                         log.record("undo")
                     }
                 } else {
@@ -282,9 +284,9 @@ struct RollbackTests {
             _ = try await workflow.race(
                 "r", Branch("quick") { branch in try await branch.next("take", from: \.numbers).body },
                 Branch("slow") { branch in
-                    try await branch.step("make") {
+                    try await branch.reversible("make", input: NoInput()) { _, _ in
                         log.record("make")
-                    } rollback: {
+                    } rollback: { _, _ in
                         log.record("undo")
                     }
                     try await branch.sleep("long", for: .days(1))
@@ -335,14 +337,14 @@ struct RollbackTests {
             try await workflow.join(
                 "j",
                 Branch("a") { branch in
-                    try await branch.step("a") {
-                    } rollback: {
+                    try await branch.reversible("a", input: NoInput()) { _, _ in
+                    } rollback: { _, _ in
                         log.record("undo a")
                     }
                 },
                 Branch("b") { branch in
-                    try await branch.step("b") {
-                    } rollback: {
+                    try await branch.reversible("b", input: NoInput()) { _, _ in
+                    } rollback: { _, _ in
                         log.record("deadly")
                     }
                 })

@@ -101,10 +101,10 @@ struct RunComponentTests {
 
     private static let saga: LabActor.Script = { workflow, log in
         for name in ["a", "b"] {
-            try await workflow.step(name) {
+            try await workflow.reversible(name, input: name) { name, _ in
                 name
-            } rollback: {
-                log.record("undo \($0)")
+            } rollback: { name, _ in
+                log.record("undo \(name)")
             }
         }
         _ = try await workflow.next("wait", from: \.jobs)

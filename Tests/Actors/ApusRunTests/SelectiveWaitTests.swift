@@ -119,10 +119,10 @@ struct SelectiveWaitTests {
     func stopCompensatesRunningStep() async throws {
         try await inAllModes(expecting: ["completed", "acknowledged", "undo"]) { workflow, log in
             try await workflow.run("job", until: \.jobs) { work in
-                try await work.step("long", timeout: nil, rollbackOnFailure: true) {
+                try await work.reversible("long", input: NoInput(), timeout: nil) { _, _ in
                     log.record("attempt")
                     try await Task.sleep(for: .seconds(600))
-                } rollback: {
+                } rollback: { _, _ in
                     log.record("undo")
                 }
             }

@@ -133,31 +133,32 @@ struct StepInputTests {
             "failed", "11", "1 2 3 4 5 6", "undo f -1", "undo e 5", "undo c", "undo a 1",
         ]
         try await inAllModes(expecting: expected) { workflow, log in
-            try await workflow.step("a", input: 1) { value, _ in
+            try await workflow.reversible("a", input: 1) { value, _ in
                 value
             } commit: {
                 $0.state.count += $1
-            } rollback: {
-                log.record("undo a \($0)")
+            } rollback: { _, step in
+                log.record("undo a \(step.result ?? -1)")
+            } rollbackCommit: { _, _ in
             }
             let three = try await workflow.step("b", input: 2) { $0 + 1 }
-            try await workflow.step("c", input: three) { _, _ in
-            } rollback: {
+            try await workflow.reversible("c", input: three) { _, _ in
+            } rollback: { _, _ in
                 log.record("undo c")
             }
             try await workflow.step("d", input: 4) { _ in
             } commit: {
                 $0.state.count += 10
             }
-            try await workflow.step("e", input: 5, rollbackOnFailure: true) { value, _ in
+            try await workflow.reversible("e", input: 5) { value, _ in
                 value
-            } rollback: {
-                log.record("undo e \($0 ?? -1)")
+            } rollback: { _, step in
+                log.record("undo e \(step.result ?? -1)")
             }
-            try await workflow.step("f", input: 6, rollbackOnFailure: true) { _ -> Int in
+            try await workflow.reversible("f", input: 6) { _, _ -> Int in
                 throw Unretryable("no")
-            } rollback: {
-                log.record("undo f \($0 ?? -1)")
+            } rollback: { _, step in
+                log.record("undo f \(step.result ?? -1)")
             }
         } _: { node in
             try await node.create()

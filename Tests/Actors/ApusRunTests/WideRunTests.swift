@@ -37,8 +37,9 @@ struct WideRunTests {
         let items = Array(0..<150)
         try await runLive { workflow, log in
             let received = try await workflow.forEach("items", over: items) { branch, item in
-                try await branch.step("reserve", limit: .concurrency("stock", 20)) {
-                } rollback: {
+                try await branch.reversible("reserve", input: NoInput(), limit: .concurrency("stock", 20)) {
+                    _, _ in
+                } rollback: { _, _ in
                     log.record("\(item)")
                 }
                 return try await branch.race(

@@ -107,12 +107,12 @@ struct Payers: Registry { var payer = Payer() }
 extension Workflow<Payer> {
     @discardableResult
     mutating func charge(_ service: PaymentService, for order: String = "lamp") async throws -> String {
-        try await step("charge", input: order, rollbackOnFailure: true) { order, attempt in
+        try await reversible("charge", input: order) { order, attempt in
             try service.charge(order, attempt)
         } commit: { turn, _ in
             turn.state.credit += 100
-        } rollback: { _ in
-            try service.refund(ReversedOperation.current.idempotencyKey)
+        } rollback: { _, step in
+            try service.refund(step.idempotencyKey)
         } rollbackCommit: { turn, _ in
             turn.state.credit -= 100
         }

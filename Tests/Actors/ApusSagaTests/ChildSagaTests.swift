@@ -17,10 +17,11 @@ struct ChildSagaTests {
     /// A child whose rejected refund is owed without being retried.
     private static let owingChild: Sale.Script = { workflow, provider in
         let request = SagaProvider.Request(order: "lamp")
-        try await workflow.step(provider.state.isDeployed ? "renamed" : "card") { attempt in
+        try await workflow.reversible(provider.state.isDeployed ? "renamed" : "card", input: NoInput()) {
+            _, attempt in
             try await provider.perform("card", request, key: attempt.idempotencyKey)
-        } rollback: { _ in
-            try await provider.reverse(request, key: ReversedOperation.current.idempotencyKey ?? "")
+        } rollback: { _, step in
+            try await provider.reverse(request, key: step.idempotencyKey)
         }
     }
 

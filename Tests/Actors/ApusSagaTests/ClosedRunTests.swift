@@ -207,8 +207,8 @@ struct ClosedRunTests {
     @Test("A closed child is a problem while it owes a rollback, which `recover` retries")
     func closedChildRetriesOwedRollback() throws {
         let child: Sale.Script = { workflow, provider in
-            try await workflow.step("hold") {
-            } rollback: {
+            try await workflow.reversible("hold", input: NoInput()) { _, _ in
+            } rollback: { _, _ in
                 try await provider.reverse(SagaProvider.Request(order: "lamp"), key: "hold")
             }
             try await Self.screenedPayment(&workflow, provider)

@@ -98,9 +98,9 @@ struct CommandTableTests {
     private static let attemptWithTwoRollbacks: Payer.Script = { workflow, service in
         _ = try await workflow.attempt("try", rollback: true) { scope in
             let key: String = try await scope.charge(service)
-            try await scope.step("ship", rollbackOnFailure: true) {
+            try await scope.reversible("ship", input: NoInput()) { _, _ in
                 try service.ship(key)
-            } rollback: {
+            } rollback: { _, _ in
                 try service.refund(nil)
             }
         }
@@ -109,7 +109,6 @@ struct CommandTableTests {
     private func scenarios(ofOperation state: String) -> [Scenario] {
         switch state {
         case "Completed": [Scenario(script: Billing.saga, shipping: .busy)]
-        case "Unfinished, with rollbackOnFailure": [Scenario(script: Billing.saga, charging: .busy)]
         case "In the current body of consume": [Scenario(script: Billing.consumer, shipping: .busy)]
         case "Its scope is rolling back":
             [

@@ -190,8 +190,8 @@ struct ConsumerTests {
         let node = try start(["a"]) { workflow, _ in
             try await workflow.withDeadline("limit", in: .minutes(5)) { (work) -> Void in
                 try await work.consume("jobs", from: \.jobs) { scope, _ in
-                    try await scope.step("book") {
-                    } rollback: {
+                    try await scope.reversible("book", input: NoInput()) { _, _ in
+                    } rollback: { _, _ in
                         try Self.failOnce()
                     }
                     try await scope.sleep("long", for: .days(1))
@@ -213,8 +213,8 @@ struct ConsumerTests {
     func failedHandlerStaysFailed() throws {
         let node = try start(["a"]) { workflow, log in
             try await workflow.consume("jobs", from: \.jobs) { scope, _ in
-                try await scope.step("charge") {
-                } rollback: {
+                try await scope.reversible("charge", input: NoInput()) { _, _ in
+                } rollback: { _, _ in
                     try Self.failOnce()
                 }
                 if log.names.isEmpty { throw Oops("bug") }
@@ -263,8 +263,8 @@ struct ConsumerTests {
         let node = try start(["a", "b", "bad"]) { workflow, _ in
             try await workflow.loop("jobs") { loop in
                 let job = try await loop.next("job", from: \.jobs)
-                try await loop.step("charge") {
-                } rollback: {
+                try await loop.reversible("charge", input: NoInput()) { _, _ in
+                } rollback: { _, _ in
                 }
                 if job.body == "bad" { throw Oops("bad") }
             }
@@ -334,8 +334,8 @@ struct ConsumerTests {
     func rejectedCatchBlockIsLogged(byCommand: Bool) throws {
         let node = try start { workflow, _ in
             try await workflow.withDeadline("due", in: .hours(1)) { branch in
-                try await branch.step("charge") {
-                } rollback: {
+                try await branch.reversible("charge", input: NoInput()) { _, _ in
+                } rollback: { _, _ in
                 }
                 do { try await branch.sleep("long", for: .days(1)) } catch {
                     try await branch.turn("put-back") { $0.state.count -= 1 }

@@ -22,9 +22,9 @@ struct DeferredDestructionTests {
                 }
             }
             if site == .rollbackCommit {
-                try await workflow.step("open") {
+                try await workflow.reversible("open", input: NoInput()) { _, _ in
                 } commit: { _ in
-                } rollback: {
+                } rollback: { _, _ in
                 } rollbackCommit: {
                     $0.destroy()
                 }

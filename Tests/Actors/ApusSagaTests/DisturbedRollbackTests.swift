@@ -145,10 +145,10 @@ struct DisturbedRollbackTests {
         let script: Sale.Script = { workflow, provider in
             _ = try? await workflow.attempt("booking", rollback: true) { body in
                 try await Self.pay(in: scope, provider, &body)
-                _ = try await body.step("later") {
+                _ = try await body.reversible("later", input: NoInput()) { _, _ in
                     provider.open.count
-                } rollback: { charges in
-                    #expect(provider.open.count == charges, "the card is refunded before the later step")
+                } rollback: { _, step in
+                    #expect(provider.open.count == step.result, "the card is refunded before the later step")
                 }
                 throw Rejected()
             }

@@ -168,9 +168,10 @@ struct OwedRollbackTests {
     @Test("A rollback's commit is applied once, and one that throws is owed", arguments: 1...5)
     func rollbackCommitIsAppliedOnce(crashRecord: Int) throws {
         let billing = try owing { workflow, service in
-            try await workflow.step("charge") {
+            try await workflow.reversible("charge", input: NoInput()) { _, _ in
             } commit: { turn in
                 turn.state.credit += 100
+            } rollback: { _, _ in
             } rollbackCommit: { turn in
                 turn.state.credit -= 100
                 try service.refund(nil)
@@ -182,16 +183,6 @@ struct OwedRollbackTests {
         billing.node.restart(crashingAfter: crashRecord)
         try billing.send(.recover)
         #expect(try billing.state("credit") == 0 && billing.owed.isEmpty)
-        #expect(billing.node.logLines(with: "rollbackCommit") == [])
-    }
-
-    @Test("A commit that its rollback leaves behind is reported")
-    func remainingCommitIsReported() throws {
-        let billing = try Billing({ workflow, _ in
-            try await workflow.step("charge", {}, commit: { $0.state.credit += 100 }, rollback: {})
-            throw Unretryable("lost")
-        })
-        #expect(billing.node.logLines(with: "rollbackCommit").count == 1)
     }
 
     @Test("W51: a loop warns when it prunes an iteration that has a rollback", arguments: [2, 3, 6])

@@ -88,9 +88,10 @@ struct ReversibleTests {
             if provider.state.isDeployed {
                 try await workflow.use("card", of: provider)
             } else {
-                try await workflow.step("card", input: SagaProvider.Request(order: "lamp")) {
-                    try await provider.perform("card", $0, key: $1.idempotencyKey)
-                } rollback: { _ in
+                try await workflow.reversible("card", input: SagaProvider.Request(order: "lamp")) {
+                    value, attempt in
+                    try await provider.perform("card", value, key: attempt.idempotencyKey)
+                } rollback: { _, _ in
                 }
             }
             try await workflow.idle()

@@ -88,10 +88,10 @@ struct RollbackRetryTests {
         arguments: [ActorOptions.FailedRollbacks.owe, .retry], [false, true])
     func failedCommitDoesNotRepeatRefund(mode: ActorOptions.FailedRollbacks, restartsNode: Bool) throws {
         let script: Payer.Script = { workflow, service in
-            try await workflow.step("charge") {
+            try await workflow.reversible("charge", input: NoInput()) { _, _ in
             } commit: { turn in
                 turn.state.credit += 100
-            } rollback: {
+            } rollback: { _, _ in
                 service.change { $0.price -= 100 }
             } rollbackCommit: { turn in
                 turn.state.credit -= 100

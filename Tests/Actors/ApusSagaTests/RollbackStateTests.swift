@@ -43,9 +43,9 @@ struct RollbackStateTests {
     @Test("A rollback that waits for another one is already rolling back")
     func queuedRollbackIsRollingBack() throws {
         let billing = try Billing { workflow, service in
-            try await workflow.step("reserve") {
+            try await workflow.reversible("reserve", input: NoInput()) { _, _ in
                 1
-            } rollback: { _ in
+            } rollback: { _, _ in
             }
             try await Self.waiting(&workflow, service)
         }
@@ -97,13 +97,13 @@ struct RollbackStateTests {
     @Test("An observer learns that a rollback is due, although its entry has not changed")
     func observerReceivesNewStates() async throws {
         let script: LabActor.Script = { workflow, _ in
-            try await workflow.step("reserve") {
+            try await workflow.reversible("reserve", input: NoInput()) { _, _ in
                 1
-            } rollback: { _ in
+            } rollback: { _, _ in
             }
-            try await workflow.step("charge") {
+            try await workflow.reversible("charge", input: NoInput()) { _, _ in
                 2
-            } rollback: { _ in
+            } rollback: { _, _ in
                 throw RetryAfter(.days(1_000), "busy")
             }
             _ = try await workflow.next("take", from: \.jobs)

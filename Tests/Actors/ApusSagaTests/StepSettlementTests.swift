@@ -103,11 +103,11 @@ struct StepSettlementTests {
     @Test("A step stores its last lines")
     func lastLinesAreStored() throws {
         let script: Payer.Script = { workflow, _ in
-            try await workflow.step("export") { attempt in
+            try await workflow.reversible("export", input: NoInput()) { _, attempt in
                 for page in 0..<30 { attempt.logger.info("read", metadata: ["page": "\(page)"]) }
                 attempt.logger.debug("not stored")
                 if attempt.number == 1 { throw RetryAfter(.hours(1)) }
-            } rollback: {
+            } rollback: { _, _ in
                 for _ in 0..<5 { StepAttempt.current?.logger.error("\(String(repeating: "é", count: 900))") }
             }
             throw Unretryable("stop")

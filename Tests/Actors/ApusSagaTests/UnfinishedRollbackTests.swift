@@ -42,9 +42,9 @@ struct UnfinishedRollbackTests {
             } rollback: {
                 $0.state.taken -= 1
             }
-            try await workflow.step("charge") {
+            try await workflow.reversible("charge", input: NoInput()) { _, _ in
                 log.record("charge")
-            } rollback: {
+            } rollback: { _, _ in
                 try sendRefund()
             }
             try await workflow.sleep("delivery", for: .days(1))

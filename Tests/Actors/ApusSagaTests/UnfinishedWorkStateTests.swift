@@ -16,9 +16,9 @@ struct UnfinishedWorkStateTests {
     func workOfFailedHandlerIsRollingBack() throws {
         let script: Payer.Script = { workflow, service in
             try await workflow.consume("orders", from: \.orders) { handler, _ in
-                try await handler.step("reserve") {
+                try await handler.reversible("reserve", input: NoInput()) { _, _ in
                     1
-                } rollback: { _ in
+                } rollback: { _, _ in
                 }
                 try await handler.charge(service)
                 throw Unretryable("out of stock")
@@ -39,11 +39,12 @@ struct UnfinishedWorkStateTests {
     @Test("A step whose commit has failed is not rolled back if the code continues")
     func uncommittedStepIsNotRolledBack() throws {
         let billing = try Billing { workflow, _ in
-            _ = try? await workflow.step("charge") {
+            _ = try? await workflow.reversible("charge", input: NoInput()) { _, _ in
                 1
             } commit: { _, _ in
                 throw Unretryable("no room")
-            } rollback: { _ in
+            } rollback: { _, _ in
+            } rollbackCommit: { _, _ in
             }
             try await workflow.idle()
         }

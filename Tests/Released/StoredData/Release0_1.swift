@@ -60,9 +60,9 @@ enum Release0_1 {
             let sum = try await workflow.forEach("more", over: [1, 2, 3], limit: 2) { branch, item in
                 try await branch.step("price") { item }
             }.reduce(a + b, +)
-            try await workflow.step("pay", retry: .upTo(3), timeout: .seconds(5)) { "receipt-\(sum)" } commit: { turn, receipt in
+            try await workflow.reversible("pay", input: NoInput(), retry: .upTo(3), timeout: .seconds(5)) { _, _ in "receipt-\(sum)" } commit: { turn, receipt in
                 turn.state.stage = .paid; turn.state.total = sum; turn.state.log.append(receipt)
-            } rollback: { _ in }
+            } rollback: { _, _ in } rollbackCommit: { _, _ in }
             try await workflow.call("book", \Kinds.ledger, "shared") { $0.add(sum) }
             try await workflow.send("tell", Ledger.Entry(amount: 1, text: id), to: \.entries, of: \Kinds.ledger, "shared")
             try await workflow.sleep("pause", for: .milliseconds(50))

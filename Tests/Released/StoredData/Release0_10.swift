@@ -122,9 +122,9 @@ enum Release0_10 {
         typealias Queues = GoQueue
         let options = ActorOptions(retainedIterations: 2)
         static func pay(_ number: Int, in workflow: inout Workflow<Self>) async throws {
-            try await workflow.step("pay") { (attempt: StepAttempt) -> String in attempt.idempotencyKey } commit: { turn, key in
+            try await workflow.reversible("pay", input: NoInput()) { (_, attempt: StepAttempt) -> String in attempt.idempotencyKey } commit: { turn, key in
                 turn.state.lines.append(key)
-            } rollback: { _ in } rollbackCommit: { turn, _ in turn.state.lines.append("-\(number)") }
+            } rollback: { _, _ in } rollbackCommit: { turn, _ in turn.state.lines.append("-\(number)") }
         }
         func run(_ workflow: inout Workflow<Self>) async throws {
             if workflow.key.parts[0].hasSuffix("paged") {
@@ -219,15 +219,14 @@ enum Release0_10 {
     }
 
     struct Kinds: Registry {
-        let edition = Edition.v1
         let booking = Booking(), payment = Payment(), batch = Batch(), marks = Marks()
         let trip = Trip(), leg = Leg(), bid = Bid(), draw = Draw(), gate = Gate(), visitor = Visitor()
     }
 
     /// These names only have to compile.
-    static func otherNames(_ context: ActionContext<Gate>, _ edition: Edition) async throws -> Bool {
+    static func otherNames(_ context: ActionContext<Gate>) async throws -> Bool {
         let isMet = try await context.wait("named", within: .zero, until: { $0.lines.isEmpty }, commit: { turn in turn.state.lines = [] })
-        return isMet && edition == .v1
+        return isMet
     }
 
     // MARK: Helpers
@@ -296,11 +295,9 @@ enum Release0_10 {
         }
 
         static func checkBookings(_ client: Client<Kinds>) async throws {
-            // A run keeps its edition until it is restarted.
             try await client.booking("restarted-later").steer(.restart())
             for name in ["old-later", "new-later", "restarted-later"] { try await client.booking(name).send(true, to: \.go) }
-            try await wait(client.booking("old-later"), lines: "+slow 3, +fast 3, won by 2 in 3")
-            for name in ["new-later", "restarted-later"] { try await wait(client.booking(name), lines: "+slow 3, +fast 3, -slow 3, won by 2 in 3") }
+            for name in ["old-later", "new-later", "restarted-later"] { try await wait(client.booking(name), lines: "+slow 3, +fast 3, -slow 3, won by 2 in 3") }
 
             same(try await entry("booking/new", "offers/slow/slow/#0")?["rollbackState"]?.string, "rolledBack", "the state of an unused branch")
             same(try await entry("booking/old", "offers/slow/slow/#0")?["rollbackState"]?.string, "kept", "the same without an edition")
@@ -316,7 +313,7 @@ enum Release0_10 {
                 let rollback = try await owed("payment/\(name)").first, key = try await log("payment/\(name)", "charge").first
                 expect(key != nil && rollback?["idempotencyKey"]?.string == key, "the deferred rollback of \(name): \(rollback ?? .null)")
             }
-            // Without an edition, the run waits for its rollback, which is not owed.
+            // The release has not deferred this rollback, because the run had no edition.
             try await owes("payment/old", count: 0); try await wait(client.payment("old"), lines: ""); try await client.payment("old").steer(.retryNow)
             for name in ["running", "ended", "late"] { try await client.payment(name).steer(.recover) }
             try await client.payment("cancelled").steer(.cancel(rollback: true))
@@ -365,10 +362,8 @@ enum Release0_10 {
             for name in ["running", "paged", "old", "old-paged"] { try await client.batch(name).steer(.cancel(rollback: true)) }
             for name in ["running", "owed", "paged", "old", "old-paged"] {
                 try await wait(client.batch(name), .cancelled)
-                // Without an edition, a finished slice is final.
+                // The release has not listed the finished slices of a run without an edition.
                 if name == "old-paged" { try await owes("batch/\(name)", count: 0); continue }
-                // This release also owes the pruned rollbacks of a loop without an edition, which 0.9 did not.
-                if name == "old", try await owed("batch/old").isEmpty { continue }
                 try await owes("batch/\(name)")
                 let lines = try await client.batch(name).snapshot().state.lines, keys = lines.filter { !$0.hasPrefix("-") }
                 let rollback = try await owed("batch/\(name)")[0], listed = rollback["input"]?.description ?? ""
@@ -406,7 +401,7 @@ enum Release0_10 {
 extension Workflow where Definition.State == Release0_10.Diary {
     /// Writes `+NAME DEPLOY`, and its rollback `-NAME DEPLOY`. If `isStuck`, the rollback succeeds only in the third deploy.
     mutating func book(_ name: String, isStuck: Bool = false) async throws {
-        try await step(name) { () -> Void in } commit: { turn in turn.state.lines.append("+\(name) \(Release0_10.deploy)") } rollback: {
+        try await reversible(name, input: NoInput()) { _, _ -> Void in } commit: { turn in turn.state.lines.append("+\(name) \(Release0_10.deploy)") } rollback: { _, _ in
             if isStuck, Release0_10.deploy < 3 { throw RetryAfter(centuries, "the service is away") }
         } rollbackCommit: { turn in turn.state.lines.append("-\(name) \(Release0_10.deploy)") }
     }

@@ -110,7 +110,7 @@ enum Release0_2 {
             }
             do { try await workflow.step("card") { () -> Void in throw Declined(code: 10) } }
             catch let failure as StepFailure { sum += failure.error(as: Declined.self)?.code ?? 0 }
-            try await workflow.step("book") { 1 } rollback: { _ in }
+            try await workflow.reversible("book", input: NoInput()) { _, _ in 1 } rollback: { _, _ in }
             try await workflow.sleep("over", until: past)
             switch try await workflow.next("wait", from: .queue(\.go, Signal.go), .queue(\.at, Signal.at), within: ages) {
             case .go(let message)?: return sum + message.body

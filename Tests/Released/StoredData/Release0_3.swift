@@ -267,9 +267,9 @@ enum Release0_3 {
                     return "attempt \(attempt.number)"
                 }
             default:
-                try await workflow.step("book", timeout: nil, rollbackOnFailure: true) { () -> Int in
+                try await workflow.reversible("book", input: NoInput(), timeout: nil) { _, _ -> Int in
                     try await Task.sleep(for: .days(365)); return 1
-                } rollback: { (_: Int?) in }
+                } rollback: { _, _ in }
                 return "booked"
             }
         }

@@ -117,11 +117,11 @@ enum Release0_7 {
                     turn.send(-count, to: \.changes, of: \Kinds.stock, name)
                 }
                 try await saga.turn("booked") { $0.state.bookings += 1 } rollback: { turn in turn.state.bookings -= 1 }
-                let room = try await saga.step("hotel", input: Values.sample) { (_: Values) -> String in
+                let room = try await saga.reversible("hotel", input: Values.sample) { (_: Values, _) -> String in
                     Services.receive("book room \(name)")
                     return "room \(name)"
-                } rollback: { room in
-                    let count = Services.receive("cancel \(room)")
+                } rollback: { _, step in
+                    let count = Services.receive("cancel \(step.result ?? "")")
                     guard isFirstDeploy, name.contains("revers") else { return }
                     if count == 1 { throw Unretryable("the hotel is closed") }
                     try await Services.neverRespond()

@@ -51,14 +51,14 @@ enum Release0_8 {
             try await workflow.send("tip", 10 * deploy, to: \.changes, of: \Kinds.wallet, name) { turn in
                 turn.send(try -ReversedOperation.current.input(as: Int.self), to: \.changes, of: \Kinds.wallet, name)
             }
-            try await workflow.step("charge", input: 900) { (_: Int, attempt: StepAttempt) -> Receipt in
+            try await workflow.reversible("charge", input: 900) { (_: Int, attempt: StepAttempt) -> Receipt in
                 Receipt(deploy: deploy, key: attempt.idempotencyKey)
             } commit: { turn, receipt in
                 turn.state.lines.append("charge \(receipt.deploy)")
-            } rollback: { receipt in
+            } rollback: { _, step in
                 StepAttempt.current?.logger.warning("refunding in deploy \(deploy)")
                 let charge = try ReversedOperation.current
-                guard try charge.input() == 900, charge.idempotencyKey == receipt.key, charge.path == "charge" else { throw Unretryable("no such charge") }
+                guard try charge.input() == 900, charge.idempotencyKey == step.result?.key, charge.path == "charge" else { throw Unretryable("no such charge") }
                 if Self.rejectedRefunds.contains(name) { throw Unretryable("the bank is closed") }
             } rollbackCommit: { turn, receipt in
                 if deploy == 1, name == "uncommitted" { throw Unretryable("a bug") }
@@ -111,7 +111,7 @@ enum Release0_8 {
         func run(_ workflow: inout Workflow<Self>) async throws {
             try await workflow.consume("addresses", from: \.addresses) { scope, message in
                 let address = message.body
-                try await scope.step("stamp") { () -> Void in } commit: { turn in turn.state.lines.append("+\(address)") } rollback: {
+                try await scope.reversible("stamp", input: NoInput()) { _, _ -> Void in } commit: { turn in turn.state.lines.append("+\(address)") } rollback: { _, _ in
                     if deploy == 1, address.contains("owing") { throw Unretryable("the stamp is stuck") }
                 } rollbackCommit: { turn in turn.state.lines.append("-\(address)") }
                 try await scope.step("ship", retry: .upTo(3)) { () -> Void in
@@ -151,8 +151,8 @@ enum Release0_8 {
         let render = RemoteTask<Int, Int>("render")
         func run(_ workflow: inout Workflow<Self>) async throws {
             for page in Self.pages {
-                try await workflow.step(
-                    "page-\(page)", on: render, input: page, commit: { $0.state.pages.append($1) }, rollback: { _ in },
+                try await workflow.reversible(
+                    "page-\(page)", on: render, input: page, commit: { $0.state.pages.append($1) }, rollback: { _, _ in },
                     rollbackCommit: { $0.state.pages.append(-$1) })
             }
             _ = try await workflow.next("go", from: \.go)

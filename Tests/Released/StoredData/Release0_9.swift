@@ -119,7 +119,7 @@ enum Release0_9 {
         typealias Queues = GoQueue
         func run(_ workflow: inout Workflow<Self>) async throws -> Int {
             let name = workflow.key.parts[0]
-            try await workflow.step("seat") { () -> Void in } commit: { turn in turn.state.lines.append("booked \(deploy)") } rollback: {
+            try await workflow.reversible("seat", input: NoInput()) { _, _ -> Void in } commit: { turn in turn.state.lines.append("booked \(deploy)") } rollback: { _, _ in
                 if deploy == 2, name == "waiting" { throw RetryAfter(centuries, "the airline is away") }
                 if deploy == 2, name == "owed" { throw Unretryable("the airline is closed") }
             } rollbackCommit: { turn in turn.state.lines.append("released \(deploy)") }
@@ -140,7 +140,7 @@ enum Release0_9 {
             try await workflow.consume("parcels", from: \.parcels) { scope, message in
                 let parcel = message.body
                 if parcel.hasPrefix("x") {
-                    try await scope.step("stamp") { () -> Void in } commit: { turn in turn.state.lines.append("+\(parcel)") } rollback: {
+                    try await scope.reversible("stamp", input: NoInput()) { _, _ -> Void in } commit: { turn in turn.state.lines.append("+\(parcel)") } rollback: { _, _ in
                         if deploy == 2 || parcel != "x3" { throw Unretryable("the stamp is stuck") }
                     } rollbackCommit: { turn in turn.state.lines.append("-\(parcel) in \(deploy)") }
                     try await scope.step("route", retry: .never) { () -> Void in throw ActorError("no_route", "no such street") }
@@ -157,7 +157,7 @@ enum Release0_9 {
         static let hasRejected = Mutex(false)
         func run(_ workflow: inout Workflow<Self>) async throws -> Int {
             let name = workflow.key.parts[0]
-            try await workflow.step("deposit") { () -> Void in } rollback: {
+            try await workflow.reversible("deposit", input: NoInput()) { _, _ -> Void in } rollback: { _, _ in
                 guard deploy == 2, name == "retrying" else { return }
                 if Self.hasRejected.withLock({ exchange(&$0, with: true) }) { throw RetryAfter(centuries, "the bank is busy") }
                 throw Unretryable("the bank is closed")

@@ -32,7 +32,10 @@ struct Newsletter: DurableActor {
 /// A booking whose confirmation never succeeds, and whose refund is rejected.
 struct HotelBooking: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws -> Int {
-        try await workflow.step("charge", {}, rollback: { throw Unretryable("the card has expired") })
+        try await workflow.reversible("charge", input: NoInput()) { _, _ in
+        } rollback: { _, _ in
+            throw Unretryable("the card has expired")
+        }
         return try await workflow.step("confirm") { () -> Int in throw RetryAfter(.hours(1), "no response") }
     }
 }

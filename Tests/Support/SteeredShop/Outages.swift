@@ -45,10 +45,10 @@ struct Outages: Registry {
 
     struct Payment: DurableActor {
         func run(_ workflow: inout Workflow<Self>) async throws {
-            try await workflow.step("charge", retry: .never) {
+            try await workflow.reversible("charge", input: NoInput(), retry: .never) { _, _ in
                 "receipt"
-            } rollback: { receipt in
-                _ = try await HTTP.post("\(services)/refunds", json: receipt)
+            } rollback: { _, step in
+                _ = try await HTTP.post("\(services)/refunds", json: step.idempotencyKey)
             }
             try await workflow.sleep("delivery", for: .days(1))
         }

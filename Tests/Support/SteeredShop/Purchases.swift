@@ -40,9 +40,9 @@ struct Purchase: DurableActor {
 struct Parcel: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws -> String {
         let id: String = workflow.key.description
-        try await workflow.step("buy-label", input: 390, retry: .never) { _ in
+        try await workflow.reversible("buy-label", input: 390, retry: .never) { _, _ in
             "label-\(id)"
-        } rollback: { _ in
+        } rollback: { _, _ in
         }
         return try await workflow.step("hand-over", retry: .never) {
             try await callService("/depots/\(id)", failure: "the address does not exist")

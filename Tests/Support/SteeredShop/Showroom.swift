@@ -128,10 +128,11 @@ struct Export: DurableActor {
 /// Charges a year in advance, and refunds it if the run is cancelled with a rollback.
 struct Subscription: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
-        try await workflow.step("charge-year", input: 11_900, retry: .never) { cents in
+        try await workflow.reversible("charge-year", input: 11_900, retry: .never) { cents, _ in
             "ch_3Nq\(cents)"
-        } rollback: { charge in
-            try await callService("/refunds/\(charge)", failure: "the card has expired")
+        } rollback: { _, step in
+            try await callService(
+                "/refunds/\(step.result ?? step.idempotencyKey)", failure: "the card has expired")
         }
         try await workflow.sleep("renewal", for: .days(365))
     }

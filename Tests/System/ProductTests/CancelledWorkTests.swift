@@ -27,9 +27,9 @@ struct CancelledWorkTests {
         let bank = Bank()
 
         func run(_ workflow: inout Workflow<Self>) async throws {
-            try await workflow.step("charge") {
+            try await workflow.reversible("charge", input: NoInput()) { _, _ in
                 bank.transfers.withLock { $0.append(5) }
-            } rollback: {
+            } rollback: { _, _ in
                 try bank.refund()
             }
             try await workflow.sleep("trip", for: .days(1))

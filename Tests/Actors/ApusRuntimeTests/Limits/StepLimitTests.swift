@@ -127,10 +127,10 @@ import Testing
     @Test("A step that is compensated on failure waits for its limit")
     func aStepThatIsCompensatedOnFailureWaitsForItsLimit() async throws {
         try await runLive { workflow, log in
-            try await workflow.step("call", limit: .concurrency("api", 1), rollbackOnFailure: true) {
+            _ = try await workflow.reversible("call", input: NoInput(), limit: .concurrency("api", 1)) { _, _ in
                 log.record("called")
                 return 7
-            } rollback: { (_: Int?) in
+            } rollback: { _, _ in
             }
         } _: { node in
             try await node.override(#"{"concurrency":0}"#)
@@ -254,8 +254,8 @@ import Testing
     @Test("A compensation waits for the limit of its step")
     func aCompensationWaitsForTheLimitOfItsStep() async throws {
         try await runLive { workflow, log in
-            try await workflow.step("call", limit: .concurrency("api", 1)) {
-            } rollback: {
+            try await workflow.reversible("call", input: NoInput(), limit: .concurrency("api", 1)) { _, _ in
+            } rollback: { _, _ in
                 log.record("undone")
             }
             _ = try await workflow.next("stay", from: \.jobs)

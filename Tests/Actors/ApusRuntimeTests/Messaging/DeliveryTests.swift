@@ -235,8 +235,8 @@ struct DeliveryTests {
         let node = try Node(holds: false) { workflow, _ in
             _ = try await workflow.next("start", from: \.numbers)
             try await workflow.turn("begin") { $0.state.count = 0 }
-            try await workflow.step("charge") {
-            } rollback: {
+            try await workflow.reversible("charge", input: NoInput()) { _, _ in
+            } rollback: { _, _ in
             }
             for name in ["first", "second"] {
                 try await workflow.turn(name) { $0.send(1, to: \.many, of: \Lab.lab, "e") }

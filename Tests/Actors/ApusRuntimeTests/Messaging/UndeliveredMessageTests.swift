@@ -48,9 +48,9 @@ struct UndeliveredMessageTests {
         let large: String = String(repeating: "x", count: 65)
         let status: String = try await runLive { workflow, log in
             try? await workflow.send("send", large, to: \.jobs, of: \Lab.lab, "e")
-            _ = try await workflow.step("charge") {
+            _ = try await workflow.reversible("charge", input: NoInput()) { _, _ in
                 1
-            } rollback: { _ in
+            } rollback: { _, _ in
                 log.record("refund")
             }
             _ = try await workflow.next("go", from: \.numbers)

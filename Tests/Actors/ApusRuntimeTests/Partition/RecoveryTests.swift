@@ -179,12 +179,20 @@ struct RecoveryTests {
         arguments: [false, true])
     func recoveryRejectsStaleResult(storesBlob: Bool) async throws {
         let seen: [String] = try await runLive { workflow, log in
-            let rollback: @Sendable () async throws -> Void = {}
-            try await workflow.step(
-                "make", input: storesBlob,
-                { storesBlob, attempt in
-                    if storesBlob { _ = try await attempt.blobs.store("hi".utf8, name: "a") }
-                }, commit: { _ in try log.requireFixed() }, rollback: storesBlob ? nil : rollback)
+            guard storesBlob else {
+                try await workflow.reversible("make", input: NoInput()) { _, _ in
+                } commit: { _ in
+                    try log.requireFixed()
+                } rollback: { _, _ in
+                } rollbackCommit: { _ in
+                }
+                return
+            }
+            try await workflow.step("make") { attempt in
+                _ = try await attempt.blobs.store("hi".utf8, name: "a")
+            } commit: { _ in
+                try log.requireFixed()
+            }
         } _: { node in
             try await node.create()
             return [try await node.settledStatus(), try await node.recover()]
@@ -199,9 +207,9 @@ struct RecoveryTests {
             let effects = try await inAllModes(expecting: [
                 "failed", isFixed ? refused : "done", "failed", refused,
             ]) { workflow, log in
-                try await workflow.step("reserve") {
+                try await workflow.reversible("reserve", input: NoInput()) { _, _ in
                     log.record("reserve")
-                } rollback: {
+                } rollback: { _, _ in
                     log.record("undo")
                     guard !isFixed else { return }
                     do { try log.requireFixed() } catch { throw Unretryable("not fixed") }

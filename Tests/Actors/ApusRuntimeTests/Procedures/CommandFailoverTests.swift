@@ -15,9 +15,9 @@ struct CommandFailoverTests {
     func commandsSurviveFailover(seed: UInt64) async throws {
         let log = EffectLog()
         let lab = Lab(log) { workflow, log in
-            try await workflow.step("pay") {
+            try await workflow.reversible("pay", input: NoInput()) { _, _ in
                 log.record("paid")
-            } rollback: {
+            } rollback: { _, _ in
                 log.record("paid back")
             }
             try await workflow.rollbackCheckpoint("paid")
@@ -25,8 +25,8 @@ struct CommandFailoverTests {
                 log.record("mailed")
                 if log.names.count(where: { $0 == "mailed" }) == 1 { throw Oops("no post") }
             }
-            try await workflow.step("book") {
-            } rollback: {
+            try await workflow.reversible("book", input: NoInput()) { _, _ in
+            } rollback: { _, _ in
                 log.record("unbooked")
             }
             _ = try await workflow.next("job", from: \.jobs)

@@ -76,16 +76,16 @@ struct IncompatibleValueTests {
         Change(
             name: "a step with a rollback, whose run would have failed",
             earlierScript: { workflow in
-                _ = try await workflow.step("charge") {
+                _ = try await workflow.reversible("charge", input: NoInput()) { _, _ in
                     Earlier.Status.paid
-                } rollback: { _ in
+                } rollback: { _, _ in
                 }
                 _ = try await workflow.next("wait", from: \.jobs)
             },
             laterScript: { workflow in
-                _ = try await workflow.step("charge") {
+                _ = try await workflow.reversible("charge", input: NoInput()) { _, _ in
                     Later.Status.open
-                } rollback: { _ in
+                } rollback: { _, _ in
                 }
                 throw Oops("never")
             }, expectedPhrases: [#""charge""#, "Status", "paid"]),
@@ -168,9 +168,9 @@ struct IncompatibleValueTests {
         let undone = EffectLog()
         let (seen, _, _) = try await WorkflowHarness { _ in
             Earlier.Program { workflow in
-                _ = try await workflow.step("charge") {
+                _ = try await workflow.reversible("charge", input: NoInput()) { _, _ in
                     Earlier.Status.paid
-                } rollback: { _ in
+                } rollback: { _, _ in
                     throw RetryAfter(.hours(1))
                 }
                 throw Oops("no stock")
@@ -182,9 +182,9 @@ struct IncompatibleValueTests {
             }
             try node.deploy(
                 Later.Program { workflow in
-                    _ = try await workflow.step("charge") {
+                    _ = try await workflow.reversible("charge", input: NoInput()) { _, _ in
                         Later.Status.open
-                    } rollback: { _ in
+                    } rollback: { _, _ in
                         undone.record("wrong")
                     }
                     throw Oops("no stock")
@@ -193,10 +193,10 @@ struct IncompatibleValueTests {
             let stalled = try await node.settle("order", "a")
             try node.deploy(
                 Earlier.Program { workflow in
-                    _ = try await workflow.step("charge") {
+                    _ = try await workflow.reversible("charge", input: NoInput()) { _, _ in
                         Earlier.Status.paid
-                    } rollback: { status in
-                        undone.record("\(status)")
+                    } rollback: { _, step in
+                        if let status = step.result { undone.record("\(status)") }
                     }
                     throw Oops("no stock")
                 })

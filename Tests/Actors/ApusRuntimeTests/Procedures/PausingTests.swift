@@ -92,9 +92,9 @@ struct PausingTests {
         let effects = try await inAllModes(expecting: [
             "waiting", "done", "nothing to do", "cancelled", "7", "nothing to do",
         ]) { workflow, log in
-            try await workflow.step("reserve") {
+            try await workflow.reversible("reserve", input: NoInput()) { _, _ in
                 log.record("reserve")
-            } rollback: {
+            } rollback: { _, _ in
                 log.record("undo")
             }
             try await workflow.turn("count") { $0.state.count = 7 }
@@ -119,9 +119,9 @@ struct PausingTests {
     func cancellationCompensatesInReverse(isPaused: Bool) async throws {
         let effects = try await inAllModes(expecting: ["done", "cancelled"]) { workflow, log in
             for name in ["flight", "hotel"] {
-                try await workflow.step(name) {
+                try await workflow.reversible(name, input: NoInput()) { _, _ in
                     log.record(name)
-                } rollback: {
+                } rollback: { _, _ in
                     log.record("no " + name)
                 }
             }

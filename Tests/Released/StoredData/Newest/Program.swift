@@ -21,7 +21,6 @@ let isLastDeploy: Bool = deploy == 3
 let centuries: Duration = .days(73_000)
 
 struct Kinds: Registry {
-    let edition = Edition.v1
     let bank = Bank(), marks = Marks(), race = Race(), leg = Leg(), deadline = Deadline(), stop = Stop()
     let join = Join(), attempt = Attempt(), loop = Loop(), draw = Draw(), payment = Payment(), step = Step()
     let consumer = Consumer(), asker = Asker(), teller = Teller(), caller = Customer(), clerk = Clerk()
@@ -71,7 +70,7 @@ struct Program: ReleasedProgram {
     }
 }
 
-/// The runs that one deploy has started. A run keeps the edition with which it began.
+/// The runs that one deploy has started. Release 0.11 had two sets of rules, which an edition selected.
 enum Generation: String {
     case withoutEdition = "old"
     case withEdition = "new"
@@ -79,7 +78,7 @@ enum Generation: String {
     var scenarios: [Scenario] {
         let hasEdition = self == .withEdition
         var all = Race.scenarios(hasEdition) + Deadline.scenarios(hasEdition) + Stop.scenarios
-        all += Join.scenarios(hasEdition) + Attempt.scenarios + Loop.scenarios(hasEdition)
+        all += Join.scenarios(hasEdition) + Attempt.scenarios + Loop.scenarios
         all += Payment.scenarios(hasEdition) + Consumer.scenarios + Teller.scenarios
         if hasEdition { all += Step.scenarios + Draw.scenarios + Clerk.scenarios + Restored.scenarios }
         return all.map { $0.named(in: self) }

@@ -38,15 +38,17 @@ struct Race: DurableActor {
         let finish: [Move] = [.go, .expect("running | \(ledger) | slow fast won-2")]
         let complete: [Move] = [.go, .expect("completed | \(ledger) | slow fast won-2")]
         let refunded = hasEdition ? "+slow +fast -slow -fast" : "+slow +fast -fast -slow"
+        let later = "+slow +fast -slow | slow fast won-2"
+        let finishLater: [Move] = [.go, .expect("running | \(later)"), .go, .expect("completed | \(later)")]
         var all = [
             Scenario("race", "finished", fill: open + finish, check: complete),
             Scenario("race", "failed-finished", fill: open + finish, check: complete),
             Scenario(
                 "race", "cancelled", fill: open + finish,
                 check: [.cancelWithRollback, .expect("cancelled | \(refunded) | slow fast won-2")]),
-            Scenario("race", "open", fill: open, check: finish + complete),
-            Scenario("race", "failed-open", fill: open, check: finish + complete),
-            Scenario("race", "child", fill: open, check: finish + complete),
+            Scenario("race", "open", fill: open, check: finishLater),
+            Scenario("race", "failed-open", fill: open, check: finishLater),
+            Scenario("race", "child", fill: open, check: finishLater),
             Scenario(
                 "race", "interrupted", fill: [.create, .expect("running | +slow | fast")],
                 check: [.go, .go, .expect("completed | +slow +fast -slow | fast won-2")]),
@@ -88,7 +90,8 @@ struct Deadline: DurableActor {
 
     static func scenarios(_ hasEdition: Bool) -> [Scenario] {
         let open: [Move] = [.create, .expect("running | +before +body | body")]
-        let passed = hasEdition ? "+before +body -body +fallback" : "+before +body +fallback"
+        let refunded = "+before +body -body +fallback"
+        let passed = hasEdition ? refunded : "+before +body +fallback"
         let threw = "+before +body +fallback"
         return [
             Scenario(
@@ -98,8 +101,8 @@ struct Deadline: DurableActor {
             Scenario(
                 "deadline", "overdue", isTimed: true, fill: open + [.command("pause")],
                 check: [
-                    .command("resume"), .expect("running | \(passed) | body ended"), .go,
-                    .expect("completed | \(passed) | body ended"),
+                    .command("resume"), .expect("running | \(refunded) | body ended"), .go,
+                    .expect("completed | \(refunded) | body ended"),
                 ]),
             Scenario(
                 "deadline", "open", fill: open,
@@ -202,9 +205,13 @@ struct Join: DurableActor {
             let open: [Move] = [.create, .expect("running | +good +bad | good bad")]
             let finish: [Move] = [.go, .expect("running | \(ledger) | good bad caught")]
             let complete: [Move] = [.go, .expect("completed | \(ledger) | good bad caught")]
+            let later = "\(name == "fast" ? "+good +bad -good" : "+good +bad") | good bad caught"
+            let finishLater: [Move] = [
+                .go, .expect("running | \(later)"), .go, .expect("completed | \(later)"),
+            ]
             return [
                 Scenario("join", "\(name)-finished", fill: open + finish, check: complete),
-                Scenario("join", "\(name)-open", fill: open, check: finish + complete),
+                Scenario("join", "\(name)-open", fill: open, check: finishLater),
             ]
         }
     }
@@ -262,10 +269,9 @@ struct Loop: DurableActor {
         try await workflow.pause("ended")
     }
 
-    static func scenarios(_ hasEdition: Bool) -> [Scenario] {
+    static var scenarios: [Scenario] {
         let open: [Move] = [.create, .expect("running | +m1 | last")]
         let charges = "+m1 +m2 +m3 +m4 +m5"
-        let owed = hasEdition ? " | owes months/(pruned)" : ""
         return [
             Scenario(
                 "loop", "open", fill: open, check: [.go, .go, .expect("completed | +m1 +m2 | last ended")]),
@@ -279,7 +285,7 @@ struct Loop: DurableActor {
                 "loop", "pruned", fill: [.create, .expect("running | +m1 +m2 +m3 +m4 | last")],
                 check: [
                     .go, .expect("running | \(charges) | last ended"), .cancelWithRollback,
-                    .expect("cancelled | \(charges) -m5 -m4 | last ended\(owed)"),
+                    .expect("cancelled | \(charges) -m5 -m4 | last ended | owes months/(pruned)"),
                 ]),
         ]
     }

@@ -1,7 +1,8 @@
 import Apus
 import ApusClient
 
-/// Has one step with the rollback options of `step`. Its scenario has the form `FORM_STATE`.
+/// Has one step, which release 0.11 recorded with the rollback options of `step`. Its scenario has the form
+/// `FORM_STATE`.
 struct Step: DurableActor {
     typealias State = Diary
     typealias Queues = Inbox
@@ -44,13 +45,12 @@ struct Step: DurableActor {
         let refunds: [String: Behavior] = [
             "refunding": .hangs, "retrying": .isPostponed, "owed": .isRejected,
         ]
-        let effect: @Sendable (StepAttempt) async throws -> Int = { attempt in
+        @Sendable func effect<Input>(_: Input, _ attempt: StepAttempt) async throws -> Int {
             try await account.charge("item", key: attempt.idempotencyKey, charges[state] ?? .succeeds)
             return 7
         }
-        let refund: @Sendable (Int?) async throws -> Void = { _ in
-            let chargeKey = try ReversedOperation.current.idempotencyKey
-            try await account.refund("item", chargeKey: chargeKey, refunds[state] ?? .succeeds)
+        @Sendable func refund<Input>(_: Input, _ step: ReversedStep<Int>) async throws {
+            try await account.refund("item", chargeKey: step.idempotencyKey, refunds[state] ?? .succeeds)
         }
         let commit: @Sendable (inout Turn<Self>, Int) throws -> Void = { turn, result in
             if state == "commitFailed" { throw Unretryable("the commit fails") }
@@ -61,23 +61,18 @@ struct Step: DurableActor {
             turn.state.lines.append("-\(result)")
         }
         switch form {
-        case .plain:
-            try await workflow.step("charge", timeout: nil, effect, rollback: refund)
-        case .onFailure:
-            try await workflow.step("charge", timeout: nil, rollbackOnFailure: true, effect, rollback: refund)
-        case .commit:
-            try await workflow.step(
-                "charge", input: 900, timeout: nil, { try await effect($1) }, commit: commit,
-                rollback: refund,
+        case .plain, .onFailure:
+            try await workflow.reversible("charge", input: 900, timeout: nil, effect, rollback: refund)
+        case .commit, .all:
+            try await workflow.reversible(
+                "charge", input: 900, timeout: nil, effect, commit: commit, rollback: refund,
                 rollbackCommit: uncommit)
-        case .all:
-            try await workflow.step(
-                "charge", input: 900, timeout: nil, rollbackOnFailure: true, { try await effect($1) },
-                commit: commit, rollback: refund, rollbackCommit: uncommit)
         case .keptCommit:
-            try await workflow.step("charge", timeout: nil, effect, commit: commit, rollback: refund)
+            try await workflow.reversible(
+                "charge", input: NoInput(), timeout: nil, effect, commit: commit, rollback: refund,
+                rollbackCommit: { _, _ in })
         case .remote:
-            try await workflow.step(
+            try await workflow.reversible(
                 "charge", on: state == "waiting" ? pack : ship, input: account.name, commit: commit,
                 rollback: refund, rollbackCommit: uncommit)
         }
@@ -138,7 +133,7 @@ struct Step: DurableActor {
                 check: [.go, .expect("failed | +item =+item -item | \(reversed)")]),
             scenario(
                 "interrupted", fill: [.expect("running | +item | ")],
-                check: [.cancelWithRollback, .expect("cancelled | \(unknown) | ")]),
+                check: [.cancelWithRollback, .expect("cancelled | +item -item | ")]),
             scenario(
                 "failed", fill: [.expect("running | +item | caught charged")],
                 check: [.go, .expect("failed | \(unknown) | caught charged")]),

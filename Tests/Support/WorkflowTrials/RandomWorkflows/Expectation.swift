@@ -70,6 +70,9 @@ package struct Expectation {
         _ operation: Operation, at place: String, isCertain: Bool, from branch: Int
     ) -> Int? {
         switch operation {
+        case .step(nil, isUndone: true, _):
+            noteCompensation(of: place, isCertain: isCertain)
+            return nil
         case .step(nil, _, _), .turn(throws: true): return nil
         case .step(_, let isUndone, let commits):
             Self.increment(&effects[place, default: 0...0], isCertain)
@@ -77,6 +80,8 @@ package struct Expectation {
             guard isUndone else { break }
             pendingCompensations.append(PendingCompensation(path: place, isCertain: isCertain))
             compensablePaths.insert(place)
+            // A cancelled branch is compensated when its race or join ends.
+            if !isCertain { compensations[place] = 0...1 }
         case .turn: Self.increment(&turns, isCertain)
         case .child:
             Self.increment(&effects[place, default: 0...0], isCertain)
@@ -152,10 +157,14 @@ package struct Expectation {
         count = count.lowerBound + (isCertain ? 1 : 0)...count.upperBound + 1
     }
 
+    private mutating func noteCompensation(of path: String, isCertain: Bool) {
+        compensations[path] = (isCertain ? 1 : 0)...1
+        compensationOrder.append(path)
+    }
+
     private mutating func compensate(under scope: String) {
         for step in pendingCompensations.reversed() where step.path.hasPrefix(scope) {
-            Self.increment(&compensations[step.path, default: 0...0], step.isCertain)
-            compensationOrder.append(step.path)
+            noteCompensation(of: step.path, isCertain: step.isCertain)
         }
         pendingCompensations.removeAll { $0.path.hasPrefix(scope) }
     }

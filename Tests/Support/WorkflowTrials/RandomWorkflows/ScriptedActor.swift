@@ -122,13 +122,20 @@ struct Scripted: DurableActor {
     ) async throws -> Int {
         let world = world
         let effect: @Sendable () async throws -> Int = { try world.attempt(place, failures: failures) }
-        let undo: @Sendable (Int) async throws -> Void = { _ in world.compensate(place) }
-        guard commits else {
-            return try await workflow.step(name, retry: .upTo(2), effect, rollback: isUndone ? undo : nil)
+        let commit: @Sendable (inout Turn<Self>, Int) throws -> Void = { turn, _ in turn.state.turns += 1 }
+        let undo: @Sendable (String, ReversedStep<Int>) async throws -> Void = { place, _ in
+            world.compensate(place)
         }
-        return try await workflow.step(
-            name, retry: .upTo(2), effect, commit: { turn, _ in turn.state.turns += 1 },
-            rollback: isUndone ? undo : nil)
+        guard isUndone else {
+            return try await workflow.step(name, retry: .upTo(2), effect, commit: commits ? commit : nil)
+        }
+        guard commits else {
+            return try await workflow.reversible(
+                name, input: place, retry: .upTo(2), { _, _ in try await effect() }, rollback: undo)
+        }
+        return try await workflow.reversible(
+            name, input: place, retry: .upTo(2), { _, _ in try await effect() }, commit: commit,
+            rollback: undo, rollbackCommit: { _, _ in })
     }
 }
 

@@ -57,7 +57,7 @@ struct Locker: DurableActor {
         case "ended": try await workflow.step("work") {}
         case "condition": try await workflow.wait("open") { $0.isOpen }
         case "owing":
-            try await workflow.step("charge", {}, rollback: { throw Unretryable("rejected") })
+            try await workflow.turn("charge", { _ in }, rollback: { _ in throw Unretryable("rejected") })
             _ = try await workflow.next("job", from: \.jobs)
         case "caller":
             _ = try await workflow.request(

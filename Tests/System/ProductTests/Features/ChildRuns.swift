@@ -73,9 +73,9 @@ struct ChildRuns: Feature {
                 "start", \Program.subject, ActorKeys.child, input: input, endOfParent: .cancels)
             return try await workflow.awaitRun("result", \Program.subject, ActorKeys.child)
         case .child(let id):
-            try await workflow.step("ship", timeout: nil, rollbackOnFailure: true) {
+            try await workflow.reversible("ship", input: NoInput(), timeout: nil) { _, _ in
                 try await services.call("ship", id, compensation: .always)
-            } rollback: {
+            } rollback: { _, _ in
                 try await services.compensate("ship", id)
             }
             _ = try await workflow.next("finish", from: \.signals)

@@ -51,20 +51,20 @@ struct Orders: Feature {
         _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
     ) async throws -> Int {
         guard case .place(let id, let payment) = operation else { return 0 }
-        try await workflow.step("reserve", input: id, timeout: nil) { id in
+        try await workflow.reversible("reserve", input: id, timeout: nil) { id, _ in
             try await services.call("reserve", id, compensation: .ifCompleted)
-        } rollback: {
+        } rollback: { _, _ in
             try await services.compensate("reserve", id)
         }
         var isPaid: Bool = true
         switch payment {
         case .plain: try await charge(id, &workflow, services)
         case .withResult:
-            let _: Int = try await workflow.step("charge", timeout: nil, rollbackOnFailure: true) {
-                () async throws -> Int in
+            let _: Int = try await workflow.reversible("charge", input: NoInput(), timeout: nil) {
+                _, _ async throws -> Int in
                 try await services.call("charge", id, compensation: .always)
                 return id
-            } rollback: { (_: Int?) in
+            } rollback: { _, _ in
                 try await services.compensate("charge", id)
             }
         case .racing:
@@ -80,10 +80,11 @@ struct Orders: Feature {
             }
             isPaid = try await workflow.race("race", pay, abort)
         case .unstorable:
-            let _: Double = try await workflow.step("charge", timeout: nil) { () async throws -> Double in
+            let _: Double = try await workflow.reversible("charge", input: NoInput(), timeout: nil) {
+                _, _ async throws -> Double in
                 try await services.call("charge", id, compensation: .ifCompleted)
                 return .nan
-            } rollback: { (_: Double) in
+            } rollback: { _, _ in
                 try await services.compensate("charge", id)
             }
         }
@@ -98,9 +99,9 @@ struct Orders: Feature {
     private static func charge(
         _ id: Int, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
     ) async throws {
-        try await workflow.step("charge", input: id, timeout: nil, rollbackOnFailure: true) { id in
+        try await workflow.reversible("charge", input: id, timeout: nil) { id, _ in
             try await services.call("charge", id, compensation: .always)
-        } rollback: {
+        } rollback: { _, _ in
             try await services.compensate("charge", id)
         }
     }

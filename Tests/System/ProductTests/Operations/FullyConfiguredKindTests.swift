@@ -58,9 +58,9 @@ private struct Vault: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
         try await workflow.step("open") {}
         try await workflow.consume("jobs", from: \.jobs) { (scope, job) -> Void in
-            try await scope.step("work") {
+            try await scope.reversible("work", input: NoInput()) { _, _ in
                 if job.body == "stuck" { throw RetryAfter(.hours(1), "the service is down") }
-            } rollback: {
+            } rollback: { _, _ in
             }
         }
     }

@@ -78,9 +78,9 @@ struct Visit: DurableActor {
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         let key = workflow.key
-        _ = try await workflow.step("charge") {
+        _ = try await workflow.reversible("charge", input: NoInput()) { _, _ in
             marker("owed", of: key)
-        } rollback: { _ in
+        } rollback: { _, _ in
             throw Unretryable(marker("rollbackError", of: key))
         }
         throw Unretryable(marker("failure", of: key))

@@ -128,9 +128,9 @@ struct Register: DurableActor {
 
 extension Workflow {
     fileprivate mutating func charge(_ provider: ServiceClient) async throws {
-        try await step("charge") {
+        try await reversible("charge", input: NoInput()) { _, _ in
             try await provider.call("charge", 0)
-        } rollback: {
+        } rollback: { _, _ in
             try await provider.compensate("charge", 0)
         }
     }

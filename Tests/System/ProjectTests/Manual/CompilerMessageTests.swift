@@ -62,6 +62,22 @@ struct CompilerMessageTests {
         .inRun(
             #"try await workflow.step("a") { print(workflow.key) }"#, "mutable capture of 'inout' parameter"
         ),
+        .inRun(#"try await workflow.step("a") {} rollback: {}"#, "only `reversible`", isClear: true),
+        .inRun(
+            #"try await workflow.step("a") { $0.number } rollback: { print($0) }"#, "only `reversible`",
+            isClear: true),
+        .inRun(
+            #"try await workflow.step("a", input: 1) { _, _ in } commit: { _ in } rollback: {}"#,
+            "only `reversible`", isClear: true),
+        .inRun(
+            #"try await workflow.step("a", rollbackOnFailure: true) { 1 } rollback: { print($0 ?? 0) }"#,
+            "only `reversible`", isClear: true),
+        .inRun(
+            #"try await workflow.step("a", on: RemoteTask<Int, Int>("t"), input: 1, rollback: { _ in })"#,
+            "only `reversible`", isClear: true),
+        .inRun(
+            #"try await workflow.reversible("a", input: 1) { _, _ in } commit: { _ in } rollback: { _, _ in }"#,
+            "'rollbackCommit'", isClear: true),
         .inRun("workflow.state.count += 1", "'state' is a get-only property"),
         .inRun(
             #"try await workflow.call("a", \App.bad, "k") { $0.add(1) }"#, "no member 'bad'", isClear: true),
@@ -119,7 +135,8 @@ struct CompilerMessageTests {
             #"loop("a", state: 0) { _, _ in sum += 1; return .done(1) }"#,
             #"loop("a", state: 0) { _, _ in sum += 1; return .again }"#,
             #"step("a") { sum += 1 }"#, #"step("a") {} commit: { _ in sum += 1 }"#,
-            #"step("a") {} rollback: { sum += 1 }"#, #"turn("a") { _ in sum += 1 }"#,
+            #"reversible("a", input: 1) { _, _ in } rollback: { _, _ in sum += 1 }"#,
+            #"turn("a") { _ in sum += 1 }"#,
             #"read("a") { _ in sum += 1; return 1 }"#, #"wait("a") { _ in sum += 1; return true }"#,
             #"next("a", from: \.go) { _ in sum += 1; return true }"#,
             #"forEach("a", over: [1]) { _, _ in sum += 1 }"#, #"race("a", Branch("b") { _ in sum += 1 })"#,
