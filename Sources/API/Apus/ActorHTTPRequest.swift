@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import HTTPTypes
 
@@ -50,7 +51,9 @@ public struct ActorHTTPRequest: Sendable {
     /// Returns the body as JSON. A webhook's form is converted to an object of strings, unless its only field
     /// is `payload`, in which case the value of that field is returned.
     private func bodyAsJSON() throws -> [UInt8] {
-        guard isWebhook, isForm, body.contains(UInt8(ascii: "=")) else { return UserJSON.utf8(body) }
+        guard isWebhook, isForm, body.contains(UInt8(ascii: "=")) else {
+            return UserText.removingUTF8Mark(body)
+        }
         let fields: [(String, String)] = try formFields()
         if fields.count == 1, case ("payload", let payload) = fields[0] { return Array(payload.utf8) }
         return try PayloadCoding.encode(Dictionary(fields) { first, _ in first })

@@ -213,21 +213,18 @@ final class HTTPExchange {
     /// per request.
     private static let generator = Mutex(SplitMix64(seed: .random(in: .min ... .max)))
 
-    /// Returns the body, converted from any Unicode encoding to UTF-8. Rejects multipart forms.
-    private func utf8Body() throws(ActorError) -> [UInt8] {
+    /// Returns the body without a byte-order mark. Rejects multipart forms.
+    private func jsonBody() throws(ActorError) -> [UInt8] {
         guard !isMultipart else {
             throw .badRequest("the body is multipart form data (curl -F); send JSON instead (curl --json)")
         }
-        let text = UserJSON.utf8(body.withUnsafeReadableBytes { [UInt8]($0) })
-        // Check the size again, because converting to UTF-8 can make the body longer.
-        guard text.count <= bodyBytesMax else { throw .tooLarge("the body", limit: bodyBytesMax) }
-        return text
+        return UserText.removingUTF8Mark(body.withUnsafeReadableBytes { [UInt8]($0) })
     }
 
     /// Returns the body as validated JSON, or `nil` if the body is empty. `field` names the body in
     /// validation errors.
     func payload(field: String) throws(ActorError) -> Payload? {
-        let bytes = try utf8Body()
+        let bytes = try jsonBody()
         guard !bytes.isEmpty else { return nil }
         do throws(JSONError) {
             let place = try JSONScanner.validate(bytes.span)

@@ -1,3 +1,5 @@
+import ApusBase
+
 /// A CBOR decoding error and its position.
 package struct CBORError: Error, Hashable, Sendable, CustomStringConvertible {
     package enum Reason: Hashable, Sendable {
@@ -173,13 +175,8 @@ package struct CBORReader {
     }
 
     private mutating func appendBase64URL(_ data: [UInt8]) {
-        let digits = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_".utf8)
         json.append(UInt8(ascii: "\""))
-        for start in stride(from: 0, to: data.count, by: 3) {
-            let group = data[start..<min(start + 3, data.count)]
-            let bits = group.reduce(0) { $0 << 8 | Int($1) } << (8 * (3 - group.count))
-            for place in 0...group.count { json.append(digits[bits >> (18 - 6 * place) & 63]) }
-        }
+        json += Base64.encodeURLSafe(data)
         json.append(UInt8(ascii: "\""))
     }
 }

@@ -1,7 +1,6 @@
 /// Parses the durations, sizes and numbers that people type in flags, variables and filters (A80).
 ///
-/// Text that has more than one plausible meaning is rejected, with a spelling that says what the author
-/// probably meant.
+/// Text that has more than one plausible meaning is rejected.
 package enum Quantity {
     /// The reason why a text was rejected. It does not repeat the text.
     package struct Problem: Error, Hashable, CustomStringConvertible {
@@ -10,15 +9,7 @@ package enum Quantity {
 
     /// The longest duration. It fits into 64 bits of nanoseconds.
     private static let secondsMax: Double = 100_000 * 86_400
-    private static let units: [(symbol: String, seconds: Double)] = [
-        ("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1),
-    ]
-    /// Units that are recognized only to suggest a spelling. A month counts as 30 days.
-    private static let otherUnits: [(names: [String], seconds: Double)] = [
-        (["sec", "second"], 1), (["min", "minute"], 60), (["hr", "hour"], 3_600), (["day"], 86_400),
-        (["w", "wk", "week"], 7 * 86_400), (["mo", "mon", "month"], 30 * 86_400),
-        (["y", "yr", "year"], 365 * 86_400),
-    ]
+    private static let units: [String: Double] = ["d": 86_400, "h": 3_600, "m": 60, "s": 1]
 
     /// Parses a finite decimal number. Rejects `inf`, `nan`, hexadecimal digits and separators.
     package static func number(_ text: String) throws(Problem) -> Double {
@@ -34,21 +25,15 @@ package enum Quantity {
         let expected: String = "expected a duration such as 90s, 15m, 1h or 2d"
         guard let (count, unit) = split(text) else { throw Problem(description: expected) }
         guard unit != "M" else {
-            let months = spelling(of: count * 30 * 86_400)
-            let minutes = spelling(of: count * 60)
-            throw Problem(
-                description: "M is ambiguous; write \(months ?? "180d") for months or \(minutes ?? "6m") for "
-                    + "minutes")
+            throw Problem(description: "M is ambiguous; write months as days (180d), or minutes as m (6m)")
         }
-        let name: String = unit.lowercased()
-        let known: Double? = units.first { $0.symbol == name }?.seconds
-        if let known, !text.contains(".") {
-            guard count * known <= secondsMax else { throw Problem(description: "expected at most 100000d") }
-            return UInt64(count * known)
+        guard let unitSeconds = units[unit.lowercased()], !text.contains(".") else {
+            throw Problem(description: expected)
         }
-        let other: Double? = otherUnits.first { $0.names.contains { [$0, $0 + "s"].contains(name) } }?.seconds
-        let meant: String? = (known ?? other).flatMap { spelling(of: count * $0) }
-        throw Problem(description: expected + (meant.map { "; did you mean \($0)?" } ?? ""))
+        guard count * unitSeconds <= secondsMax else {
+            throw Problem(description: "expected at most 100000d")
+        }
+        return UInt64(count * unitSeconds)
     }
 
     /// Parses a setting whose unit is the second: a number such as `0.5`, or a duration such as `5m`.
@@ -85,13 +70,5 @@ package enum Quantity {
         let plain: String = text.trimmed
         let digits: Substring = plain.prefix { "0123456789.".contains($0) }
         return (try? number(String(digits))).map { ($0, String(plain.dropFirst(digits.count)).trimmed) }
-    }
-
-    /// Writes a duration in the largest unit that divides it. Returns `nil` if there is none.
-    private static func spelling(of seconds: Double) -> String? {
-        guard seconds <= secondsMax,
-            let unit = units.first(where: { seconds.truncatingRemainder(dividingBy: $0.seconds) == 0 })
-        else { return nil }
-        return "\(Int(seconds / unit.seconds))\(unit.symbol)"
     }
 }

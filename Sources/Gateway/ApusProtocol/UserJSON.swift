@@ -1,30 +1,9 @@
 /// Helpers for JSON that users type or save from an editor.
 package enum UserJSON {
-    /// Converts UTF-16 text to UTF-8, and removes any byte-order mark. Windows editors and PowerShell often
-    /// save files as UTF-16.
-    ///
-    /// The byte order can be detected because JSON starts with an ASCII character, whose other UTF-16 byte is
-    /// zero (RFC 4627 section 3). Unrecognized input is returned unchanged, and fails validation later.
-    package static func utf8(_ bytes: [UInt8]) -> [UInt8] {
-        if bytes.starts(with: [0xEF, 0xBB, 0xBF]) { return Array(bytes.dropFirst(3)) }
-        guard bytes.count >= 2, bytes.count.isMultiple(of: 2) else { return bytes }
-        let isLittle: Bool
-        switch (bytes[0], bytes[1]) {
-        case (0xFF, 0xFE), (0x01..., 0x00): isLittle = true
-        case (0xFE, 0xFF), (0x00, 0x01...): isLittle = false
-        default: return bytes
-        }
-        let units = stride(from: 0, to: bytes.count, by: 2).map { index in
-            let first = UInt16(bytes[index])
-            let second = UInt16(bytes[index + 1])
-            return isLittle ? second << 8 | first : first << 8 | second
-        }
-        let text = String(validating: units.first == 0xFEFF ? units[1...] : units[...], as: UTF16.self)
-        return text.map { Array($0.utf8) } ?? bytes
-    }
-
     /// Describes a JSON error, with a hint for common mistakes.
     package static func explain(_ error: JSONError, in bytes: [UInt8]) -> String {
+        // UTF-16 without a byte-order mark can be valid UTF-8, but has zero bytes.
+        if error.reason == .notUTF8 || bytes.contains(0) { return "\(error); encode the JSON as UTF-8" }
         if error.reason == .duplicateMember, bytes.indices.contains(error.offset) {
             let name = bytes[error.offset...].prefix(80).prefix { $0 != UInt8(ascii: "\"") }
             return "\(error): \"\(String(decoding: name, as: UTF8.self))\""

@@ -1,3 +1,4 @@
+import ApusBase
 import ApusTransport
 import Foundation
 
@@ -95,22 +96,23 @@ struct AWSProfile: Sendable {
     }
 
     private static func sections(of path: String?) -> Sections {
-        guard let path, let data = FileManager.default.contents(atPath: path) else { return [:] }
-        let padding = CharacterSet.whitespaces.union(CharacterSet(charactersIn: "\u{FEFF}"))
+        guard let path, let data = FileManager.default.contents(atPath: path),
+            let content = UserText.decodeRepairing([UInt8](data))
+        else { return [:] }
         var sections: Sections = [:]
         var section = ""
         // The last setting without a value. Lines with more indentation belong to it.
         var parent: (name: String, indentation: Int)?
-        for text in String(decoding: data, as: UTF8.self).split(whereSeparator: \.isNewline) {
-            let line = text.trimmingCharacters(in: padding)
+        for text in content.split(whereSeparator: \.isNewline) {
+            let line = text.trimmingCharacters(in: .whitespaces)
             if line.hasPrefix("[") {
                 section = line.dropFirst().prefix { $0 != "]" }.split { " \t\"'".contains($0) }
                     .joined(separator: " ")
                 sections[section] = sections[section] ?? [:]
                 parent = nil
             } else if !"#;".contains(line.first ?? "#"), let mark = line.firstIndex(where: "=:".contains) {
-                let name: String = line[..<mark].trimmingCharacters(in: padding).lowercased()
-                let value: String = line[mark...].dropFirst().trimmingCharacters(in: padding)
+                let name: String = line[..<mark].trimmingCharacters(in: .whitespaces).lowercased()
+                let value: String = line[mark...].dropFirst().trimmingCharacters(in: .whitespaces)
                 let indentation: Int = text.prefix(while: \.isWhitespace).count
                 if indentation <= parent?.indentation ?? 0 { parent = nil }
                 if value.isEmpty {

@@ -5,14 +5,13 @@ import Testing
 
 @Suite("Handwritten requests")
 struct TypedRequestTests {
-    @Test("Byte-order marks, UTF-16 and trailing line breaks are accepted")
-    func unicodeEncodingsAreAccepted() async throws {
+    @Test("Byte-order marks and trailing line breaks are accepted")
+    func byteOrderMarkIsAccepted() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let text = #"{"n":"ü"}"#
             let bodies: [[UInt8]] = [
                 Array(text.utf8), [0xEF, 0xBB, 0xBF] + Array(text.utf8), Array("\(text)\r\n".utf8),
-                [UInt8](try #require(text.data(using: .utf16LittleEndian))),
             ]
             for body in bodies {
                 let head =
@@ -22,6 +21,24 @@ struct TypedRequestTests {
                 try await http.send(Array(head.utf8) + body)
                 #expect(try await http.takeResponse().body == #"{"output":\#(text)}"#)
             }
+        }
+    }
+
+    @Test(
+        "The error for a body in another encoding names UTF-8",
+        arguments: [String.Encoding.utf16, .utf16LittleEndian, .utf16BigEndian, .isoLatin1],
+        [#"{"n":"ü"}"#, #""ü""#])
+    func otherEncodingIsRejected(encoding: String.Encoding, text: String) async throws {
+        try await RunningGateway.with { running in
+            let http = try await running.connect()
+            let body = [UInt8](try #require(text.data(using: encoding)))
+            let head: String =
+                "POST /actors/counter/a/actions/echo HTTP/1.1\r\nhost: t\r\n"
+                + "content-length: \(body.count)\r\n\r\n"
+            try await http.send(Array(head.utf8) + body)
+            let response = try await http.takeResponse()
+            #expect(response.status == 400)
+            #expect(response.body.contains("encode the JSON as UTF-8"))
         }
     }
 

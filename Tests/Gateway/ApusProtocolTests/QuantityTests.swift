@@ -4,11 +4,11 @@ import Testing
 
 @Suite("Typed durations, sizes and numbers") struct QuantityTests {
     @Test(
-        "A80: an ambiguous duration is rejected with a spelling",
+        "A80: an ambiguous duration is rejected with the accepted form",
         arguments: [
-            ("6M", "180d for months or 6m for minutes"), ("6mo", "180d?"), ("1y", "365d?"),
-            ("2 weeks", "14d?"),
-            ("1.5h", "90m?"), ("5min", "5m?"), ("500ms", "90s"), ("30", "90s"), ("-1h", "90s"),
+            ("6M", "M is ambiguous"), ("6mo", "90s"), ("1y", "90s"),
+            ("2 weeks", "90s"),
+            ("1.5h", "90s"), ("5min", "90s"), ("500ms", "90s"), ("30", "90s"), ("-1h", "90s"),
             ("+1h", "90s"),
             ("1,5h", "90s"), ("1h30m", "90s"), ("infd", "90s"), ("٣d", "90s"), ("100001d", "100000d"),
             ("", "90s"),

@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import Testing
 
@@ -31,8 +32,8 @@ struct TypedTextTests {
         #expect(Spelling.nearest(to: name, among: known) == meant)
     }
 
-    @Test("All Unicode encodings convert to the same UTF-8")
-    func encodingsConvertToUTF8() {
+    @Test("A file is UTF-8, or UTF-16 with a byte-order mark")
+    func filesAreDecoded() {
         let text = #"{"name":"Ü 🙂"}"#
         let units = Array(text.utf16)
         let little = units.flatMap { [UInt8(truncatingIfNeeded: $0), UInt8($0 >> 8)] }
@@ -40,14 +41,18 @@ struct TypedTextTests {
         let forms = [
             Array(text.utf8), [0xEF, 0xBB, 0xBF] + Array(text.utf8), [0xFF, 0xFE] + little,
             [0xFE, 0xFF] + big,
-            little, big,
         ]
-        for form in forms { #expect(UserJSON.utf8(form) == Array(text.utf8)) }
-        // Invalid text is returned unchanged, so that validation rejects it.
-        let broken: [UInt8] = [0xFF, 0xFE, 0x00, 0xD8]
-        #expect(UserJSON.utf8(broken) == broken)
-        #expect(UserJSON.utf8([]) == [])
-        #expect(UserJSON.utf8([0x31]) == [0x31])
+        for form in forms {
+            #expect(UserText.decode(form)?.utf8.elementsEqual(text.utf8) == true)
+            #expect(UserText.decodeRepairing(form)?.utf8.elementsEqual(text.utf8) == true)
+        }
+        for other in [little, big, [0x31, 0], [0xFF, 0xFE, 0x00, 0xD8]] {
+            #expect(UserText.decode(other) == nil)
+            #expect(UserText.decodeRepairing(other) == nil)
+        }
+        #expect(UserText.decode([0x61, 0xFC]) == nil)
+        #expect(UserText.decodeRepairing([0x61, 0xFC]) == "a\u{FFFD}")
+        #expect(UserText.decode([]) == "")
     }
 
     @Test(
@@ -56,6 +61,7 @@ struct TypedTextTests {
             (#"{"a":1,}"#, "remove the trailing comma"), (#"[1, 2, ]"#, "trailing comma"),
             ("{'a':1}", "enclosed in double quotes"), ("{a:1}", "enclosed in double quotes"),
             ("amount=4&b=5", "found form data"), ("{} // no", "followed by extra data"),
+            ("1\02\0", "encode the JSON as UTF-8"),
         ])
     func commonMistakesAreExplained(json: String, hint: String) {
         do throws(JSONError) {

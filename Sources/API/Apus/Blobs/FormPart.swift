@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import HTTPTypes
 
@@ -204,7 +205,7 @@ extension ActorHTTPRequest {
     var isForm: Bool {
         isMultipart
             || headers[.contentType]?.lowercased().hasPrefix("application/x-www-form-urlencoded") == true
-                && !"{[\"".utf8.contains(UserJSON.utf8(body).first { $0 > 0x20 } ?? 0)
+                && !"{[\"".utf8.contains(UserText.removingUTF8Mark(body).first { $0 > 0x20 } ?? 0)
     }
 
     private func invalid(_ problem: String) -> ActorError {
@@ -216,7 +217,7 @@ extension ActorHTTPRequest {
         let parts: [FormPart] =
             isMultipart
             ? try multipartParts(boundary: parameters["boundary"])
-            : FormPart.fields(of: UserJSON.utf8(body), charset: parameters["charset"])
+            : FormPart.fields(of: UserText.removingUTF8Mark(body), charset: parameters["charset"])
         guard parts.count <= FormPart.fieldsMax else { throw invalid("has more than 10,000 fields") }
         return FormPart.applyingCharsets(to: parts, declared: parameters["charset"])
     }

@@ -1,3 +1,4 @@
+import ApusBase
 import Foundation
 
 /// The decoding strategy for `Data` in user values.
@@ -6,18 +7,10 @@ enum Base64Text {
     @Sendable static func read(_ decoder: any Decoder) throws -> Data {
         let container = try decoder.singleValueContainer()
         let text = try container.decode(String.self)
-        guard let data = Data(base64Encoded: text) ?? Data(base64Encoded: Data(text.utf8.map(standardDigit)))
+        guard let data = Data(base64Encoded: text) ?? Base64.decodeAnyAlphabet(text.utf8).map({ Data($0) })
         else {
             throw DecodingError.dataCorruptedError(in: container, debugDescription: "it is not valid Base64")
         }
         return data
-    }
-
-    private static func standardDigit(_ digit: UInt8) -> UInt8 {
-        switch digit {
-        case UInt8(ascii: "-"): UInt8(ascii: "+")
-        case UInt8(ascii: "_"): UInt8(ascii: "/")
-        default: digit
-        }
     }
 }

@@ -43,13 +43,8 @@ enum FileContent {
     /// Decodes UTF-8, or UTF-16 with a byte order mark. Returns `nil` for binary content. If the file is
     /// declared as text, invalid UTF-8 is replaced with U+FFFD.
     private static func text(of blob: Blob, _ bytes: [UInt8]) -> String? {
-        if bytes.starts(with: [0xFF, 0xFE]) || bytes.starts(with: [0xFE, 0xFF]) {
-            return String(bytes: bytes, encoding: .utf16)
-        }
-        guard !bytes.contains(0) else { return nil }
-        let content = bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0)
-        return blob.contentType.lowercased().hasPrefix("text/")
-            ? String(decoding: content, as: UTF8.self) : String(validating: content, as: UTF8.self)
+        let isText: Bool = blob.contentType.lowercased().hasPrefix("text/")
+        return isText ? UserText.decodeRepairing(bytes) : UserText.decode(bytes)
     }
 
     var anthropicBlock: RawJSON {

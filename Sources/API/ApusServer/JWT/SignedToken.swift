@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import Foundation
 
@@ -16,9 +17,9 @@ struct SignedToken {
         }
         let parts = text.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
         guard parts.count == 3,
-            let header = try? Self.decodeBase64URL(parts[0]).map({ Payload($0) })?.allMembers(),
-            let json = Self.decodeBase64URL(parts[1]), let claims = try? Payload(json).allMembers(),
-            let signature = Self.decodeBase64URL(parts[2]), let algorithm = header["alg"]?.string
+            let header = try? Base64.decodeAnyAlphabet(parts[0]).map({ Payload($0) })?.allMembers(),
+            let json = Base64.decodeAnyAlphabet(parts[1]), let claims = try? Payload(json).allMembers(),
+            let signature = Base64.decodeAnyAlphabet(parts[2]), let algorithm = header["alg"]?.string
         else { throw .invalidJWT("is malformed") }
         guard !header.has("crit") else { throw .invalidJWT("requires an unsupported extension (crit)") }
         // Reject other types, such as logout tokens, which are signed with the same keys (RFC 8725 section
@@ -33,15 +34,6 @@ struct SignedToken {
         claimsJSON = json
         self.signature = signature
         signedBytes = Array(text.utf8[..<parts[1].endIndex])
-    }
-
-    static func decodeBase64URL(_ part: Substring.UTF8View) -> [UInt8]? {
-        let standard = part.map { byte in
-            byte == UInt8(ascii: "-")
-                ? UInt8(ascii: "+") : byte == UInt8(ascii: "_") ? UInt8(ascii: "/") : byte
-        }
-        let padding = repeatElement(UInt8(ascii: "="), count: (4 - standard.count % 4) % 4)
-        return Data(base64Encoded: Data(standard + padding)).map(Array.init)
     }
 }
 

@@ -105,7 +105,7 @@ extension SigningKey {
         let parts = pem.filter { !$0.isWhitespace }.split(
             separator: "-----", omittingEmptySubsequences: false)
         guard parts.count == 5, parts[1].hasPrefix("BEGIN"), parts[3] == "END" + parts[1].dropFirst(5),
-            let der = SignedToken.decodeBase64URL(parts[2].utf8)
+            let der = Base64.decodeAnyAlphabet(parts[2].utf8)
         else { return nil }
         return VerifyingKey(der: der, scheme: scheme)
     }
@@ -113,7 +113,7 @@ extension SigningKey {
     /// Reads the public members of a JSON Web Key (RFC 7518 section 6, and RFC 8037).
     private static func key(jwk entry: [String: Payload], scheme: VerifyingKey.Scheme) -> VerifyingKey? {
         func bytes(_ name: String) -> [UInt8]? {
-            entry[name]?.string.flatMap { SignedToken.decodeBase64URL($0[...].utf8) }
+            entry[name]?.string.flatMap { Base64.decodeAnyAlphabet($0.utf8) }
         }
         let textMembers = ["alg", "kid", "crv", "n", "e", "d", "p", "q", "x", "y"]
         let curves: [String?] = [nil, "P-256", "P-384", "P-521", "Ed25519"]
@@ -121,7 +121,7 @@ extension SigningKey {
             curves.contains(entry.nonEmptyString("crv"))
         else { return nil }
         if let certificate = certificate(of: entry) {
-            return SignedToken.decodeBase64URL(certificate[...].utf8).flatMap {
+            return Base64.decodeAnyAlphabet(certificate.utf8).flatMap {
                 VerifyingKey(der: $0, scheme: scheme)
             }
         }

@@ -1,9 +1,11 @@
+import ApusBase
+
 /// Decodes a token or a key as editors and shells save it. Nodes and commands share it, so that they read
 /// the same secret from one file.
 package enum SecretText {
-    /// Returns the secret in a UTF-8 or UTF-16 file, or nil if the file is not text.
+    /// Returns the secret in a file, or nil if the file is not text.
     package static func decode(_ bytes: some Sequence<UInt8>) -> String? {
-        String(validating: UserJSON.utf8(Array(bytes)), as: UTF8.self).map(trimmed)
+        UserText.decode(Array(bytes)).map(trimmed)
     }
 
     /// Removes the white space and the byte order mark around a secret.

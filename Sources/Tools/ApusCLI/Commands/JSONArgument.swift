@@ -40,7 +40,11 @@ package enum JSONArgument {
             } catch {
                 throw ValidationError("cannot read \(name)")
             }
-            guard let chunk, !chunk.isEmpty else { return try parse(UserJSON.utf8(bytes), named: name) }
+            guard let chunk, !chunk.isEmpty else {
+                // `parse` reports content that is not text.
+                let text: [UInt8]? = UserText.decode(bytes).map { Array($0.utf8) }
+                return try parse(text ?? bytes, named: name)
+            }
             bytes += chunk
         }
         throw ValidationError("the value exceeds \(fileBytesMax) bytes; upload it as a blob")

@@ -1,22 +1,25 @@
+import ApusBase
 import ApusProtocol
 import ApusStorage
 import Foundation
 
-/// Reads SQL scripts encoded in UTF-8 or UTF-16, with or without a byte-order mark.
+/// Reads SQL scripts encoded in UTF-8, or in UTF-16 with a byte-order mark.
 enum SQLScriptText {
     /// Decodes a script. `source` names it in error messages.
     static func text(of bytes: [UInt8], from source: String) throws(OperatorFailure) -> String {
-        let utf8 = UserJSON.utf8(bytes)
+        guard let text = UserText.decode(bytes) else {
+            let lines = bytes.split(separator: 0x0A, omittingEmptySubsequences: false)
+            let line: Int = lines.firstIndex { UserText.decode(Array($0)) == nil } ?? 0
+            throw invalidUTF8Error(source, line: line + 1)
+        }
+        let utf8: String.UTF8View = text.utf8
         // Reject CR line endings. A `--` comment ends only at LF, so it would hide the rest of the script.
         if !utf8.contains(0x0A), utf8.dropLast().contains(0x0D),
             zip(utf8, utf8.dropFirst()).contains(where: { $0 == (0x2D, 0x2D) })
         {
             throw .ended("\(source) has CR line endings; convert them to LF or CRLF")
         }
-        if let text = String(validating: utf8, as: UTF8.self) { return text }
-        let lines = utf8.split(separator: 0x0A, omittingEmptySubsequences: false)
-        let line = lines.firstIndex { String(validating: $0, as: UTF8.self) == nil } ?? 0
-        throw invalidUTF8Error(source, line: line + 1)
+        return text
     }
 
     /// Runs a script of any size on a local database, one statement at a time.
@@ -24,9 +27,9 @@ enum SQLScriptText {
         guard var data = try? Data(contentsOf: URL(filePath: path), options: .mappedIfSafe) else {
             throw .ended("cannot read \(path)")
         }
-        if data.prefix(2).contains(where: { $0 == 0 || $0 >= 0xEF }) {
-            data = Data(UserJSON.utf8([UInt8](data)))
-        }
+        // Convert only a file with a byte-order mark, so that a large script in UTF-8 stays mapped.
+        let hasMark: Bool = UserText.hasUTF16Mark(data) || data.starts(with: "\u{FEFF}".utf8)
+        if hasMark, let text = UserText.decode([UInt8](data)) { data = Data(text.utf8) }
         var statement = ""
         var start = data.startIndex
         var line = 0

@@ -14,10 +14,9 @@ package enum PeersFile {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> [Peer] {
-        guard let text = String(validating: bytes, as: UTF8.self) else { throw .notUTF8 }
-        // An editor may add a byte order mark, carriage returns, tabs or blank lines.
-        let content: Substring = text.drop { $0 == "\u{FEFF}" }
-        var lines: [[Substring]] = content.split(whereSeparator: \.isNewline)
+        guard let text = UserText.decode(bytes) else { throw .notUTF8 }
+        // An editor may add carriage returns, tabs or blank lines.
+        var lines: [[Substring]] = text.split(whereSeparator: \.isNewline)
             .map { $0.split(whereSeparator: \.isWhitespace) }.filter { !$0.isEmpty }
         guard let first = lines.first, first.count == 2, first[0] == header, let found = UInt64(first[1])
         else { throw .invalid("the first line is not \"\(header) \(version)\"") }
