@@ -106,7 +106,7 @@ public struct StepLimit: Hashable, Sendable {
         return combined
     }
 
-    /// Whether this is a task's queue with further limits, which requires format version 6.
+    /// Whether this is a task's queue with further limits.
     package var isLimitedTask: Bool { task != nil && !additionalLimits.isEmpty }
 
     private init(key: String) {

@@ -63,7 +63,7 @@ package struct AttemptLog: Hashable, Sendable {
         set { update { $0.origin = newValue } }
     }
 
-    /// The JSON of a local step's input. Requires format version 7. A job's input is part of `origin`.
+    /// The JSON of a local step's input. A job's input is part of `origin`.
     /// A remote step uses this for an earlier attempt's input, which its rollback compares with the job's.
     package var input: [UInt8]? {
         get {

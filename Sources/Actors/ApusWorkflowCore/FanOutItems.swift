@@ -40,7 +40,7 @@ package struct FanOutItems: Hashable, Sendable {
     /// members have changed.
     private var columns: [UInt64: Identity] = [:]
     /// The JSON of the hashed values whose encoding is random, such as encrypted ones. A replay cannot
-    /// compute their hashes, so it compares these values instead. Requires format version 10.
+    /// compute their hashes, so it compares these values instead.
     package var randomEncodings: [[UInt8]] = []
 
     /// - Parameters:

@@ -1,12 +1,11 @@
 import ApusBase
 
 /// The work that a remote step last gave to a worker. The job's outcome and checkpoint are valid only for
-/// this task and input (W120). Requires format version 6.
+/// this task and input (W120).
 package struct JobOrigin: Hashable, Sendable {
     package let task: String
     package let inputHash: UInt64
     /// The JSON that every job of this task receives. After a success, it is kept only for a rollback.
-    /// Requires format version 7.
     package internal(set) var input: [UInt8]?
     /// Whether the step could not be retried. A command needs to know that without a replay.
     package let isSingleAttempt: Bool
@@ -40,7 +39,7 @@ package struct JobOrigin: Hashable, Sendable {
     }
 }
 
-/// The details of an attempt that failed on a worker. Requires format version 6.
+/// The details of an attempt that failed on a worker.
 package struct FailedJob: Hashable, Sendable {
     package let task: String
     package let worker: String

@@ -1,6 +1,6 @@
 import ApusBase
 
-/// The last lines that the attempts of a step have logged. Storing them requires format version 8.
+/// The last lines that the attempts of a step have logged.
 package struct LogTail: Hashable, Sendable {
     package struct Line: Hashable, Sendable {
         /// In microseconds since 1970.

@@ -21,7 +21,6 @@ package struct SentMessage: Hashable, Sendable {
     package var partition: UInt32
     package var number: UInt64
     /// Recorded only for a child's start, and for operations that affect rollbacks.
-    /// Requires format version 8.
     package var request: Request?
 
     package init(target: String, partition: UInt32, number: UInt64) {

@@ -60,7 +60,7 @@ package struct LimitRule: Hashable, Sendable {
 
     // MARK: Storage
 
-    /// Encodes the rule. Nodes that predate format version 4 can decode it only if it has at most one rate.
+    /// Encodes the rule.
     package func write(to writer: inout ByteWriter) {
         writer.optional(concurrency) { $0.varint($1) }
         writer.varint(rates.count)

@@ -1,7 +1,6 @@
 import ApusBase
 
-/// The waiting claims of a partition that are loaded only with their actors (W113). Requires format version
-/// 5.
+/// The waiting claims of a partition that are loaded only with their actors (W113).
 ///
 /// Each claim is stored under its actor, and has a *place* in a queue. A place is an item whose identifier
 /// is the queue and the claim's sequence number, and whose body is the actor.

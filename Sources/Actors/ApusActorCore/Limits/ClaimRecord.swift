@@ -37,9 +37,9 @@ package struct ClaimRecord: Hashable, Sendable {
     /// The sequence number of the step's `acquire` message. The limit's partition uses it to identify the
     /// request.
     package var number: UInt64
-    /// The slots that a step with several limits has acquired so far. Requires format version 4.
+    /// The slots that a step with several limits has acquired so far.
     package private(set) var heldSlots: [Slot] = []
-    /// The limits that the step requests after `limitKey` is granted. Requires format version 4.
+    /// The limits that the step requests after `limitKey` is granted.
     package var remainingLimits: [LimitRequest] = []
 
     private var jobBox: JobBox?
@@ -62,7 +62,7 @@ package struct ClaimRecord: Hashable, Sendable {
     /// Whether the step has all its other slots, and is in its task's queue or running.
     package var hasReachedTask: Bool { jobBox != nil && remainingLimits.isEmpty }
 
-    /// Returns the message that queues the step at `limitKey`. Requires format version 4.
+    /// Returns the message that queues the step at `limitKey`.
     package func slotRequest(for demand: LimitDemand) -> LimitMessage {
         guard hasReachedTask, let job else { return .demand(step: step, demand) }
         return .queueJob(step: step, demand, secret: job.secret)

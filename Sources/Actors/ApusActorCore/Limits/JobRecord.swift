@@ -1,6 +1,6 @@
 import ApusBase
 
-/// The part of a `ClaimRecord` that only a remote step has. Requires format version 5.
+/// The part of a `ClaimRecord` that only a remote step has.
 package struct JobRecord: Hashable, Sendable {
     /// See `Lease.secret`.
     package var secret: String

@@ -1,6 +1,6 @@
 import ApusBase
 
-/// The waiting steps of a limit that are only on disk (W112). Requires format version 5.
+/// The waiting steps of a limit that are only on disk (W112).
 ///
 /// They all arrived after the steps that wait in memory. A step has a `groupPosition` if no step of its group
 /// precedes it, in memory or here. The body of an index item is the identifier suffix of its step.

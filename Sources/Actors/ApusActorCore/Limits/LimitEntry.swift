@@ -37,7 +37,7 @@ package struct LimitEntry: Hashable, Sendable {
     /// stores it. If nil, `sequence` is used.
     var groupPosition: UInt64?
 
-    /// The `Lease.secret` of a remote step. Requires format version 5.
+    /// The `Lease.secret` of a remote step.
     package var secret: String?
     /// The worker that has started a remote step.
     var worker: String?

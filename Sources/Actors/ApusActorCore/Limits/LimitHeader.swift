@@ -29,7 +29,7 @@ package struct LimitHeader: Hashable, Sendable {
     /// The recent usage of each rate in `rule.rates`, in the same order.
     var windows: [RateWindow] = []
     var receipts: [Receipt] = []
-    /// Nil if no steps are paged. Requires format version 5.
+    /// Nil if no steps are paged.
     var counters: Counters?
 
     /// The bounds in effect. An overriding rate replaces the declared rate with the same period, or the first

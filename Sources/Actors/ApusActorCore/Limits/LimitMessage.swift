@@ -21,10 +21,10 @@ package enum LimitMessage: Hashable, Sendable {
     /// code may declare different bounds.
     case redeclare(number: UInt64, LimitDemand)
     /// Reports that a step has started, so that the limit records its reserved costs as rate usage. `number`
-    /// is the message number of the step's slot request. Requires format version 4.
+    /// is the message number of the step's slot request.
     case start(number: UInt64)
     /// Adds a remote step to its task's queue. The task offers the step to a worker instead of sending a
-    /// grant. This and the following messages require format version 5.
+    /// grant.
     case queueJob(step: String, LimitDemand, secret: String)
     /// Reports that a worker has started a remote step.
     case startJob(number: UInt64, worker: String)
@@ -125,7 +125,7 @@ package enum JobEnd: UInt8, Sendable {
     /// The job has succeeded. Before format version 6, it stands for every outcome that a worker reports.
     case finished
     case workerLost, timedOut, cancelled
-    /// The job has failed, possibly because of its worker. Requires format version 6.
+    /// The job has failed, possibly because of its worker.
     case failed
     /// The worker has released the job, or reported an error that another worker would not avoid. Requires
     /// format version 6.

@@ -1,6 +1,6 @@
 import ApusBase
 
-/// Why a message became a dead letter. Storing it requires format version 8.
+/// Why a message became a dead letter.
 package struct DeliveryFailure: Hashable, Sendable {
     package struct Step: Hashable, Sendable {
         package let path: String

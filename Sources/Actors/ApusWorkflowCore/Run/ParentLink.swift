@@ -66,12 +66,11 @@ package struct ChildCall: Hashable, Sendable {
         /// it responds when the child has ended and owes nothing.
         case cancel
         /// Like `start`, but also restarts a child of this parent that has been rolled back. `abandons`
-        /// repeats work whose rollback the child owes. Requires format version 9.
+        /// repeats work whose rollback the child owes.
         case startReversible(input: [UInt8], abandons: Bool)
-        /// Rolls back the child run even if it has ended, and responds when that is done. Requires format
-        /// version 9.
+        /// Rolls back the child run even if it has ended, and responds when that is done.
         case rollBack
-        /// Closes the child run if it has failed or was cancelled. Requires format version 10.
+        /// Closes the child run if it has failed or was cancelled.
         case close
 
         /// The child's input, or nil if the request does not start it.

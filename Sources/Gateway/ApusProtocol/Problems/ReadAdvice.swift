@@ -30,7 +30,7 @@ package struct ReadAdvice: ReadOperation {
         package var rewindTarget: String?
         /// The clauses that name the unreversed work which that rewind repeats (W291).
         package var rewindWarning: String?
-        /// Whether `cancel` closes the problem of the failed run. Nil before format version 10.
+        /// Whether `cancel` closes the problem of the failed run.
         package var canClose: Bool?
         /// Whether `release` is rejected because the deployed code cannot decode the state.
         package var hasUnreadableState: Bool?

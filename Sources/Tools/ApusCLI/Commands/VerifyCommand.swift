@@ -19,7 +19,7 @@ struct VerifyCommand: NodeCommand {
 
     private static let limits: String = """
         not checked: logic, closures, arguments of recorded operations, uuid() and random() values \
-        before format version 10, operations that no run has reached, retry delays, step timeouts, limits, \
+        recorded before 0.10, operations that no run has reached, retry delays, step timeouts, limits, \
         workers, message filters, batch sizes, failFast, endOfParent, defaults, raw values, optionals erased \
         from states or messages, schedule names, streams, clients, and whether a later rollback is possible
         """

@@ -8,7 +8,6 @@ package enum MessageFlow: UInt8, CaseIterable, Comparable, Sendable {
     /// Responses and returned messages.
     case answer = 2
     /// `LimitMessage` requests. They use their own stream so that a full actor queue cannot delay them.
-    /// Requires format version 4.
     case limit = 3
 
     package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
