@@ -391,7 +391,7 @@ public struct ActorOptions: Sendable {
     public var historyMax: Int
     /// The maximum size of a blob that a client uploads. With the default of 0, clients cannot upload.
     public var uploadBytesMax: Int
-    /// Whether a run continues after a rollback has failed, or retries every error of a rollback.
+    /// Whether a run continues after a rollback has failed, or waits while it retries every error.
     public var failedRollbacks: FailedRollbacks
     /// Whether nodes wake hibernated actors to apply their pending SQL migrations.
     public var updatesDatabaseInBackground: Bool

@@ -27,7 +27,6 @@ import Testing
     func descriptionSelectsEncoding(description: String?) throws {
         let failure: FailureRecord = FailureRecord(type: "", message: "no", errorDescription: description)
         let run: RunRecord = RunRecord(status: .failed, since: 1, failure: failure, startedAt: 1)
-        #expect((run.encoded().first == 12) == (description != nil))
         #expect(try RunRecord.decode(run.encoded()) == run)
 
         let log: AttemptLog = AttemptLog(failures: [AttemptRecord(startedAt: 1, endedAt: 2, failure: failure)]

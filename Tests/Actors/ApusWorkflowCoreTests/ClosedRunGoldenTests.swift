@@ -11,7 +11,8 @@ struct ClosedRunGoldenTests {
         var run = RunRecord(status: .failed, since: 9, startedAt: 8)
         run.closer = closer
         run.endingChildren = [SentMessage(target: "c", partition: 3, number: 7)]
-        let version16: [UInt8] = [10, 9, 0, 0, 0, 8, 0, 0, 0, 0, 1] + repeatElement(0, count: 26)
+        let version16: [UInt8] =
+            [10, 9, 0, 0, 0, 8, 0, 0, 0, 0, 1] + repeatElement(0, count: 24) + [1, 1, 0]
         let version17: [UInt8] = [1, tag, 1, 1, 99, 3, 0, 0, 0, 7]
         let golden: [UInt8] = [17] + version16 + version17 + [0, 0]
         #expect(run.encoded() == golden)

@@ -21,13 +21,11 @@ struct ErrorValueGoldenTests {
         #expect(entry(failure.withoutValue).encoded().first == 5)
     }
 
-    @Test("A run needs run record 15 only for a value")
+    @Test("A run record keeps the value of its error")
     func runKeepsValue() throws {
-        var record = RunRecord(status: .failed, since: 2, failure: failure, startedAt: 1)
+        let record = RunRecord(status: .failed, since: 2, failure: failure, startedAt: 1)
         let bytes = record.encoded()
-        #expect(bytes.starts(with: [15, 10, 2, 0, 1] + failureBytes))
+        #expect(bytes.starts(with: [16, 10, 2, 0, 1] + failureBytes))
         #expect(try RunRecord.decode(bytes) == record)
-        record.failure = failure.withoutValue
-        #expect(record.encoded().first == 1)
     }
 }

@@ -13,5 +13,7 @@ struct Version10GoldenTests {
         let golden: [UInt8] = [16] + version15 + version16 + [0, 0]
         #expect(run.encoded() == golden)
         #expect(try RunRecord.decode(golden) == run)
+        // Release 0.11 wrote this for a run that followed its earlier rules.
+        #expect(try RunRecord.decode([16] + version15 + [0, 1, 7, 0, 0]) == run)
     }
 }
