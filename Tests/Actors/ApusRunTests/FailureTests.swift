@@ -30,8 +30,8 @@ private struct Shop: DurableActor {
                 .queue(\.returns) { Event.comeback($0.body) }, .queue(\.alarms) { Event.alarm($0.body) })
             switch event {
             case .order(let what):
-                try await workflow.reversible("ship \(what)", input: NoInput()) { _, _ in
-                } rollback: { _, _ in
+                try await workflow.turn("ship \(what)") { _ in
+                } rollback: { _ in
                     throw Unretryable("it is gone")
                 }
             case .comeback(let number):

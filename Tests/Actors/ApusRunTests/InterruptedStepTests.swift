@@ -8,8 +8,7 @@ import Testing
 
 @testable import WorkflowTrials
 
-/// The history must record every step that started. An interrupted step is compensated if it sets
-/// `rollbackOnFailure`.
+/// The history must record every step that started. An interrupted step is compensated if it is reversible.
 @Suite("Interrupted steps", .systemTier)
 struct InterruptedStepTests {
     /// Runs a step that hangs under its first idempotency key and succeeds under any later key.

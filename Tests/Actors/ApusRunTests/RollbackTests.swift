@@ -58,7 +58,8 @@ struct RollbackTests {
             "root", "a", "b", "loser", "winner", "ended x", "ended xx", "ended xxx", "open 7", "open 8",
         ]
         try await inAllModes(
-            expecting: ["failed", "nine", "failed"] + made + made.reversed().map { "undo \($0)" }
+            expecting: ["failed", "nine", "failed"] + made.prefix(5) + ["undo loser"] + made.dropFirst(5)
+                + made.reversed().filter { $0 != "loser" }.map { "undo \($0)" }
         ) { workflow, log in
             @Sendable func make(_ name: String, _ scope: inout Workflow<LabActor>) async throws {
                 try await scope.reversible(name, input: NoInput()) { _, _ in
@@ -107,8 +108,8 @@ struct RollbackTests {
             } rollback: { _, _ in
                 log.record("undo first")
             }
-            try await workflow.reversible("second", input: NoInput()) { _, _ in
-            } rollback: { _, _ in
+            try await workflow.turn("second") { _ in
+            } rollback: { _ in
                 log.record("try")
                 throw Unretryable("the shop is closed")
             }
@@ -120,16 +121,9 @@ struct RollbackTests {
         }
     }
 
-    @Test("W54: a failed step is compensated only with rollbackOnFailure")
-    func failedStepNeedsRollbackOnFailure() async throws {
+    @Test("W54: a failed reversible step is compensated")
+    func failedStepIsCompensated() async throws {
         try await inAllModes(expecting: ["failed", "undo partly"]) { workflow, log in
-            do {
-                try await workflow.reversible("plain", input: NoInput()) { _, _ in
-                    throw Unretryable("no")
-                } rollback: { _, _ in
-                    log.record("never")
-                }
-            } catch is StepFailure {}
             try await workflow.reversible("partly", input: NoInput()) { _, _ in
                 throw Unretryable("half")
             } rollback: { _, _ in

@@ -208,6 +208,17 @@ struct Billing {
         return try send(request: steering)
     }
 
+    /// Ends the attempts of each rejected refund, so that the run continues and the refund stays owed.
+    func failRejectedRefunds() throws {
+        var failed: Set<String> = []
+        while true {
+            let operations: [String] = try owed.compactMap { $0["operation"]?.string }
+            guard let operation = operations.first(where: { !failed.contains($0) }) else { return }
+            failed.insert(operation)
+            try settle(.failStep("\(operation)/#0"))
+        }
+    }
+
     func deadLetters(of queue: String = "orders") throws -> [Payload] {
         try read(ListMessages(queue: "\(queue):failed"))["messages"]?.elements ?? []
     }

@@ -50,6 +50,7 @@ struct CommandTableTests {
             state.refunding = scenario.refunding
         }
         try billing.node.run(for: .minutes(10))
+        if scenario.refunding == .rejecting { try billing.failRejectedRefunds() }
         if mode == .paused || mode == .stalled { try billing.send(.pause(reason: "")) }
         if mode == .stalled, try billing.status == "paused" {
             billing.service.change { $0.isIncompatible = true }

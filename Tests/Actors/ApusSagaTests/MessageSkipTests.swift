@@ -120,7 +120,7 @@ struct MessageSkipTests {
         }
         try billing.settle(Self.skip)
         #expect(try billing.sendIfAllowed(.redeliver(queue: "orders:failed")) == nil)
-        if isRetrying { try billing.settle(Self.skip, .abandon) }
+        try billing.settle(Self.skip, .abandon)
         try billing.node.send(#""desk""#, to: "orders", of: Billing.payer)
         try billing.settle(Self.skip, .abandon)
         #expect(try billing.owed.map { $0["canRetry"]?.boolean } == [true, true])

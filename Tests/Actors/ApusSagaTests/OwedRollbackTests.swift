@@ -12,10 +12,12 @@ struct OwedRollbackTests {
     private func owing(
         _ script: @escaping Payer.Script, _ mode: ActorOptions.FailedRollbacks = .owe
     ) throws -> Billing {
-        try Billing(script, options: ActorOptions(failedRollbacks: mode)) { state in
+        let billing = try Billing(script, options: ActorOptions(failedRollbacks: mode)) { state in
             state.shipping = .rejecting
             state.refunding = .rejecting
         }
+        if mode == .owe { try billing.failRejectedRefunds() }
+        return billing
     }
 
     private func order(_ count: Int, from billing: Billing) throws {
@@ -31,8 +33,9 @@ struct OwedRollbackTests {
         billing.node.restart()
         let owed = try #require(try billing.owed.first)
         let key: String = billing.service.state.charges[0].key
-        let facts = [owed["input"], owed["result"], owed["idempotencyKey"], owed["error"]?["message"]]
-        #expect(facts.map { $0?.string } == ["lamp", key, key, "rejected"])
+        let facts = [owed["input"], owed["result"], owed["idempotencyKey"]]
+        #expect(facts.map { $0?.string } == ["lamp", key, key])
+        #expect(owed["error"]?["message"]?.string?.hasSuffix("rejected") == true)
         let letter = try billing.read(ListMessages(queue: "orders:failed"))["messages"]?.elements?.first
         #expect(letter?["owes"]?.elements?.map { $0["id"] } == [owed["id"]])
         #expect(try billing.send(.recover).contains("cannot reach"))
@@ -52,6 +55,7 @@ struct OwedRollbackTests {
     func consumerRetriesEarlierMessages() throws {
         let billing = try owing(Billing.consumer)
         try order(39, from: billing)
+        try billing.failRejectedRefunds()
         #expect(try billing.owed.count == 40)
         billing.repair()
         #expect(try billing.send(.recover).hasSuffix("will be retried"))

@@ -14,6 +14,7 @@ struct RollbackRetryTests {
             state.shipping = .rejecting
             state.refunding = .rejecting
         }
+        try billing.failRejectedRefunds()
         billing.repair()
         return billing
     }
@@ -27,6 +28,7 @@ struct RollbackRetryTests {
         let billing: Billing = try owing(Billing.consumer)
         billing.service.change { $0.refunding = succeeds ? .up : .rejecting }
         #expect(try billing.send(.restart(), .rollback).contains("if these rollbacks fail"))
+        try billing.failRejectedRefunds()
         #expect(billing.refunds == [succeeds])
         #expect(try billing.owed.isEmpty == succeeds)
         #expect(try billing.status == "waiting")

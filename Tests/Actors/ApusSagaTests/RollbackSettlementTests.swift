@@ -11,10 +11,12 @@ struct RollbackSettlementTests {
     private func owing(
         _ script: @escaping Payer.Script, options: ActorOptions = ActorOptions()
     ) throws -> Billing {
-        try Billing(script, options: options) { state in
+        let billing = try Billing(script, options: options) { state in
             state.shipping = .rejecting
             state.refunding = .rejecting
         }
+        if options.failedRollbacks == .owe { try billing.failRejectedRefunds() }
+        return billing
     }
 
     private func completeFirstOwed(of billing: Billing) throws {

@@ -72,6 +72,7 @@ struct RollbackStateTests {
         let billing = try Billing(Self.waiting)
         billing.service.change { $0.refunding = .rejecting }
         try billing.send(.cancel(rollback: true))
+        try billing.failRejectedRefunds()
         try billing.send(.restart(), .abandon)
         #expect(try previousState(in: billing) == "owed")
         try billing.send(.resolveRollback(nil), reason: "by hand")

@@ -36,8 +36,8 @@ struct UnfinishedWorkStateTests {
         #expect(try state(of: "ask", in: billing) == "notApplicable")
     }
 
-    @Test("A step whose commit has failed is not rolled back if the code continues")
-    func uncommittedStepIsNotRolledBack() throws {
+    @Test("A step whose commit has failed is rolled back before the code continues")
+    func uncommittedStepIsRolledBack() throws {
         let billing = try Billing { workflow, _ in
             _ = try? await workflow.reversible("charge", input: NoInput()) { _, _ in
                 1
@@ -48,7 +48,7 @@ struct UnfinishedWorkStateTests {
             }
             try await workflow.idle()
         }
-        #expect(try state(in: billing) == "notRolledBack")
+        #expect(try state(in: billing) == "rolledBack")
     }
 
     @Test("A large join counts its running and failed branches, also during hibernation")

@@ -19,6 +19,7 @@ struct WorkflowStatusTests {
             $0.shipping = .rejecting
             $0.refunding = .rejecting
         }
+        try billing.failRejectedRefunds()
         try prepare(billing)
         billing.service.change { $0.refunding = .busy }
         try billing.send(.recover)

@@ -62,6 +62,7 @@ struct CancelledWorkTests {
             try await send(.POST, path + "/restart", in: world)
             bank.refunds.withLock { $0 = .rejected }
             try await hibernateAndCrash(world)
+            try await send(.POST, path + "/fail-step", #"{"step":"charge/#0"}"#, in: world)
             #expect(try await run("status", in: world) == "stalled")
             #expect(bank.statement == [5])
 
@@ -90,6 +91,7 @@ struct CancelledWorkTests {
         try await withWorld(nodes: nodes) { world in
             bank.refunds.withLock { $0 = .rejected }
             try await bookAndCancel(in: world)
+            try await send(.POST, path + "/fail-step", #"{"step":"charge/#0"}"#, in: world)
             try await hibernateAndCrash(world)
             #expect(try await run("reason", in: world) == "a rollback has failed")
 

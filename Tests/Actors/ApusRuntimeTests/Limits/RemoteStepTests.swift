@@ -36,6 +36,23 @@ struct RemoteStepTests {
         }
     }
 
+    @Test("A reversible step appends the values of its job to the progress stream")
+    func reversibleStepReportsProgress() async throws {
+        try await runLive { workflow, _ in
+            _ = try await workflow.reversible(
+                "step-0", on: Self.render, input: "a", progress: DurableStream<Int>("progress")
+            ) { _, _ in }
+        } _: { node in
+            try await node.create()
+            let (_, job, _) = try await node.take(as: "w")
+            try await node.send("beat", job, #""values":[4],"offset":0"#)
+            try await node.send("finish", job, #""output":7"#)
+            try await node.expect("a", "completed")
+            #expect(try await node.progressEvents() == ["started", "4", "completed", "end"])
+            return true
+        }
+    }
+
     @Test("A job continues through hibernation, a crash and a restart, with its stream and its blobs")
     func jobSurvivesItsNode() async throws {
         try await withSteps { node in

@@ -52,7 +52,7 @@ struct Orders: Feature {
     ) async throws -> Int {
         guard case .place(let id, let payment) = operation else { return 0 }
         try await workflow.reversible("reserve", input: id, timeout: nil) { id, _ in
-            try await services.call("reserve", id, compensation: .ifCompleted)
+            try await services.call("reserve", id, compensation: .always)
         } rollback: { _, _ in
             try await services.compensate("reserve", id)
         }
@@ -82,7 +82,7 @@ struct Orders: Feature {
         case .unstorable:
             let _: Double = try await workflow.reversible("charge", input: NoInput(), timeout: nil) {
                 _, _ async throws -> Double in
-                try await services.call("charge", id, compensation: .ifCompleted)
+                try await services.call("charge", id, compensation: .always)
                 return .nan
             } rollback: { _, _ in
                 try await services.compensate("charge", id)

@@ -6,7 +6,7 @@ final class MockServices: Sendable {
     enum Mode: String, Codable { case normal, hanging, rejecting }
 
     /// The condition under which a step is compensated.
-    enum Compensation { case never, ifCompleted, always }
+    enum Compensation { case never, always }
 
     struct Effect {
         enum Outcome { case inFlight, completed, rejected, cutOff, lostInCrash }
@@ -25,9 +25,7 @@ final class MockServices: Sendable {
         let process: Int
         var outcome = Outcome.inFlight
 
-        var needsCompensation: Bool {
-            compensation == .always || (compensation == .ifCompleted && outcome == .completed)
-        }
+        var needsCompensation: Bool { compensation == .always }
     }
 
     private struct State {

@@ -78,7 +78,7 @@ struct Visit: DurableActor {
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         let key = workflow.key
-        _ = try await workflow.reversible("charge", input: NoInput()) { _, _ in
+        _ = try await workflow.turn("charge") { _ in
             marker("owed", of: key)
         } rollback: { _, _ in
             throw Unretryable(marker("rollbackError", of: key))

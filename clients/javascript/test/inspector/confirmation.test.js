@@ -133,6 +133,8 @@ test("no control other than a confirmation sends a change, on any page or dialog
   await until("the second message fails", isRetrying)
   await until("the payment is charged", async () => (await request("payment/a")).run.status === "sleeping")
   await request("payment/a/cancel", "POST", { rollback: true })
+  await until("the refund is rejected", async () => (await request("payment/a")).run.owedRollbacks)
+  await request("payment/a/fail-step", "POST", { step: "charge/#0" })
   await page.shows(/owed rollback, .*failed schedule, .*retrying, .*dead letters/)
   const snapshot = () => Promise.all(["job/a", "payment/a", "sender/a"].map(async address => {
     const { state, queues, schedules, run } = await request(address)

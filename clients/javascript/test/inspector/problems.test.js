@@ -50,6 +50,8 @@ before(async () => {
   await request("sender/trap/queues/mail", "POST", { body: "" })
   await until("the payment is charged", async () => (await request("payment/p-1")).run.status === "sleeping")
   await request("payment/p-1/cancel", "POST", { rollback: true })
+  await until("the refund is rejected", async () => (await request("payment/p-1")).run.owedRollbacks)
+  await request("payment/p-1/fail-step", "POST", { step: "charge/#0" })
   await until("every incident is a problem", async () =>
     String(await reasons()) === "quarantined,owedRollback,failedSchedule,fullQueue,retrying", reasons)
   await nodes.release()

@@ -120,6 +120,8 @@ test("the CLI completes and fails steps, and resolves a rejected refund", async 
   assert.equal(apus("runs", "complete", "booking/a", "--result", "-3").status, 0)
   await reaches("booking/a", ({ run }) => run.output === -3)
   apus("runs", "fail", "booking", "b", "--step", "confirm")
+  await reaches("booking/b", ({ run }) => run.owedRollbacks)
+  apus("runs", "fail", "booking/b", "--step", "charge/#0")
   await reaches("booking/b", ({ run }) => run.status === "failed")
   assert.match(apus("runs", "owed", "booking/b").stdout, /the card has expired.*retry 1 with/s)
   apus("runs", "resolve", "booking/b", "--all", "--reason", "bank transfer")

@@ -41,6 +41,8 @@ export async function startShowroom({ count = 1 } = {}) {
     await ask(subscription, "PUT")
     await until("the year is charged", async () => (await ask(subscription)).run.status === "sleeping")
     await ask(`${subscription}/cancel`, "POST", { rollback: true, by: "Maya" })
+    await until("the refund is rejected", async () => (await ask(subscription)).run.owedRollbacks)
+    await ask(`${subscription}/fail-step`, "POST", { step: "charge-year/#0", by: "Maya" })
     const orders = async status => (await ask(`${url}/actors/count?kind=order&status=${status}`)).count
     await until("the orders have settled", async () => await orders("failed") === 3
       && await orders("retrying") === 2 && await orders("completed") === orderCount - 5)
