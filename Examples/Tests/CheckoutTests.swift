@@ -12,7 +12,7 @@ import Testing
     try await checkout.send(.init(id: "o-1"), to: \.orders)
     try await node.settle()
 
-    node.fail(step: "charge-card", with: Unretryable("card declined"))
+    node.fail(step: "charge-card", with: Unretryable("card declined"), times: .max)
     try await checkout.send(.init(id: "o-2"), to: \.orders)
     try await node.settle()
     // A failed charge may have taken effect, so it is refunded too.

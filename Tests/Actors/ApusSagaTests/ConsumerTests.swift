@@ -38,7 +38,7 @@ struct ConsumerTests {
     func failedMessageIsKept() throws {
         let node = try start(["bad", "good"], Self.rejectingBad)
         for name in ["jobs", "jobs:failed"] { try node.command(.redeliver(queue: name), on: "lab/e") }
-        #expect(log.names == ["bad", "good", "bad", "bad"])
+        #expect(log.appliedNames == ["bad", "good", "bad", "bad"])
         try node.run(for: .days(29))
         #expect(try node.bodies(in: "jobs:failed", of: "lab/e") == ["bad"])
         #expect(try node.status(of: "lab/e") == "waiting")

@@ -89,12 +89,13 @@ struct RollbackRetryTests {
         "After a rollback's commit fails, only that commit is owed and retried",
         arguments: [ActorOptions.FailedRollbacks.owe, .retry], [false, true])
     func failedCommitDoesNotRepeatRefund(mode: ActorOptions.FailedRollbacks, restartsNode: Bool) throws {
+        let refunds = EffectLog()
         let script: Payer.Script = { workflow, service in
             try await workflow.reversible("charge", input: NoInput()) { _, _ in
             } commit: { turn in
                 turn.state.credit += 100
             } rollback: { _, _ in
-                service.change { $0.price -= 100 }
+                refunds.record("refund")
             } rollbackCommit: { turn in
                 turn.state.credit -= 100
                 try service.refund(nil)
@@ -104,13 +105,16 @@ struct RollbackRetryTests {
         let billing = try Billing(script, options: ActorOptions(failedRollbacks: mode)) {
             $0.refunding = .rejecting
         }
+        // A crash can repeat the refund, but only until its outcome is recorded.
+        try billing.node.run(for: .seconds(1))
+        let requests: [EffectLog.Entry] = refunds.entries
         try billing.node.run(for: .minutes(5))
         #expect(try owedError("type", of: billing) == "RollbackCommitFailed")
         #expect(try owedError("message", of: billing).contains("do not reverse it again"))
         billing.repair()
         if restartsNode { billing.node.restart() }
         try billing.send(.recover)
-        #expect(billing.service.state.price == 0)
+        #expect(refunds.entries == requests && refunds.appliedNames == ["refund"])
         #expect(try billing.state("credit") == 0 && billing.owed.isEmpty)
     }
 

@@ -74,6 +74,7 @@ struct RollbackSettlementTests {
     func pausedStepIsCompleted(records: Int) throws {
         let billing = try Billing(Billing.saga) { $0.charging = .busy }
         try billing.send(.pause(reason: ""))
+        let attempts: UInt64 = try #require(try billing.entry("charge")?["attempts"]?.integer)
         try billing.node.run(for: .hours(2))
         billing.repair()
         #expect(throws: ActorError.self) {
@@ -84,7 +85,7 @@ struct RollbackSettlementTests {
         #expect(try billing.status == "paused" && billing.state("credit") == 100)
         try billing.send(.resume)
         #expect(try billing.status == "completed" && billing.state("credit") == 100)
-        #expect(try billing.entry("charge")?["attempts"]?.integer == 1)
+        #expect(try billing.entry("charge")?["attempts"]?.integer == attempts)
     }
 
     @Test("A paused reversible step is failed, and is reversed after the run resumes")

@@ -262,6 +262,16 @@ final class SagaShop {
 
     /// Connects a worker, and performs the jobs that it is offered. It abandons a job whose request hangs.
     func work() throws {
+        var store: MemoryStore
+        // Reconnect after an injected crash.
+        repeat {
+            try node.run()
+            store = node.store
+            try workOnOneStream()
+        } while store.hasReachedCrashPoint
+    }
+
+    private func workOnOneStream() throws {
         let offers = Offers()
         let channel = ReplyChannel(StreamStart(credit: 1 << 30)) { part in
             guard case .value(let event, _) = part, event["type"]?.string == "offer",
@@ -274,7 +284,6 @@ final class SagaShop {
             target: try #require(ActorAddress(task: Sale.task.name)),
             operation: .job(.work(worker: "w-\(workerCount)", slots: 4)))
         request.stream = channel
-        try node.run()
         node.host.submit(request) { _ in }
         try node.run()
         while let lease = offers.leases.withLock({ $0.popLast() }) { try performJob(lease) }

@@ -49,6 +49,11 @@ package final class EffectLog: Sendable {
         return entries.filter { seen.insert("\($0.idempotencyKey) \($0.attempt) \($0.name)").inserted }.map(
             \.name)
     }
+    /// The effect names in order, as a service applies them if it deduplicates by idempotency key.
+    package var appliedNames: [String] {
+        var seen: Set<[String]> = []
+        return entries.filter { seen.insert([$0.idempotencyKey, $0.name]).inserted }.map(\.name)
+    }
     /// The distinct effect names, in order of first occurrence.
     package var distinctNames: [String] {
         var seen: Set<String> = []

@@ -23,6 +23,8 @@ package final class HarnessNode<R: Registry>: Sendable {
     package let clock = ManualClock()
     package let effects: EffectLog
     package let hostLog: CollectedLog = CollectedLog()
+    /// The workers that `idle` reconnects after an injected crash.
+    let workers: Mutex<[TestWorker]> = Mutex([])
     private let kinds: Mutex<[any ActorKindDefinition]>
     private let settings: Mutex<HostSettings>
     private let instance: Mutex<HostInstance>
@@ -149,6 +151,19 @@ package final class HarnessNode<R: Registry>: Sendable {
             }
         }
         if let failure { throw failure }
+    }
+
+    /// Returns the host's activity. If the host crashes before it responds, restarts it and returns nil.
+    func activityUnlessCrashed() async -> HostActivity? {
+        let instance: HostInstance = current
+        let activity: HostActivity? = await withUnsafeContinuation { continuation in
+            let once = SingleUseContinuation(continuation)
+            instance.store.onCrash { once.resume(nil) }
+            Task { once.resume(await instance.host.activity()) }
+        }
+        guard instance.store.isCrashed else { return activity }
+        crash(incarnation: instance.number)
+        return nil
     }
 
     /// Changes the host's settings, starting with the next restart.

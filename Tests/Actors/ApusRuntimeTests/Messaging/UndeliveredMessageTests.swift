@@ -60,7 +60,7 @@ struct UndeliveredMessageTests {
             node.crash()
             _ = try await node.manage("lab", "a", .cancel(rollback: true))
             let status: String = try await node.settledStatus()
-            #expect(node.effects.names == ["refund"])
+            #expect(node.effects.appliedNames == ["refund"])
             return status
         }
         #expect(status == "cancelled")

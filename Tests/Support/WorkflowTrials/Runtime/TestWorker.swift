@@ -1,5 +1,6 @@
 import ApusBase
 import ApusProtocol
+import ApusTesting
 import Synchronization
 import TestSupport
 import Testing
@@ -13,27 +14,52 @@ struct TestJob: Hashable {
     let key: String
 }
 
-/// The `work` stream of one worker.
+/// The `work` stream of one worker. It reconnects after an injected crash, but ends with a node that the test
+/// restarts itself.
 final class TestWorker: Sendable {
     private final class Log: Sendable {
         let events = Mutex<[Payload]>([])
         let hasEnded = Atomic<Bool>(false)
     }
 
+    private struct Connection {
+        let channel: ReplyChannel
+        let store: MemoryStore
+    }
+
     private let log = Log()
-    private let channel: ReplyChannel
+    private let request: ActorRequest
+    private let connection: Mutex<Connection?> = Mutex(nil)
 
     init(_ name: String, task: String = "render", slots: Int = 1, at node: HarnessNode<Lab>) async throws {
-        channel = ReplyChannel(StreamStart(credit: 1 << 30)) { [log] part in
-            if case .value(let event, _) = part { log.events.withLock { $0.append(event) } }
-        }
-        var request = ActorRequest(
+        request = ActorRequest(
             target: try #require(ActorAddress(task: task)),
             operation: .job(.work(worker: name, slots: slots)))
+        try await node.idle()
+        connect(to: node)
+        node.workers.withLock { $0.append(self) }
+        try await node.idle()
+    }
+
+    /// Whether an injected crash has ended the stream.
+    fileprivate var isDisconnected: Bool {
+        !hasEnded && connection.withLock { $0?.store.hasReachedCrashPoint == true }
+    }
+
+    fileprivate func connect(to node: HarnessNode<Lab>) {
+        let store: MemoryStore = node.store
+        // A host keeps running for a moment after the crash of its store.
+        let channel = ReplyChannel(StreamStart(credit: 1 << 30)) { [log] part in
+            guard case .value(let event, _) = part, !store.isCrashed else { return }
+            // A new stream repeats the open offers.
+            log.events.withLock { if !$0.contains(event) { $0.append(event) } }
+        }
+        connection.withLock { $0 = Connection(channel: channel, store: store) }
+        var request: ActorRequest = request
         request.stream = channel
-        try await node.idle()
-        node.host.submit(request) { [log] _ in log.hasEnded.store(true, ordering: .relaxed) }
-        try await node.idle()
+        node.host.submit(request) { [log] _ in
+            if !store.isCrashed { log.hasEnded.store(true, ordering: .relaxed) }
+        }
     }
 
     var hasEnded: Bool { log.hasEnded.load(ordering: .relaxed) }
@@ -41,7 +67,7 @@ final class TestWorker: Sendable {
     var cancelled: [Lease] { jobs("cancel").map(\.lease) }
     var reasons: [String] { log.events.withLock { $0 }.compactMap { $0["reason"]?.string } }
 
-    func close() { channel.close() }
+    func close() { connection.withLock { $0.take() }?.channel.close() }
 
     private func jobs(_ type: String) -> [TestJob] {
         log.events.withLock { $0 }.filter { $0["type"]?.string == type }.compactMap { event in
@@ -53,15 +79,27 @@ final class TestWorker: Sendable {
 }
 
 extension HarnessNode where R == Lab {
-    /// Waits until all work that needs no time to pass is done.
+    /// Waits until all work that needs no time to pass is done, and all workers are connected.
     func idle(exceptAttempts blockedCount: () -> Int? = { 0 }) async throws {
+        try await waitForQuiescence(exceptAttempts: blockedCount)
+        while let worker = workers.withLock({ $0.first(where: \.isDisconnected) }) {
+            worker.connect(to: self)
+            try await waitForQuiescence(exceptAttempts: blockedCount)
+        }
+    }
+
+    private func waitForQuiescence(exceptAttempts blockedCount: () -> Int?) async throws {
         var progress = HostActivity().progressCount
         var rounds = 0
         var activity = HostActivity()
         try await waitUntil("the node is idle: \(activity)", every: nil) {
             // This also updates `hasMessagesInFlight`.
             host.retryMessages(to: PartitionID(0))
-            activity = await host.activity()
+            guard let current = await activityUnlessCrashed() else {
+                rounds = 0
+                return false
+            }
+            activity = current
             let isQuiescent = blockedCount().map(activity.isQuiescent) == true
             let isIdle = !host.isStarting && isQuiescent && !activity.hasMessagesInFlight
             rounds = isIdle && activity.progressCount == progress ? rounds + 1 : 0
