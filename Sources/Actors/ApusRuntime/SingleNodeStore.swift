@@ -26,11 +26,10 @@ package final class SingleNodeStore: StoreOnDisk {
     package let base: PartitionStore
     package let formatVersion: FormatVersion
 
-    /// Wraps a store that is open but not yet started. `unmarkedVersion` is the format version to use if the
-    /// data directory does not record one.
-    package init(_ base: PartitionStore, unmarkedVersion: FormatVersion = .v2) {
+    /// Wraps a store that is open but not yet started.
+    package init(_ base: PartitionStore) {
         self.base = base
-        formatVersion = base.markedVersion ?? min(unmarkedVersion, .v2)
+        formatVersion = max(base.markedVersion ?? .oldestWritable, .oldestWritable)
     }
 
     package var backlogBytes: Int { base.backlogBytes }
