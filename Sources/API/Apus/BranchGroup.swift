@@ -19,7 +19,7 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
     private var path: HistoryPath { HistoryPath(reader.path.components + [.name(reader.name)]) }
 
     func forkBranch<Value>(_ branch: Branch<Definition, Value>) -> ForkRequest.Branch {
-        ForkRequest.Branch(name: branch.name) { scope in
+        ForkRequest.Branch(name: branch.name, role: branch.role) { scope in
             var workflow = Workflow(
                 instance: instance, driver: reader.driver, scope: scope, branch: scope,
                 path: HistoryPath(path.components + [.name(branch.name)]))
@@ -31,13 +31,12 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
     ///
     /// If `order` is not empty, the result of branch `i` is returned at index `order[i]`.
     func run(
-        _ branches: [ForkRequest.Branch], isStoppable: Bool = false, items: FanOutItems? = nil,
-        order: [Int] = []
+        _ branches: [ForkRequest.Branch], items: FanOutItems? = nil, order: [Int] = []
     ) async throws -> [BranchResult] {
         var results = try await reader.driver.fork(
             ForkRequest(
                 name: reader.name, scope: reader.scope, rule: rule, limit: limit, branches: branches,
-                isStoppable: isStoppable, items: items))
+                items: items))
         for (index, result) in zip(order, results) { results[index] = result }
         var lastDescription: String?
         var values: [ErrorValue] = []

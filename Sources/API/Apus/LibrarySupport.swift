@@ -95,11 +95,25 @@ extension Workflow {
 
 /// Gives a library access to the effects of a workflow's current scope.
 package enum ScopeEffects {
-    /// Returns the operations that a compensation of the scope does not reverse.
-    package static func lasting<Definition>(
+    /// Makes the earlier operations of the scope final, but not those of the code that called the library.
+    package static func checkpoint<Definition>(
+        _ name: String, in workflow: borrowing Workflow<Definition>
+    ) async throws {
+        try await workflow.driver.checkpoint(name, in: workflow.scope, isLocal: true)
+    }
+
+    /// Excludes a recorded operation of the scope from `haveLastingWork`.
+    package static func markRepeatable<Definition>(
+        _ name: String, in workflow: borrowing Workflow<Definition>
+    ) async throws {
+        try await workflow.driver.markRepeatable(name, in: workflow.scope)
+    }
+
+    /// Whether the scope has work that may have succeeded, and that its compensation does not reverse.
+    package static func haveLastingWork<Definition>(
         in workflow: borrowing Workflow<Definition>
-    ) async throws -> [HistoryEntry] {
-        try await workflow.driver.lastingWork(in: workflow.scope)
+    ) async throws -> Bool {
+        try await workflow.driver.hasLastingWork(in: workflow.scope)
     }
 
     /// Reports that the library will discard the pending rollbacks of the scope.

@@ -84,17 +84,20 @@ package protocol RunDriver: AnyObject, Sendable {
     /// Stops tracking a child run that has ended. `hasFailed` is also true for a cancelled run.
     @concurrent func releaseChild(_ child: ActorAddress, hasFailed: Bool) async throws
     /// Excludes all earlier steps from compensation (W50).
-    @concurrent func checkpoint(_ name: String, in scope: WorkflowCore.Node) async throws
+    /// - Parameter isLocal: Whether the checkpoint covers only the operations of `scope`.
+    @concurrent func checkpoint(_ name: String, in scope: WorkflowCore.Node, isLocal: Bool) async throws
     /// Returns the recorded operations of a scope that the replay has not reached.
     @concurrent func remainingOperations(in scope: WorkflowCore.Node) async throws -> [String: OperationKind]
-    /// Returns the operations of a scope that its compensation does not reverse. See `LastingWork`.
-    @concurrent func lastingWork(in scope: WorkflowCore.Node) async throws -> [HistoryEntry]
+    /// Notes that an operation of `scope` is no lasting work of a tool.
+    @concurrent func markRepeatable(_ name: String, in scope: WorkflowCore.Node) async throws
+    /// Whether a scope has work that may have succeeded, and that its compensation does not reverse.
+    @concurrent func hasLastingWork(in scope: WorkflowCore.Node) async throws -> Bool
     /// Reports to the log or the deploy check that the pending rollbacks of a scope will be discarded.
     @concurrent func reportDiscardedRollbacks(
         in scope: WorkflowCore.Node, because reason: String) async throws
     /// Enters an `attempt` scope, whose failure can be returned as a value (W44).
     @concurrent func enterScope(
-        _ name: String, in scope: WorkflowCore.Node
+        _ name: String, in scope: WorkflowCore.Node, rollsBack: Bool
     ) async throws -> WorkflowCore.Node
     /// Ends an `attempt` scope, and compensates its steps if `rollsBack` is true.
     @concurrent func endScope(
@@ -314,6 +317,7 @@ package struct TurnRequest: Sendable {
 package struct ForkRequest: Sendable {
     package struct Branch: Sendable {
         package var name: String
+        package var role: BranchRole = .branch
         /// Runs the branch's code in the given scope.
         package var body: @Sendable (WorkflowCore.Node) async throws -> RecordedValue
         /// Whether an oversized turn fails instead of stalling the run. The value is captured here because
@@ -329,9 +333,16 @@ package struct ForkRequest: Sendable {
     package var branches: [Branch]
     /// Whether the first branch listens for a stop message. If true, the other branches start operations only
     /// while the first branch is still waiting, so that no work starts after a stop.
-    package var isStoppable = false
+    package var isStoppable: Bool { branches.first?.role == .stop }
     /// The identities to record for a `forEach` that is new or whose items have changed.
     package var items: FanOutItems?
+}
+
+/// The error with which the body of a deadline or of `run(until:)` ends its race.
+package struct BodyFailure: Error {
+    /// The form in which the race records the error.
+    package let recorded: RecordedValue
+    package let cause: any Error
 }
 
 package enum BranchResult: Sendable {

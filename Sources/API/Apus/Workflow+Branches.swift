@@ -6,6 +6,7 @@ import ApusWorkflowCore
 /// within the join or race.
 public struct Branch<Definition: DurableActor, Value: Codable & Sendable>: Sendable {
     let name: String
+    var role: BranchRole = .branch
     let body: @Sendable (inout Workflow<Definition>) async throws -> Value
 
     /// Creates a named branch that runs `body`.
@@ -41,7 +42,8 @@ extension Workflow {
     ///     Branch("orders") { branch in try await branch.step("update") { try await migrate("orders") } })
     /// ```
     /// `limit` caps the concurrent branches. With `failFast`, the first failure cancels the others.
-    /// - Throws: ``BranchesFailed`` if any branch fails.
+    /// - Throws: ``BranchesFailed`` if any branch fails. The failed and cancelled branches are compensated
+    ///   first, and the completed ones stay in effect.
     @discardableResult
     public mutating func join<each Value: Codable & Sendable>(
         _ name: String, limit: Int? = nil, failFast: Bool = false,
@@ -126,14 +128,12 @@ extension Workflow {
     public mutating func race<Value: Codable & Sendable>(
         _ name: String, _ branches: Branch<Definition, Value>...
     ) async throws -> Value {
-        try await race(name, branches, isStoppable: false)
+        try await race(name, among: branches)
     }
 
-    func race<Value>(
-        _ name: String, _ branches: [Branch<Definition, Value>], isStoppable: Bool
-    ) async throws -> Value {
+    func race<Value>(_ name: String, among branches: [Branch<Definition, Value>]) async throws -> Value {
         let group = BranchGroup(name, in: self, .first)
-        let results = try await group.run(branches.map { group.forkBranch($0) }, isStoppable: isStoppable)
+        let results = try await group.run(branches.map { group.forkBranch($0) })
         let winner = results.first { if case .completed = $0 { true } else { false } }
         return try group.value(of: winner, as: Value.self)
     }

@@ -21,8 +21,9 @@ extension Workflow {
     /// }
     /// ```
     ///
-    /// A stop cancels the work, whose finished operations stay in effect. Once the sender of the stop has
-    /// received its acknowledgement, the work starts no further step, turn or call, even after a crash.
+    /// A stop cancels the work. Its finished operations stay in effect, and its unfinished inner scopes are
+    /// compensated. Once the sender of the stop has received its acknowledgement, the work starts no further
+    /// step, turn or call, even after a crash. Work that throws is compensated as a whole.
     ///
     /// Stop messages that were queued before the message `number` are discarded. `isStop` selects the
     /// messages that stop this work; the others stay in `queue`.
@@ -37,13 +38,14 @@ extension Workflow {
         typealias Ending = Branch<Definition, WorkEnd<Value, Stop>>
         let queue = try queueName(queue)
         let filter = MessageFilter(isStop, stopsAfter: number)
-        let stopping = Ending(DeadlineScopes.stopName) { branch in
+        var stopping = Ending("stop") { branch in
             let (_, taken) = try await branch.takeMessages(
                 "wait", from: [queue], within: nil, filter)
             return .stopped(try branch.recordReader(for: "wait").read(Stop.self, from: taken[0].body))
         }
+        stopping.role = .stop
         let working = WorkEnd<Value, Stop>.branch(work)
-        return try await race(name, [stopping, working], isStoppable: true).outcome(driver: driver)
+        return try await race(name, among: [stopping, working]).outcome(driver: driver)
     }
 
     /// Runs work that has no result until it returns, throws, or is stopped by a message.
@@ -64,7 +66,7 @@ extension Workflow {
     /// ```swift
     /// try await workflow.withDeadline("booking", in: .minutes(15)) { saga in try await book(&saga) }
     /// ```
-    /// At the deadline, the work is cancelled like the losing branch of a race.
+    /// If the deadline passes or the work throws, the work is compensated before this method throws.
     /// - Throws: A ``StepFailure`` whose `timedOut` is true at the deadline, or the error of the work as in
     ///   `run(_:until:)`.
     @discardableResult
@@ -96,10 +98,12 @@ private enum WorkDeadline {
     static func timer<Definition: DurableActor, Value: Codable & Sendable>(
         for duration: Duration
     ) -> Branch<Definition, WorkEnd<Value, NoOutput>> {
-        Branch<Definition, WorkEnd<Value, NoOutput>>(DeadlineScopes.timerName) { branch in
+        var timer = Branch<Definition, WorkEnd<Value, NoOutput>>("timer") { branch in
             try await branch.sleep("deadline", for: duration)
             return .stopped(NoOutput())
         }
+        timer.role = .timer
+        return timer
     }
 
     static func failure(at path: HistoryPath, after duration: Duration) -> StepFailure {
@@ -135,17 +139,19 @@ private enum WorkEnd<Value: Codable & Sendable, Stop: Codable & Sendable>: Codab
     static func branch<Definition>(
         _ work: @escaping @Sendable (inout Workflow<Definition>) async throws -> Value
     ) -> Branch<Definition, WorkEnd> {
-        Branch(DeadlineScopes.bodyName) { branch in
+        var body = Branch<Definition, WorkEnd>("work") { branch in
             do {
                 let end = WorkEnd.finished(try await work(&branch))
                 // Catch encoding errors now: if this branch failed, the race would still await a stop.
                 _ = try RecordedValue(encoding: end)
                 return end
-            } catch {
-                try await branch.driver.failScope(branch.scope, error)
-                return WorkEnd(failure: error, at: branch.path)
+            } catch  where !(error is RunClosed) {
+                let end = WorkEnd(failure: error, at: branch.path)
+                throw BodyFailure(recorded: try RecordedValue(encoding: end), cause: error)
             }
         }
+        body.role = .body
+        return body
     }
 
     func outcome(driver: any RunDriver) throws -> WorkOutcome<Value, Stop> {

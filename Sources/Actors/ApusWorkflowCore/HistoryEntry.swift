@@ -10,8 +10,9 @@ package struct HistoryEntry: Hashable, Sendable {
     /// checkpoints of remote steps; 14, condition waits, job origins, tracebacks and error descriptions;
     /// 15, step inputs, and the error values of commit turns; 16, the arguments of calls, and processed
     /// messages; 17, the log lines of steps; 18, the error values of branches, and released messages;
-    /// 19, the pruned rollbacks of loops; 20, generated values, and the fan-out items with a random encoding.
-    package static let version: UInt8 = 20
+    /// 19, the pruned rollbacks of loops; 20, generated values, and the fan-out items with a random encoding;
+    /// 22, the roles of the branches of a race.
+    package static let version: UInt8 = 22
     /// How many failed attempts a step's entry keeps.
     package static let failuresMax = 20
 

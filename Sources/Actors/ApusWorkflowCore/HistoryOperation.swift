@@ -40,7 +40,8 @@ package enum HistoryOperation: Hashable, Sendable {
     indirect case items(FanOutItems)
     /// A wait for a condition on the actor's state.
     case wait(deadline: UInt64?, ConditionState)
-    /// Marks the messages of a `next` operation whose branch has succeeded while its join continues.
+    /// Marks the messages of a `next` operation whose branch has succeeded while its join continues. Under
+    /// another reserved name, it is a `ScopeNote`.
     case processed
     /// The rollbacks that the enclosing loop has pruned.
     indirect case pruned(PrunedRollbacks)
@@ -109,6 +110,9 @@ package enum HistoryOperation: Hashable, Sendable {
         case .step(.uncommitted(_, let failure), _, let log, _) where failure.value != nil:
             log.entryVersion ?? 15
         case .step(_, _, let log, _), .rollback(_, _, let log, _): log.entryVersion
+        case .join(let branches) where branches.contains(where: \.storesRole),
+            .race(let branches) where branches.contains(where: \.storesRole):
+            BranchRecord.versionWithRoles
         case .join(let branches), .race(let branches): branches.contains(where: \.hasErrorValue) ? 18 : nil
         case .release: 18
         case .items(let items): items.randomEncodings.isEmpty ? nil : 20
@@ -182,7 +186,7 @@ package enum HistoryOperation: Hashable, Sendable {
             sent.write(to: &writer, version)
         case .join(let branches), .race(let branches):
             writer.varint(branches.count)
-            for branch in branches { branch.write(to: &writer) }
+            for branch in branches { branch.write(to: &writer, version) }
         case .checkpoint, .processed: break
         case .attempt(let failure): writer.optional(failure) { $1.write(to: &$0) }
         case .mark(let mark): Self.attempt(mark.stored).write(to: &writer, version)
@@ -238,8 +242,11 @@ package enum HistoryOperation: Hashable, Sendable {
             case let tag: throw .unknown(what: "call state", value: UInt64(tag))
             }
         case .send: return .send(try SentMessage.read(&reader, version))
-        case .join: return .join(try BranchRecord.readAll(&reader))
-        case .race: return .race(try BranchRecord.readAll(&reader))
+        case .join: return .join(try BranchRecord.readAll(&reader, version))
+        case .race:
+            let branches: [BranchRecord] = try BranchRecord.readAll(&reader, version)
+            return .race(
+                version < BranchRecord.versionWithRoles ? branches.withRolesOfOlderEntry() : branches)
         case .checkpoint: return .checkpoint
         case .processed: return .processed
         case .items: return .items(try FanOutItems(from: &reader, version))

@@ -9,29 +9,52 @@ package struct LastingWork {
         self.isFailure = isFailure
     }
 
-    /// Returns the steps, turns, calls and messages of a scope that have no rollback or owe it, and the loops
-    /// that have pruned iterations. Failed steps are included, because their outcome can be unknown.
-    package func entries(under scope: WorkflowCore.Node) -> [HistoryEntry] {
-        let entries: [HistoryEntry] = history.entries(under: history.path(of: scope))
-        let reversedChildren = Set(entries.filter(isReversed).compactMap(\.operation.startedChild))
-        return entries.filter { entry in
-            if entry.isAttachment || isReversed(entry) { return false }
-            switch entry.operation {
-            case .step, .turn(.completed), .send: return true
-            case .call(let sent, _, let state):
-                if case .answered(let reply) = state, isFailure(reply) { return false }
-                // A wait for a child run is recorded as a call.
-                return !reversedChildren.contains(sent.target)
-            case .loop(let current, _, _):
-                guard let loop = history.node(at: entry.path) else { return false }
-                return UInt64(history.iterations(of: loop, before: current).count) < current
-            default: return false
-            }
+    /// Whether a scope has a step, turn, call or message that may have succeeded, and that has no rollback or
+    /// owes it. Pruned iterations count, and operations with the note `repeatable` do not.
+    package func mayHaveSucceeded(under scope: WorkflowCore.Node) -> Bool {
+        if history.has(.repeatable, at: scope) || isReversed(scope) { return false }
+        if let entry = history.entry(at: scope), !entry.isAttachment, mayHaveSucceeded(entry, at: scope) {
+            return true
+        }
+        return history.items[Int(scope.index)].children.values.contains {
+            mayHaveSucceeded(under: history.node($0))
         }
     }
 
-    private func isReversed(_ entry: HistoryEntry) -> Bool {
-        guard let rollback = history.node(at: entry.path).flatMap(history.rollback(of:)) else { return false }
+    private func mayHaveSucceeded(_ entry: HistoryEntry, at node: WorkflowCore.Node) -> Bool {
+        switch entry.operation {
+        case .loop: history.hasPrunedIterations(node)
+        case .step(.failed, _, _, _): entry.operation.isOutcomeUnknown
+        default: entry.operation.mayHaveTakenEffect(isFailure: isFailure)
+        }
+    }
+
+    private func isReversed(_ operation: WorkflowCore.Node) -> Bool {
+        guard let rollback = history.rollback(of: operation) else { return false }
         return history.recordedOperation(at: rollback)?.rollbackStatus?.isOwed == false
+    }
+}
+
+extension HistoryOperation {
+    /// Whether this is a step, a turn, a call or a message that may have changed something. The history does
+    /// not distinguish a read from a write.
+    func mayHaveTakenEffect(isFailure: ([UInt8]) -> Bool) -> Bool {
+        switch self {
+        case .step(_, attempts: 0, _, _): return !isOpen
+        case .step, .turn(.completed), .send: return true
+        case .call(let sent, _, let state):
+            if case .answered(let reply) = state, isFailure(reply) { return false }
+            return sent.request != .awaitRun
+        default: return false
+        }
+    }
+}
+
+extension WorkflowCore {
+    /// Whether the history no longer has all finished iterations of a loop.
+    func hasPrunedIterations(_ loop: Node) -> Bool {
+        guard case .loop(let current, _, let result)? = recordedOperation(at: loop) else { return false }
+        if result != nil, iterations(of: loop, before: .max).isEmpty { return true }
+        return UInt64(iterations(of: loop, before: current).count) < current
     }
 }

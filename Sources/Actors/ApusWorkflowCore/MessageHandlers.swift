@@ -12,10 +12,6 @@ package struct MessageHandlers {
 
     package init(in history: WorkflowCore) { self.history = history }
 
-    package func hasFailedRollback(under scope: Node) -> Bool {
-        contains(under: scope.index) { $0.operation.rollbackStatus?.isOwed == true }
-    }
-
     /// Returns the handler of the messages that `next` has taken, or nil if `consume` did not take them.
     package func answeredHandler(of next: Node) -> Node? { history.parent(of: next).flatMap(handler(in:)) }
 
@@ -33,9 +29,8 @@ package struct MessageHandlers {
         return found.sorted { $0.index < $1.index }
     }
 
-    /// Returns the handlers of the `unsettledIterations`.
-    package func unsettledHandlers(under scope: Node) -> [Node] {
-        unsettledIterations(under: scope).compactMap(handler(in:))
+    package func hasUnsettledIteration(under scope: Node) -> Bool {
+        !unsettledIterations(under: scope).isEmpty
     }
 
     /// Returns the messages that a scope has taken, and neither completed nor released.
@@ -46,26 +41,6 @@ package struct MessageHandlers {
     }
 
     func handler(in iteration: Node) -> Node? { history.node(named: Self.scopeName, in: iteration) }
-
-    /// Whether the scope of a `next` operation has completed a later operation that can change something.
-    /// The handler of `consume` is exempt, because it is compensated when its message is requeued.
-    package func hasEffects(after next: Node) -> Bool {
-        guard let scope = history.parent(of: next), let received = history.sequence(of: next),
-            handler(in: scope) == nil
-        else { return false }
-        return contains(under: scope.index) { entry in
-            switch entry.operation {
-            case .turn(.completed), .step(.completed, _, _, _), .call, .send: entry.sequence > received
-            default: false
-            }
-        }
-    }
-
-    private func contains(under index: Int32, where matches: (HistoryEntry) -> Bool) -> Bool {
-        let item = history.items[Int(index)]
-        if let entry = item.entry, matches(entry) { return true }
-        return item.children.values.contains { contains(under: $0, where: matches) }
-    }
 }
 
 extension WorkflowCore {

@@ -78,6 +78,7 @@ package struct ReopenedMessages {
     private func isLastOperation(_ scope: Int32) -> Bool {
         let began = history.firstSequence(under: scope)
         return history.items[Int(history.items[Int(scope)].parent)].children.values.allSatisfy {
+            if history.items[Int($0)].entry?.operation == .processed { return true }
             let first = history.firstSequence(under: $0)
             return first <= began || first == .max || deletedSequences.contains(first)
         }

@@ -138,7 +138,7 @@ extension WorkflowCore {
         }
     }
 
-    /// Returns the pending compensations in the branches that a fork has recorded as completed.
+    /// Returns the pending compensations in the branches that have ended a fork with their own outcome.
     func rollbacks(inCompletedBranchesOf fork: Node) -> Set<Node> {
         guard lastRollback(under: fork) != nil else { return [] }
         switch recordedOperation(at: fork) {
@@ -146,7 +146,8 @@ extension WorkflowCore {
             let completed: [Node] = records.filter(\.hasCompleted).compactMap {
                 node(named: $0.name, in: fork)
             }
-            return Set(completed.flatMap(rollbacks(under:)))
+            // A body that has thrown has completed its race, but is marked unless its work stays.
+            return Set(completed.filter { noResultMark(of: $0) == nil }.flatMap(rollbacks(under:)))
         default: return []
         }
     }

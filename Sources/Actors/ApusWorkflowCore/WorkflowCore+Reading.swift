@@ -10,7 +10,7 @@ extension WorkflowCore {
         guard items[Int(scope.index)].unvisitedChildCount > 0 else { return [:] }
         var found: [String: OperationKind] = [:]
         for case (.name(let name), let child) in items[Int(scope.index)].children
-        where !items[Int(child)].isVisited {
+        where !items[Int(child)].isVisited && items[Int(child)].entry?.operation != .processed {
             found[name] = items[Int(child)].entry?.operation.kind ?? inferScopeKind(child)
         }
         return found

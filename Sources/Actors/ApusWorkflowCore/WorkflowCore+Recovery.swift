@@ -101,8 +101,20 @@ extension WorkflowCore {
         return search.recovery
     }
 
+    /// Returns the last operation of a failed run, if it is a deadline that has passed, or a deadline or a
+    /// `run(until:)` whose body has the run's last failed operation.
+    package func finalFailedBody(isFailure: ([UInt8]) -> Bool) -> HistoryPath? {
+        guard let race = finalRace(isFailure: isFailure),
+            let winner = recordedOperation(at: race)?.branches.first(where: \.hasCompleted)
+        else { return nil }
+        let path: HistoryPath = path(of: race)
+        if winner.role == .timer { return path }
+        let hasFailure: Bool = lastFailedOperation(isFailure: isFailure)?.isUnder(path) == true
+        return winner.role == .failedBody && hasFailure ? path : nil
+    }
+
     /// Returns the race with a winner that is the last operation of a failed run, if nothing can be retried.
-    func finalRace(isFailure: ([UInt8]) -> Bool) -> Node? {
+    private func finalRace(isFailure: ([UInt8]) -> Bool) -> Node? {
         var search = RecoverySearch(time: 0, receiveCounts: [:])
         let canRetry: Bool? = try? reopen(lastIn: 0, &search, isFailure)
         return canRetry == false ? search.wonRace.map(node) : nil
@@ -147,7 +159,7 @@ extension WorkflowCore {
         lastIn scope: Int32, _ search: inout RecoverySearch, _ isFailure: ([UInt8]) -> Bool
     ) throws(RecoveryRejection) -> Bool {
         let children = items[Int(scope)].children.values.filter {
-            items[Int($0)].entry?.isNoResultMark != true
+            items[Int($0)].entry?.isNoResultMark != true && items[Int($0)].entry?.operation != .processed
         }
         guard let last = children.max(by: { firstSequence(under: $0) < firstSequence(under: $1) }) else {
             return false

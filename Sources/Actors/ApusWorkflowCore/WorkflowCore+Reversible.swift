@@ -15,27 +15,29 @@ extension WorkflowCore {
         return entry
     }
 
-    /// Returns the branches of an ending join or race whose results are not used: all but the winner of a
-    /// race, and the cancelled branches of a join.
-    package func unusedBranches(of fork: Node, endingAs operation: HistoryOperation) -> [Node] {
-        let unused: [BranchRecord] =
-            switch operation {
-            case .race(let branches): branches.filter { !$0.hasCompleted }
-            case .join(let branches): branches.filter { $0.outcome == .cancelled }
-            default: []
-            }
-        return unused.compactMap { node(named: $0.name, in: fork) }
-    }
-
-    /// Returns the `unusedBranches` that have pending rollbacks.
-    package func unusedBranchesWithRollbacks(of fork: Node, endingAs operation: HistoryOperation) -> [Node] {
-        guard rollbacksByAncestor[fork.index] != nil else { return [] }
-        return unusedBranches(of: fork, endingAs: operation).filter { rollbacksByAncestor[$0.index] != nil }
+    /// Returns the branches of an ending or ended fork that have begun, and give no result.
+    package func unusedBranches(
+        of fork: Node, endingAs operation: HistoryOperation
+    ) -> [(scope: Node, record: BranchRecord)] {
+        operation.branches.compactMap { record in
+            guard !record.hasResult, let scope = node(named: record.name, in: fork) else { return nil }
+            return (scope, record)
+        }
     }
 
     /// Returns the sequence numbers of the marks of a fork's branches, which end with the fork's entry.
     func branchMarks(of fork: Int32) -> [UInt64] {
         items[Int(fork)].children.values.compactMap { noResultMark(of: node($0))?.sequence }
+    }
+}
+
+extension HistoryOperation {
+    /// The branches of a join or a race.
+    var branches: [BranchRecord] {
+        switch self {
+        case .join(let branches), .race(let branches): branches
+        default: []
+        }
     }
 }
 
@@ -45,7 +47,8 @@ extension RunCore {
         mark(step, "the operation is rolled back before the workflow continues", at: time)
     }
 
-    /// Marks a branch, which makes all of its rollbacks due, and returns the entry to store.
+    /// Marks a branch or a stopped `attempt`, which makes all of its rollbacks due.
+    /// - Returns: The entry to store.
     package mutating func markUnused(branch: Node, at time: Timestamp) -> HistoryEntry {
         mark(branch, "the branch is rolled back, because its result is not used", at: time)
     }

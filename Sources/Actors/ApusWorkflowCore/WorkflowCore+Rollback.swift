@@ -57,9 +57,15 @@ extension WorkflowCore {
         return names
     }
 
-    /// Returns the compensations that a checkpoint discards. Inside a branch, these are the branch's
-    /// compensations. At the top level, they are all of the run's compensations.
-    package func rollbacks(before checkpoint: Node) -> [Node] { rollbacks(under: branch(of: checkpoint)) }
+    /// Returns the compensations that a checkpoint discards: those of the run, or of the innermost concurrent
+    /// branch around it. The body of a deadline or of `run(until:)` is not concurrent with other work.
+    package func rollbacks(before checkpoint: Node) -> [Node] {
+        var extent: Node = branch(of: checkpoint)
+        while [.deadlineBody, .stoppableBody].contains(form(of: extent)), let fork = parent(of: extent) {
+            extent = branch(of: fork)
+        }
+        return rollbacks(under: extent)
+    }
 
     /// Removes a compensation.
     /// - Returns: the sequence numbers of the entries to delete.
@@ -90,6 +96,8 @@ extension WorkflowCore {
     }
 
     /// Whether a scope contains a compensation that is pending or deferred.
+    package func hasUnfinishedRollbacks(under scope: Node) -> Bool { needsRollbackCode(scope.index) }
+
     func needsRollbackCode(_ scope: Int32) -> Bool {
         rollbacksByAncestor[scope] != nil || deferredRollbacks.exist(under: scope)
     }

@@ -26,6 +26,7 @@ package struct WorkflowCore: Sendable {
         var isVisited: Bool
         /// Whether the current execution has entered this node as a loop without `rollback:`.
         var lacksRollbackRule: Bool = false
+        var form: ScopeForm = .plain
         /// The number of unvisited children that have or contain an entry.
         var unvisitedChildCount = 0
         var depth: Int
@@ -47,6 +48,8 @@ package struct WorkflowCore: Sendable {
     var enteredBranchCount = 0
     /// False if no iteration is skipped, which spares most runs the checks of `SkippedIterations`.
     package private(set) var mayHaveSkipMarks: Bool = false
+    /// False if the history has no `ScopeNote`, which spares most runs their lookups.
+    private(set) var mayHaveNotes: Bool = false
     /// Whether a rollback had already failed when the history was restored.
     package private(set) var hasRestoredFailedRollback: Bool = false
     /// For each scope, the path of an interrupted step that was just skipped with `removed`. See
@@ -125,6 +128,7 @@ package struct WorkflowCore: Sendable {
         if case .version = entry.operation {
             unreachedVersions[items[Int(index)].parent, default: []].append(index)
         }
+        if case .processed = entry.operation { mayHaveNotes = true }
         if entry.isSkipMark { mayHaveSkipMarks = true }
         if case .rollback(.failed, _, _, _) = entry.operation { hasRestoredFailedRollback = true }
         entryCount += 1
@@ -443,7 +447,7 @@ package struct WorkflowCore: Sendable {
 
     private func unvisitedNames(under index: Int32) -> [String] {
         items[Int(index)].children.values
-            .filter { !items[Int($0)].isVisited }
+            .filter { !items[Int($0)].isVisited && items[Int($0)].entry?.isAttachment != true }
             .sorted { firstSequence(under: $0) < firstSequence(under: $1) }
             .prefix(5).map(label(of:))
     }

@@ -82,6 +82,7 @@ struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
             try ledger.open(scope, parent: try ledger.enclosingScope(outer), budget: budget)
             toolbox.reportUnavailableSets(in: &turn)
         }
+        try await ScopeEffects.markRepeatable("\(name)-budget", in: workflow)
         let inputCount = request.messages.count
         var request = request
         request.tools = toolbox.definitions
@@ -111,6 +112,7 @@ struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
                 let usage: Usage = try await workflow.turn("\(name)-usage") {
                     try UsageLedger(db: $0.db).close(scope)
                 }
+                try await ScopeEffects.markRepeatable("\(name)-usage", in: workflow)
                 return Generation(
                     output: try decode(response), messages: Array(request.messages[inputCount...]),
                     finishReason: response.finishReason, usage: usage)

@@ -77,6 +77,7 @@ extension Workflow {
                 }
             }
         }
+        try await ScopeEffects.markRepeatable(name, in: self)
         switch result {
         case .success(let value): return value
         case .failed(let error): throw error

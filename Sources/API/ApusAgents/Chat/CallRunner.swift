@@ -52,8 +52,9 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
             watchesForStop ? try await Self.runUntilStopped(key, work, &scope) : try await work(&scope)
         }
         // The result's turn discards the call's rollbacks, except in the histories of earlier releases. The
-        // checkpoint covers those, and makes the call's use of messages final.
-        if pending.isWorkflow, output != nil { try await workflow.rollbackCheckpoint("result-stored") }
+        // checkpoint covers those.
+        guard pending.isWorkflow, output != nil else { return }
+        try await ScopeEffects.checkpoint("result-stored", in: workflow)
     }
 
     /// Waits for a call's approval if it needs one, and returns whether the call may run.

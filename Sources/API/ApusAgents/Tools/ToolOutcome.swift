@@ -23,11 +23,7 @@ enum ToolOutcome {
         in scope: borrowing Workflow<Definition>, after error: any Error
     ) async throws -> Bool {
         if isOwnError(error) { return false }
-        let work: [HistoryEntry] = try await ScopeEffects.lasting(in: scope)
-        let modelCalls: [HistoryPath] = work.compactMap(modelCall(admittedBy:))
-        return work.contains { entry in
-            mayHaveSucceeded(entry.operation) && !modelCalls.contains { isPart(entry.path, ofModelCall: $0) }
-        }
+        return try await ScopeEffects.haveLastingWork(in: scope)
     }
 
     /// Returns whether the outcome of a step tool with the policy `retry`, or of a turn tool, is unknown.
@@ -53,28 +49,5 @@ enum ToolOutcome {
         return causes.allSatisfy { cause in
             cause.decoded(as: ToolError.self) != nil || cause.decoded(as: ActorError.self)?.group == "user"
         }
-    }
-
-    private static func mayHaveSucceeded(_ operation: HistoryOperation) -> Bool {
-        guard case .step(.failed(let failure, _), let attempts, let log, _) = operation else { return true }
-        if failure.type == statusType, attempts > 1 { return true }
-        let types: [String] = [failure.type] + log.failures.map(\.failure.type)
-        return !inconclusiveTypes.isDisjoint(with: types)
-    }
-
-    /// Returns the path of the loop of `callModel`, if `entry` is the turn that counts one of its attempts.
-    private static func modelCall(admittedBy entry: HistoryEntry) -> HistoryPath? {
-        guard entry.path.name == "count", case .turn(.completed(let value)) = entry.operation,
-            (try? PayloadCoding.decode(UsageLedger.Admission.self, from: value)) != nil
-        else { return nil }
-        return HistoryPath(entry.path.components.dropLast(2))
-    }
-
-    /// Whether an operation belongs to a model call, or to the preparation and accounting of its `generate`.
-    private static func isPart(_ path: HistoryPath, ofModelCall call: HistoryPath) -> Bool {
-        if path.components.starts(with: call.components) { return true }
-        guard path.components.dropLast() == call.components.dropLast() else { return false }
-        return ["\(call.name)-budget", "\(call.name)-usage"].contains(path.name)
-            || path.name.hasPrefix("\(call.name)-tools-")
     }
 }

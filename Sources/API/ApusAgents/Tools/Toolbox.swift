@@ -31,11 +31,13 @@ struct Toolbox<Definition: DurableActor>: Sendable {
                 guard recorded.removeValue(forKey: step) != nil || recorded.isEmpty else { continue }
                 do {
                     let listed = try await list(step, &workflow)
+                    try await ScopeEffects.markRepeatable(step, in: workflow)
                     remaining += listed.reversed()
                     for case .function(let function) in listed.map(\.content) {
                         listedNames.append(function.definition.name)
                     }
                 } catch var failure as StepFailure {
+                    try await ScopeEffects.markRepeatable(step, in: workflow)
                     // If the history shows that the answer continued, the tool set was optional in the code
                     // that recorded it, so ignore the failure.
                     let wasOptional = name == "tools" && recorded["answer"] != nil
@@ -234,7 +236,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             if let key = site.key { try turn.releaseGrants(of: key) }
         }
         // Discard the call's compensations, because their code no longer exists.
-        if recorded["call"] != nil { try await workflow.rollbackCheckpoint("tool-changed-final") }
+        if recorded["call"] != nil { try await ScopeEffects.checkpoint("tool-changed-final", in: workflow) }
         return nil
     }
 

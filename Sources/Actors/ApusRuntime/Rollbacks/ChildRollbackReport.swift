@@ -13,6 +13,14 @@ struct ChildRollbackReport {
     static func state(in response: [UInt8]) -> RollbackState {
         Payload(response)["rollbackState"]?.string.flatMap(RollbackState.init) ?? .unknown
     }
+
+    /// Whether the recorded reply to the rollback of a child reports work that may stay in effect.
+    static func showsRemainingWork(in reply: [UInt8]) -> Bool {
+        guard case .success(.output(let output))? = try? ReplyRecord.decode(reply),
+            let state = output["rollbackState"]?.string.flatMap(RollbackState.init)
+        else { return false }
+        return state == .notRolledBack || state == .unknown
+    }
 }
 
 extension ChildRollbackReport {

@@ -22,6 +22,7 @@ final class PlannedQueues {
         run.retries = { self.mailbox().redeliveredMessages.map(TakenMessage.init) }
         run.isQueued = { self.mailbox().containsMessage($0) }
         run.place = place
+        run.isSignal = { self.kind.queues[$0.queue] is any CleanupHook }
         run.keepsAsDeadLetter = { message, isInLoop in
             // A chat's signals only wake its run, so an operator has nothing to redeliver.
             if self.kind.queues[message.queue] is any CleanupHook { return false }

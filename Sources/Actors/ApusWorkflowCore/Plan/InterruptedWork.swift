@@ -1,4 +1,4 @@
-/// Infers from the shape of a history which work an interruption leaves unfinished.
+/// Finds the work that an interruption leaves unfinished.
 ///
 /// These rules apply where finished work stays in effect: to `run(until:)`, to a restart or a rewind without
 /// a rollback, and to a stored fork that ended without marks. Any other cancelled branch is marked as a whole
@@ -17,6 +17,34 @@ package struct InterruptedWork {
     func includes(_ node: Node, ifInterrupting scope: Node) -> Bool {
         history.belongsToUnfinishedStep(node.index) || rollbacks.isInHandler(node, under: scope)
             || awaitsChild(node)
+    }
+
+    /// Whether a rollback is in an unfinished `attempt(rollback: true)`, or in a failed branch whose fork
+    /// continues. A command that ends such a scope must run or owe the rollback.
+    package func isProvisional(_ rollback: Node, under scope: Node = .root) -> Bool {
+        outermostScope(around: rollback, in: scope) != nil
+    }
+
+    /// Returns the unfinished scopes with pending rollbacks to which a stop of `body` denies their results.
+    package func unfinishedScopes(in body: Node) -> [Node] {
+        var seen: Set<Node> = []
+        return history.rollbacks(under: body)
+            .compactMap { outermostScope(around: $0, in: body, notes: [.provisional, .unfinished]) }
+            .filter { seen.insert($0).inserted }
+    }
+
+    /// Finds a noted scope that has not ended. The notes in a scope that has ended are void.
+    private func outermostScope(
+        around rollback: Node, in outer: Node, notes: [ScopeNote] = [.provisional]
+    ) -> Node? {
+        guard history.mayHaveNotes else { return nil }
+        for scope in history.ancestors(of: rollback).prefix(while: { $0 != outer }).reversed() {
+            switch history.recordedOperation(at: scope) {
+            case .attempt, .join, .race: return nil
+            default: if notes.contains(where: { history.has($0, at: scope) }) { return scope }
+            }
+        }
+        return nil
     }
 
     /// Whether a failed handler or a finished fork below `scope` has interrupted the work of a rollback.
@@ -45,7 +73,7 @@ package struct InterruptedWork {
         guard history.recordedOperation(at: rollback) == .unstartedRollback else { return false }
         // The end of an `attempt` is not an operation of its own.
         let last: HistoryEntry? = history.entries(under: history.path(of: branch)).last {
-            $0.operation.kind != .attempt
+            $0.operation.kind != .attempt && $0.operation != .processed
         }
         return last?.sequence == history.sequence(of: rollback)
     }

@@ -1,9 +1,9 @@
-/// Decides what a command does with the messages that a run has taken (W153, W154).
+/// Decides what the end of a scope, or a command, does with the messages that a run has taken (W153, W154).
 struct MessageFates {
     typealias Node = WorkflowCore.Node
 
     /// A message, the `next` operation that took it, and its index in that operation's batch.
-    private struct Delivery {
+    struct Delivery {
         let message: TakenMessage
         let next: Node
         let index: Int
@@ -16,64 +16,28 @@ struct MessageFates {
     private var handlers: MessageHandlers { MessageHandlers(in: history) }
 
     func atEndOfRun() -> [PlannedMessage] {
+        let waiting = Set(awaitingRollbacks().filter { !run.isSignal($0.message) }.map(\.message.number))
         let held: [PlannedMessage] = heldByRun().map { delivery in
             let isInLoop: Bool = history.ancestors(of: delivery.next).contains { history.loop(of: $0) != nil }
-            return plan(delivery, run.keepsAsDeadLetter(delivery.message, isInLoop) ? .deadLetter : .consumed)
+            let isKept: Bool =
+                waiting.contains(delivery.message.number) || run.keepsAsDeadLetter(delivery.message, isInLoop)
+            return plan(delivery, isKept ? .deadLetter : .consumed)
         }
         return held + run.retries().map { PlannedMessage(message: $0, place: .queued, fate: .deadLetter) }
     }
 
-    func atEnd(of fork: Node, cancelling branches: [Node], after rollbacks: RunPlan) -> [PlannedMessage] {
-        let scopes = branches.flatMap(history.openScopes) + handlers.unsettledIterations(under: fork)
-        return interrupt(unsettled(in: scopes), after: rollbacks)
-    }
-
-    /// Returns the messages that finished scopes have taken inside the compensated `scopes`. No code can
-    /// settle them anymore, so those of an unused branch become dead letters (W288).
-    func atCompensation(of scopes: [Node]) -> [PlannedMessage] {
-        var planned: [PlannedMessage] = []
-        var numbers: Set<UInt64> = []
-        for scope in scopes {
-            let deliveries: [Delivery] = reversed(in: scope)
-            if deliveries.isEmpty { continue }
-            let open = Set(history.openScopes(in: scope))
-            for delivery in deliveries where !open.contains(delivery.scope) {
-                // One of the scopes can contain another.
-                let isNew: Bool = numbers.insert(delivery.message.number).inserted
-                if isNew { planned.append(plan(delivery, .deadLetter)) }
+    /// Decides on every message of a scope that gives no result, after the scope's rollbacks (W288).
+    func atEnd(of scope: Node, hasFailed: Bool) -> [PlannedMessage] {
+        let found: [ScopeMessages.Found] = ScopeMessages(run: run) { _ in false }.all(in: scope)
+        let open: Set<Node> = found.isEmpty ? [] : Set(history.openScopes(in: scope))
+        return found.compactMap { message in
+            var work: RemainingWork = message.work
+            if run.isSignal(message.delivery.message) {
+                guard open.contains(message.delivery.scope) else { return nil }
+                work = RemainingWork()
             }
+            return plan(message.delivery, work.fateOfMessage(afterFailure: hasFailed || message.hasFailed))
         }
-        return planned
-    }
-
-    /// Returns the unsettled messages at any depth of a compensated scope, except those of `consume` and
-    /// those whose use is final.
-    private func reversed(in scope: Node) -> [Delivery] {
-        let receives: [HistoryEntry] = history.entries(under: history.path(of: scope)).filter {
-            $0.operation.kind == .next
-        }
-        let scopes: [Node] = receives.compactMap { history.node(at: $0.path).flatMap(history.parent) }
-        let deliveries: [Delivery] = unsettled(in: scopes.filter { handlers.handler(in: $0) == nil })
-        if deliveries.isEmpty { return [] }
-        let isFinal: (Node) -> Bool = Checkpoints(in: history).finality(under: scope)
-        let lastRollback: UInt64 = history.lastRollback(under: scope).flatMap(history.sequence) ?? 0
-        return deliveries.filter { delivery in
-            let ancestors: [Node] = history.ancestors(of: delivery.next)
-            if ancestors.contains(where: { history.isHandled($0.index) }) { return false }
-            if isFinal(delivery.next) || DeadlineScopes(in: history).hasStopped(delivery.scope) {
-                return false
-            }
-            // A loop that has continued has processed its earlier messages, unless later work is reversed.
-            let isProcessed: Bool = ancestors.contains(where: hasNextIteration)
-            return !isProcessed || history.firstSequence(under: delivery.next.index) < lastRollback
-        }
-    }
-
-    private func hasNextIteration(_ scope: Node) -> Bool {
-        guard case .iteration(let number) = history.items[Int(scope.index)].component,
-            case .loop(let current, _, _)? = history.loop(of: scope).flatMap(history.recordedOperation)
-        else { return false }
-        return number < current
     }
 
     func atRestart(rollsBack: Bool, after rollbacks: RunPlan) -> [PlannedMessage] {
@@ -167,10 +131,17 @@ struct MessageFates {
 
     /// - Parameter returnsOthers: Whether the other messages of the iteration owe no rollback.
     func atSkip(of numbers: Set<UInt64>, in iteration: HistoryPath, returnsOthers: Bool) -> [PlannedMessage] {
-        heldByRun().filter { history.path(of: $0.next).isUnder(iteration) }.map { delivery in
+        let held: [Delivery] = heldByRun().filter { history.path(of: $0.next).isUnder(iteration) }
+        let planned: [PlannedMessage] = held.map { delivery in
             let returns: Bool = returnsOthers && !numbers.contains(delivery.message.number)
             return plan(delivery, returns ? .returned : .deadLetter)
         }
+        guard let scope = history.node(at: iteration) else { return planned }
+        let heldNumbers = Set(held.map(\.message.number))
+        let inner: [Delivery] = ScopeMessages(run: run) { _ in true }.all(in: scope).map(\.delivery).filter {
+            !heldNumbers.contains($0.message.number) && !run.isSignal($0.message)
+        }
+        return planned + inner.map { plan($0, .deadLetter) }
     }
 
     private func plan(_ delivery: Delivery, _ fate: PlannedMessage.Fate) -> PlannedMessage {
@@ -196,14 +167,28 @@ struct MessageFates {
         return deliveries.filter { !isSettled($0) }
     }
 
-    /// Returns the messages of the unfinished scopes, and of the handlers that await their rollbacks.
+    /// Returns the messages of the unfinished scopes, and of the scopes that await their rollbacks.
     private func heldByRun() -> [Delivery] {
         let scopes = history.openScopes(in: .root) + handlers.unsettledIterations(under: .root)
         let position = StoredPosition(run.record, history)
-        return unsettled(in: scopes).filter { delivery in
+        let open: [Delivery] = unsettled(in: scopes).filter { delivery in
             guard history.processedMark(of: delivery.next) == nil else { return false }
             return !position.hasFinished(history.path(of: delivery.scope))
         }
+        let numbers = Set(open.map(\.message.number))
+        return open + awaitingRollbacks().filter { !numbers.contains($0.message.number) }
+    }
+
+    /// Returns the messages of the scopes that have ended without a result, and have not released them yet.
+    private func awaitingRollbacks() -> [Delivery] {
+        let rollbacks = Rollbacks(in: history)
+        let messages = ScopeMessages(run: run) {
+            rollbacks.isDue($0) || InterruptedWork(in: history).isProvisional($0)
+        }
+        var numbers: Set<UInt64> = []
+        // One of the scopes can contain another.
+        return history.nodes(with: .holdsMessages, under: .root).flatMap(messages.all).map(\.delivery)
+            .filter { numbers.insert($0.message.number).inserted }
     }
 
     private func heldAtRestart() -> [Delivery] {
@@ -217,7 +202,7 @@ struct MessageFates {
         return isDecided ? unsettled(in: handlers.unsettledIterations(under: .root)) : heldByRun()
     }
 
-    // MARK: Interrupted scopes
+    // MARK: Scopes that a restart interrupts
 
     private struct RollbackDecisions {
         let awaited: Set<UInt64>

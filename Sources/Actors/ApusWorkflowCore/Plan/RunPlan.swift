@@ -33,10 +33,8 @@ package struct RunPlan: Sendable {
         case skip(Set<UInt64>, iteration: WorkflowCore.Node, abandons: Bool)
         case purge([TakenMessage])
         case delete
-        /// Ends a join, a race or a deadline, and cancels these branches.
-        case endFork(WorkflowCore.Node, cancelling: [WorkflowCore.Node])
-        /// Compensates branches whose results are not used. For other scopes, the plan only causes a warning.
-        case compensate([WorkflowCore.Node])
+        /// Ends a join, a race or a deadline. The plan has only the rollbacks that the fork awaits.
+        case endFork(WorkflowCore.Node)
     }
 
     package enum Refusal: Sendable {
@@ -110,6 +108,8 @@ package struct PlannedMessage: Sendable {
         case returned
         /// The message returns if the rollbacks of its handler succeed, and otherwise becomes a dead letter.
         case returnedAfterRollback
+        /// The message uses one of its queue's `attempts`, and becomes a dead letter if that was the last.
+        case retried
         /// The message becomes or remains a dead letter.
         case deadLetter
         /// The message is not delivered again.
@@ -156,6 +156,10 @@ package struct StoredRun {
     package var mayBeAnswered: (TakenMessage) -> Bool = { _ in true }
     /// Whether the retention of a message that was released at this time can have ended.
     package var mayHaveExpired: (TakenMessage, _ releasedAt: UInt64) -> Bool = { _, _ in false }
+    /// Whether a message only wakes a library's code, so that a repeated delivery repeats no work.
+    package var isSignal: (TakenMessage) -> Bool = { _ in false }
+    /// Whether the response to the rollback of a child run shows that some of its work may remain.
+    package var childKeepsWork: ([UInt8]) -> Bool = { _ in false }
     /// Whether the deployed code is known to have recorded the whole history.
     package var isCodeUnchanged: Bool = false
 
@@ -179,6 +183,16 @@ package struct StoredRun {
     /// The messages that the run is handling, each with the scope that took it.
     package var heldMessages: [(message: TakenMessage, scope: WorkflowCore.Node)] {
         MessageFates(run: self).held
+    }
+
+    /// Whether the end of a scope without a result can release a message, depending on its rollbacks.
+    package func holdsMessages(in scope: WorkflowCore.Node) -> Bool {
+        !ScopeMessages(run: self) { _ in true }.all(in: scope).isEmpty
+    }
+
+    /// Decides on the messages of a scope that has failed or was interrupted. Its rollbacks must have ended.
+    package func messages(releasedBy scope: WorkflowCore.Node, hasFailed: Bool) -> [PlannedMessage] {
+        MessageFates(run: self).atEnd(of: scope, hasFailed: hasFailed)
     }
 
     /// The held messages whose loop iterations a command can abandon.

@@ -34,17 +34,14 @@ struct RunPlanner {
             return RunPlan(
                 owed: owed(for: messages).map(\.rollback),
                 messages: messages.map { PlannedMessage(message: $0, place: .queued, fate: .deleted) })
-        case .compensate(let scopes): return RunPlan(messages: fates.atCompensation(of: scopes))
-        case .endFork(let fork, let branches):
+        case .endFork(let fork):
             // Only an enclosing scope compensates a completed branch, after its own later operations (W51).
             let used: Set<Node> = history.rollbacks(inCompletedBranchesOf: fork)
             let unused: [Node] = history.rollbacks(under: fork).filter { !used.contains($0) }
             let due = unused.filter {
                 rollbacks.isDue($0, under: fork) || interrupted.includes($0, ifInterrupting: fork)
             }
-            var plan = RunPlan(awaited: due.map(rollbacks.reference))
-            plan.messages = fates.atEnd(of: fork, cancelling: branches, after: plan)
-            return plan
+            return RunPlan(awaited: due.map(rollbacks.reference))
         }
     }
 
@@ -78,7 +75,7 @@ struct RunPlanner {
             let reference = rollbacks.reference(to: node)
             if rollback {
                 plan.awaited.append(reference)
-            } else if isDue(node) || rollbacks.isInHandler(node) {
+            } else if isDue(node) || rollbacks.isInHandler(node) || interrupted.isProvisional(node) {
                 // A handler's message becomes a dead letter, whose redelivery would repeat the work.
                 plan.abandoned.append(reference)
             } else {
@@ -161,8 +158,9 @@ struct RunPlanner {
                 if isRetried || isDue { plan.awaited.append(reference) }
                 continue
             }
-            let isInterrupted: Bool =
-                interrupts && (interrupted.includes(node, ifInterrupting: .root) || hasFailedChild(node))
+            let isUnfinished: Bool =
+                interrupted.includes(node, ifInterrupting: .root) || interrupted.isProvisional(node)
+            let isInterrupted: Bool = interrupts && (isUnfinished || hasFailedChild(node))
             if options.rollsBack {
                 plan.awaited.append(reference)
             } else if !isInterrupted, !isDue(node) {

@@ -10,6 +10,8 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case connectionClaims
     /// The partition map stores the first message era.
     case mappedFirstEra
+    /// The entry of a race stores whether it is a deadline or a `run(until:)`.
+    case branchRoles
 
     /// The oldest format version that supports the feature.
     package var firstVersion: FormatVersion { .v11 }

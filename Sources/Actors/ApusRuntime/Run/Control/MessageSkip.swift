@@ -80,10 +80,8 @@ struct MessageSkip {
                 try commands.requireInterruptibleSteps()
             }
         }
-        let consumed: [PlannedMessage] = stored.plan(.compensate([iteration])).messages
         let change: RunChange = try apply(
             plan, to: path, because: cause(in: stored.history.entries(under: path)))
-        run.recorder.warnings.messagesStayConsumed(consumed)
         let detail: String = "the run skipped \(list(selected))" + consequences + newIDs(after: plan)
         resume(change + commands.request.recordCommand(detail))
         return .recorded

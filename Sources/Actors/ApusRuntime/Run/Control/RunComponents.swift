@@ -37,7 +37,7 @@ struct RunComponents {
     var deferredRetries: DeferredRetries { DeferredRetries(steps: steps) }
     var sleeps: RunSleeps { RunSleeps(recorder: recorder, waits: waits) }
     var leftovers: LeftoverMessages { LeftoverMessages(recorder: recorder, destruction: destruction) }
-    var scopes: ScopeRunner { ScopeRunner(shared: shared, recorder: recorder, taken: taken, sleeps: sleeps) }
+    var scopes: ScopeRunner { ScopeRunner(shared: shared, recorder: recorder, sleeps: sleeps) }
     var calls: RunCalls {
         RunCalls(
             recorder: recorder, waits: waits, stopGate: stopGate, awaitedRuns: awaitedRuns,

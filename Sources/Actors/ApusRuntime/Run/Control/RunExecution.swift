@@ -239,7 +239,12 @@ struct RunExecution: ExecutionControl {
                 """)
             return
         }
-        run.recorder.warnings.runContinues(in: .root)
+        do {
+            try run.recorder.scopeEnds.codeContinues(in: .root)
+        } catch {
+            // The run has stalled, because a dead letter has no room.
+            return
+        }
         var change = RunChange()
         if let endOperation { change.operations = [run.leftovers.addEntry(at: endOperation)] }
         let hasOutput = output != Payload.null.bytes

@@ -179,9 +179,9 @@ final class WorkflowDriver: RunDriver {
         }
     }
 
-    @concurrent func enterScope(_ name: String, in scope: Node) async throws -> Node {
+    @concurrent func enterScope(_ name: String, in scope: Node, rollsBack: Bool) async throws -> Node {
         try await run.scheduler.performImmediately { [self] in
-            try run.recorder.visit(name, kind: .attempt, in: scope).node
+            try run.scopes.enterAttempt(name, in: scope, rollsBack: rollsBack)
         }
     }
 
@@ -196,7 +196,7 @@ final class WorkflowDriver: RunDriver {
     @concurrent func endScope(_ scope: Node, _ failure: (any Error)?, rollsBack: Bool) async throws {
         if let failure {
             try await failScope(scope, failure)
-            if rollsBack { try await run.rollbacks.compensateAttempt(scope, after: failure) }
+            try await run.rollbacks.compensateAttempt(scope, rollsBack: rollsBack)
         }
         try await run.scheduler.performImmediately { [self] in
             try run.scopes.endAttempt(scope, failure: failure)
@@ -214,9 +214,9 @@ final class WorkflowDriver: RunDriver {
         return try await handlers.end(scope, failure: failure)
     }
 
-    @concurrent func checkpoint(_ name: String, in scope: Node) async throws {
+    @concurrent func checkpoint(_ name: String, in scope: Node, isLocal: Bool) async throws {
         try await run.scheduler.performOperation { [self] in
-            try run.compensations.checkpoint(name, in: scope, resuming: $0)
+            try run.compensations.checkpoint(name, in: scope, isLocal: isLocal, resuming: $0)
         }
     }
 
@@ -227,11 +227,18 @@ final class WorkflowDriver: RunDriver {
         }
     }
 
-    @concurrent func lastingWork(in scope: Node) async throws -> [HistoryEntry] {
+    @concurrent func markRepeatable(_ name: String, in scope: Node) async throws {
         try await run.scheduler.performImmediately { [self] in
             try run.recorder.requireOpen(scope)
-            return LastingWork(in: shared.core.history, isFailure: ReplyRecord.isFailure).entries(
-                under: scope)
+            run.recorder.scopeEnds.markRepeatable(name, in: scope)
+        }
+    }
+
+    @concurrent func hasLastingWork(in scope: Node) async throws -> Bool {
+        try await run.scheduler.performImmediately { [self] in
+            try run.recorder.requireOpen(scope)
+            let work = LastingWork(in: shared.core.history, isFailure: ReplyRecord.isFailure)
+            return work.mayHaveSucceeded(under: scope)
         }
     }
 
@@ -288,14 +295,14 @@ final class WorkflowDriver: RunDriver {
         let end = try await run.scheduler.performOperation { [self] in
             try run.forks.start(request, resuming: $0)
         }
-        // Compensate the steps that the fork interrupted, because their outcomes will never be known.
+        // Reverse the work that gives no result, before the code continues.
         if !end.interrupted.isEmpty {
             try await run.rollbacks.compensate(
                 end.node, among: end.interrupted, initiator: .workflowCode)
         }
-        if end.holdsMessages {
+        if !end.holding.isEmpty {
             try await run.scheduler.performImmediately { [self] in
-                try run.taken.releaseCompensated(under: end.node)
+                try run.recorder.scopeEnds.releaseAfterRollbacks(end.holding, of: end.node)
             }
         }
         return end.results

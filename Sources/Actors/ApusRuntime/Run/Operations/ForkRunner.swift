@@ -8,10 +8,10 @@ import DequeModule
 /// Runs the branches of joins and races (W41, W42).
 struct ForkRunner {
     typealias Node = WorkflowCore.Node
-    /// The outcome of a fork, and the compensations of the work that it interrupted. `holdsMessages` is true
-    /// if a consumer must then requeue its messages.
+    /// The outcome of a fork, the compensations of the work that gives no result, and the branches whose
+    /// messages wait for those compensations.
     typealias ForkResult = (
-        results: [BranchResult], node: Node, interrupted: Set<UInt64>, holdsMessages: Bool
+        results: [BranchResult], node: Node, interrupted: Set<UInt64>, holding: [ScopeEnds.Ending]
     )
 
     /// `@unchecked Sendable`: used only on the shard's thread.
@@ -37,6 +37,8 @@ struct ForkRunner {
         /// The scopes of the branches that have begun, by index.
         var scopes: [Int: Node] = [:]
         var results: [Int: RecordedValue] = [:]
+        /// The errors of the branches that have thrown in this execution, by their scope.
+        var errors: [Node: any Error] = [:]
         var resultBytes = 0
         /// Whether the history shows that an earlier execution has reached this fork.
         var isReplayed: Bool = false
@@ -75,7 +77,7 @@ struct ForkRunner {
     private var waits: RunWaits { RunWaits(host, shared) }
     private var stopGate: StopGate { StopGate(host, shared) }
     private var plans: RunPlans { RunPlans(host, shared) }
-    private var taken: TakenMessages { TakenMessages(host, shared) }
+    private var ends: BranchEnds { BranchEnds(steps: steps) }
     private var awaitedRuns: AwaitedRuns { AwaitedRuns(host, shared) }
 
     var tasks: [Task<Void, Never>] { Array(state.branches.values) }
@@ -170,6 +172,7 @@ struct ForkRunner {
             return
         }
         fork.scopes[index] = scope
+        recorder.scopeEnds.enter(scope, as: form(of: branch, in: fork.request))
         if index == 0, fork.request.isStoppable { stopGate.add(stopBranch: scope, of: node) }
         recorder.publishPosition(at: scope)
         if state.unlaunched.isEmpty {
@@ -180,6 +183,11 @@ struct ForkRunner {
             scheduleLaunches()
         }
         state.unlaunched.append((fork, index))
+    }
+
+    private func form(of branch: ForkRequest.Branch, in request: ForkRequest) -> ScopeForm {
+        guard branch.role == .body else { return .branch }
+        return request.isStoppable ? .stoppableBody : .deadlineBody
     }
 
     /// Launches the waiting branches in batches, each behind the work that the shard has received meanwhile.
@@ -259,13 +267,13 @@ struct ForkRunner {
                 """)
             return
         }
+        let outcome = collect(result, ofBranch: index, at: scope, in: fork)
         do {
-            if case .failure = result { try taken.requireRoomForDeadLetters(of: scope, mayRedeliver: true) }
+            try ends.finish(branch: scope, error: fork.errors[scope])
         } catch {
             // The run has stalled, and its replay ends this branch again.
             return
         }
-        let outcome = collect(result, ofBranch: index, at: scope, in: fork)
         let effects = shared.core.finishBranch(index, at: scope, of: node, as: outcome)
         if case .completed = outcome, !effects.contains(.end) { markProcessed(in: scope) }
         perform(effects, of: fork)
@@ -280,7 +288,7 @@ struct ForkRunner {
     }
 
     /// Adds a branch's value to the fork's results. A branch that threw, or a tool's branch that makes the
-    /// combined result too large, fails and releases its messages.
+    /// combined result too large, fails. The error of a body is the value with which it ends its race.
     private func collect(
         _ result: Result<RecordedValue, any Error>, ofBranch index: Int, at scope: Node, in fork: Execution
     ) -> BranchOutcome {
@@ -292,8 +300,12 @@ struct ForkRunner {
             fork.resultBytes += value.bytes.count
             fork.results[index] = value
             return .completed(value: value.bytes)
+        } catch let failure as BodyFailure {
+            fork.errors[scope] = failure.cause
+            fork.results[index] = failure.recorded
+            return .completed(value: failure.recorded.bytes)
         } catch {
-            taken.release(takenIn: scope, because: error)
+            fork.errors[scope] = error
             return .failed(host.turns.failureRecord(of: error))
         }
     }
@@ -307,20 +319,20 @@ struct ForkRunner {
             endReplay(of: fork)
             return
         }
-        let records = Self.records(of: fork, outcomes: outcomes)
+        let records = records(of: fork, outcomes: outcomes)
         let outcome: HistoryOperation = fork.request.rule.isRace ? .race(records) : .join(records)
-        let letters: RunChange
+        let released: RunChange
         do {
-            letters = try taken.discardReversed(
-                in: node, endingAs: outcome, includesBranches: !fork.request.isStoppable)
+            released = try ends.releaseOrHoldMessages(of: scopes(of: fork, ended: false), in: node)
         } catch {
             // The run has stalled, and its replay ends this fork again.
             return
         }
         state.activeForks[node] = nil
-        var operations = letters.operations + interruptUnfinishedBranches(of: fork)
+        var operations = released.operations + ends.markStoppedWork(of: node, endingAs: outcome)
+        operations += interruptUnfinishedBranches(of: fork)
+        operations += ends.markUnusedBranches(of: node, endingAs: outcome)
         shared.core.addToDigest(branches: scopes(of: fork, ended: true), at: node)
-        operations += markUnusedBranches(of: fork, endingAs: outcome)
         CompensationTable(host, shared).markIfIncomplete(fork: node)
         let cancelledCalls = scopes(of: fork, ended: false).flatMap { awaitedRuns.calls(under: $0) }
         closeBranches(of: node)
@@ -331,31 +343,27 @@ struct ForkRunner {
             fork.results[index].map { .completed(.fresh($0.value)) } ?? BranchResult(record)
         }
         host.record(operations) {
-            letters.onCommit()
+            released.onCommit()
             resume(fork, with: results)
         }
     }
 
-    /// Records that the branches whose results are not used are compensated as a whole (W280).
-    private func markUnusedBranches(of fork: Execution, endingAs outcome: HistoryOperation) -> [TurnOperation]
-    {
-        if fork.request.isStoppable { return [] }
-        let unused: [Node] = shared.core.history.unusedBranchesWithRollbacks(of: fork.node, endingAs: outcome)
-        return unused.map { TurnOperation(shared.core.markUnused(branch: $0, at: host.now)) }
-    }
-
     /// Returns the stored form of the outcomes. Unfinished branches count as cancelled, and the failure
     /// messages share one size limit. The first failures also keep their values.
-    private static func records(of fork: Execution, outcomes: [BranchOutcome?]) -> [BranchRecord] {
-        var spareBytes: Int = errorValueBytesMax
-        let messageBytes = max(failureBytesPerBranchMin, failureBytesMax / max(1, outcomes.count))
-        return zip(fork.request.branches, outcomes).map { branch, outcome in
-            var stored: BranchOutcome = (outcome ?? .cancelled).truncated(to: messageBytes)
+    private func records(of fork: Execution, outcomes: [BranchOutcome?]) -> [BranchRecord] {
+        var spareBytes: Int = Self.errorValueBytesMax
+        let messageBytes = max(Self.failureBytesPerBranchMin, Self.failureBytesMax / max(1, outcomes.count))
+        let storesRoles: Bool = fork.request.rule.isRace && host.formatVersion.supports(.branchRoles)
+        return outcomes.indices.map { index in
+            let branch: ForkRequest.Branch = fork.request.branches[index]
+            var stored: BranchOutcome = (outcomes[index] ?? .cancelled).truncated(to: messageBytes)
             if case .failed(let failure) = stored, let value = failure.value {
                 spareBytes -= value.type.utf8.count + value.json.count
                 if spareBytes < 0 { stored = .failed(failure.withoutValue) }
             }
-            return BranchRecord(name: branch.name, outcome: stored)
+            let hasThrown: Bool = fork.scopes[index].flatMap { fork.errors[$0] } != nil
+            let role: BranchRole = branch.role == .body && hasThrown ? .failedBody : branch.role
+            return BranchRecord(name: branch.name, outcome: stored, role: role, storesRole: storesRoles)
         }
     }
 
@@ -372,24 +380,15 @@ struct ForkRunner {
         }
     }
 
-    /// Returns the messages of running branches to their queues, and records their steps as interrupted.
+    /// Records the steps of running branches as interrupted.
     private func interruptUnfinishedBranches(of fork: Execution) -> [TurnOperation] {
-        let unfinished = scopes(of: fork, ended: false)
-        let table = CompensationTable(host, shared)
-        let marks: [TurnOperation] =
-            fork.request.isStoppable ? unfinished.flatMap(table.markInterruptedWork) : []
-        var requeued: [TurnOperation] = []
-        if !unfinished.isEmpty {
+        if !scopes(of: fork, ended: false).isEmpty {
             awaitDeferredRollbacks(ofHandlersIn: fork.node)
-            let plan: RunPlan = plans.planEnd(of: fork.node, cancelling: unfinished)
-            recorder.warnings.branchesReturn(plan.messages(.returned, .returnedAfterRollback))
-            requeued = taken.apply(plan.messages(.returned)).operations
             steps.leases.revokeUnopened(under: fork.node, as: .cancelled)
         }
         let interrupted = shared.core.interruptSteps(under: fork.node, at: host.now, isFinal: true)
         let unused = shared.core.removeUnusedRollbacks(under: fork.node)
-        let entries: [TurnOperation] = marks + interrupted.map(TurnOperation.init)
-        return requeued + entries + unused.map(TurnOperation.deleteEntry)
+        return interrupted.map(TurnOperation.init) + unused.map(TurnOperation.deleteEntry)
     }
 
     /// Makes the redelivery of an interrupted handler's messages wait for its deferred rollbacks.
@@ -408,8 +407,8 @@ struct ForkRunner {
             fork.call.failAtEpochEnd()
             return
         }
-        let plan: RunPlan = plans.planEnd(of: node)
-        fork.call.resume(.success((results, node, plan.awaitedIDs, !plan.messages.isEmpty)))
+        let holding: [ScopeEnds.Ending] = ends.holdingBranches(of: node, errors: fork.errors)
+        fork.call.resume(.success((results, node, plans.planEnd(of: node).awaitedIDs, holding)))
     }
 
     /// Cancels the tasks of a fork's branches, and makes their operations throw (W45).

@@ -33,11 +33,9 @@ struct RollbackRunner {
     @concurrent func compensate(
         _ scope: Node, among selection: Set<UInt64>? = nil, initiator: Initiator
     ) async throws {
-        for round in 0... {
+        while true {
             let hasMore = try await scheduler.performImmediately {
-                let hasMore: Bool = try hasNext(under: scope, among: selection, initiator: initiator)
-                if hasMore, round == 0 { recorder.warnings.compensationBegins(in: scope, among: selection) }
-                return hasMore
+                try hasNext(under: scope, among: selection, initiator: initiator)
             }
             guard hasMore else { return }
             do {
@@ -49,22 +47,27 @@ struct RollbackRunner {
         }
     }
 
-    /// Compensates an `attempt` scope that has failed.
-    @concurrent func compensateAttempt(_ scope: Node, after failure: any Error) async throws {
-        let isNeeded: Bool = try await scheduler.performImmediately {
+    /// Compensates an `attempt` scope that has failed, unless its end is recorded. Without `rollsBack`, it
+    /// finishes only the rollbacks that earlier code has made due.
+    @concurrent func compensateAttempt(_ scope: Node, rollsBack: Bool) async throws {
+        let selection: Set<UInt64> = try await scheduler.performImmediately {
             try recorder.requireOpen(scope)
-            // Up to release 0.8, other errors ended a scope without its rollbacks, and the run continued.
-            let hasEnded: Bool = shared.core.history.recordedOperation(at: scope) != nil
-            if hasEnded, !(failure is AttemptFailure) { return false }
-            if shared.core.history.isReplayOnly(scope) { return true }
-            if !hasEnded { recorder.warnings.scopesAreCompensated([scope]) }
-            // The scope has no entry until its rollbacks have ended, so only these marks show that they are
-            // due.
-            let marks: [TurnOperation] = table.makeDue(under: scope)
-            if !marks.isEmpty { host.record(marks) }
-            return true
+            // The run has continued with the work that remained, even if the code now asks for a rollback.
+            guard shared.core.history.recordedOperation(at: scope) == nil else { return [] }
+            if rollsBack, !shared.core.history.isReplayOnly(scope) {
+                // The scope has no entry until its rollbacks have ended, so only these marks show that they
+                // are due.
+                let marks: [TurnOperation] = table.makeDue(under: scope)
+                if !marks.isEmpty { host.record(marks) }
+            }
+            let history: WorkflowCore = shared.core.history
+            let due: [Node] = history.rollbacks(under: scope).filter {
+                rollsBack || history.recordedOperation(at: $0) != .unstartedRollback
+            }
+            return Set(due.compactMap(history.sequence))
         }
-        if isNeeded { try await compensate(scope, initiator: .workflowCode) }
+        if selection.isEmpty { return }
+        try await compensate(scope, among: rollsBack ? nil : selection, initiator: .workflowCode)
     }
 
     /// Compensates a reversible step that has failed, unless it failed under older code (W164).

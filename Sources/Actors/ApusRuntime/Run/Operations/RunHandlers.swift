@@ -42,6 +42,7 @@ struct RunHandlers {
         if isStopped { throw RunClosed() }
         let iteration = try iteration(of: scope)
         guard let failure else {
+            try recorder.scopeEnds.succeed(scope)
             let replies = taken.failUnanswered(in: iteration)
             host.addToCommit(compensations.removeAll(under: scope))
             host.addToCommit([recorder.addEntry(.attempt(nil), at: scope)])
@@ -49,29 +50,15 @@ struct RunHandlers {
             if let replies { host.record(replies) }
             return nil
         }
-        try taken.requireRoomForDeadLetters(of: scope, mayRedeliver: true)
         var record = host.turns.failureRecord(of: failure)
         record.value = nil
         try recorder.requireOpen(scope)
-        recorder.warnings.scopesAreCompensated([scope])
+        host.addToCommit(recorder.scopeEnds.hold(scope))
         host.addToCommit([recorder.addEntry(.attempt(record), at: scope)])
         DeferredRetries(steps: rollbacks.steps).reopen(shared.core.history.deferredRollbacks(under: scope))
-        taken.release(takenIn: scope, because: failure)
         let path = recorder.path(of: iteration)
         host.logger.warning("\"\(path)\" of \(host.address) failed to handle a message: \(record.summary)")
-        warnIfPartlyAnswered(iteration)
         return failure
-    }
-
-    private func warnIfPartlyAnswered(_ iteration: Node) {
-        let history = shared.core.history
-        let unanswered = MessageHandlers(in: history).unsettledMessages(in: iteration).count
-        guard unanswered > 0, unanswered < history.takenMessages(in: iteration).count else { return }
-        host.logger.warning(
-            """
-            the failed batch "\(recorder.path(of: iteration))" of \(host.address) was partly answered; its \
-            work before the last reply is final, even if it was done for an unanswered message
-            """)
     }
 
     private func releaseMessages(
@@ -84,10 +71,11 @@ struct RunHandlers {
             return
         }
         let iteration = try iteration(of: scope)
-        // Another attempt would repeat an effect that was not reversed.
-        let isReversed = !MessageHandlers(in: shared.core.history).hasFailedRollback(under: scope)
-        try taken.requireRoomForDeadLetters(of: iteration, mayRedeliver: isReversed)
-        taken.release(takenIn: iteration, because: error, mayRedeliver: isReversed, then: call.succeed)
+        let isHolding: Bool =
+            shared.core.history.has(.holdsMessages, at: scope)
+            || !MessageHandlers(in: shared.core.history).unsettledMessages(in: iteration).isEmpty
+        let endings: [ScopeEnds.Ending] = isHolding ? [ScopeEnds.Ending(scope: iteration, error: error)] : []
+        recorder.scopeEnds.record(try recorder.scopeEnds.release(endings), then: call.succeed)
     }
 
     /// Returns the iteration that took a handler's messages. Throws unless it may record new work.

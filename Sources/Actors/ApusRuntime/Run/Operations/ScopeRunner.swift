@@ -11,7 +11,6 @@ struct ScopeRunner {
 
     let shared: SharedRunState
     let recorder: RunRecorder
-    let taken: TakenMessages
     let sleeps: RunSleeps
 
     private var host: any RunHost { recorder.host }
@@ -136,6 +135,7 @@ struct ScopeRunner {
             return .replayed
         }
         guard !shared.core.history.isReplayOnly(scope) else { throw RunClosed() }
+        try recorder.scopeEnds.succeed(scope)
         if rules.rollback == false { recorder.loops.makeFinal(iteration: scope) }
         // Save the iteration's initial state and time, which are needed to replay it for its compensations.
         // The first iteration gets its state from the code.
@@ -202,13 +202,17 @@ struct ScopeRunner {
 
     // MARK: Scopes that fail
 
-    /// Ends an iteration or an `attempt` whose code has thrown, and releases the messages that it took (W34).
+    func enterAttempt(_ name: String, in scope: Node, rollsBack: Bool) throws -> Node {
+        let (attempt, recorded) = try recorder.visit(name, kind: .attempt, in: scope)
+        if recorded == nil { recorder.scopeEnds.enter(attempt, as: rollsBack ? .reversibleAttempt : .plain) }
+        return attempt
+    }
+
+    /// Ends an iteration or an `attempt` whose code has thrown. Its messages are released now, or after the
+    /// rollbacks that can still reverse its work (W34).
     func fail(_ scope: Node, with error: any Error, resuming call: OpenOperation<Void>) throws {
         try recorder.leave(scope)
-        recorder.warnings.scopeFailed(scope)
-        // During a replay for a rollback, the command's plan decides on the messages.
-        let isRollingBack: Bool = shared.core.rollbackCause != nil
-        if !isRollingBack { try taken.requireRoomForDeadLetters(of: scope, mayRedeliver: true) }
+        let released: RunChange = try recorder.scopeEnds.fail(scope, with: error)
         if let loop = shared.core.history.loop(of: scope) {
             recorder.loops.leave(failed: loop)
             switch shared.core.history.recordedOperation(at: loop) {
@@ -221,11 +225,7 @@ struct ScopeRunner {
             default: break
             }
         }
-        if isRollingBack {
-            call.succeed()
-        } else {
-            taken.release(takenIn: scope, because: error, then: call.succeed)
-        }
+        recorder.scopeEnds.record(released, then: call.succeed)
     }
 
     /// Ends an `attempt` scope, and records its outcome unless it is being replayed.
@@ -243,6 +243,7 @@ struct ScopeRunner {
         }
         // A replay for a rollback has skipped the scope's compensations, so the scope has not ended.
         if failure != nil, recorder.isRegisteringCompensations(in: scope) { throw RunClosed() }
+        try recorder.scopeEnds.endAttempt(scope, failure: failure)
         stage(.attempt(failure.map(FailureRecord.init(describing:))), at: scope)
     }
 
@@ -309,8 +310,12 @@ struct ScopeRunner {
         let history: WorkflowCore = shared.core.history
         if let removed = history.node(named: name, in: scope), !history.isReplayOnly(scope) {
             // No code remains that could run a due rollback, such as that of an unfinished reversible step.
+            let interrupted = InterruptedWork(in: history)
             let due: [RollbackReference] = history.rollbacks(under: removed)
-                .filter { history.recordedOperation(at: $0) != .unstartedRollback }
+                .filter {
+                    history.recordedOperation(at: $0) != .unstartedRollback
+                        || interrupted.isProvisional($0, under: scope)
+                }
                 .map(Rollbacks(in: history).reference)
             RollbackLedger(host, shared).abandon(due, because: "the operation was removed from the code")
         }

@@ -80,8 +80,9 @@ struct CompensationTable {
         // Replace any earlier entry: compensations run in reverse entry order, so entries must be ordered by
         // when their operations ended.
         let deletions = remove(of: operation)
+        let notes = shared.core.noteReversibleScopes(around: operation).map(TurnOperation.init)
         let node = shared.core.addRollback(to: operation)
-        return deletions + [recorder.addEntry(.unstartedRollback, at: node)]
+        return deletions + notes + [recorder.addEntry(.unstartedRollback, at: node)]
     }
 
     /// Adds and registers the compensation of a new call, send or turn, if it has one.
@@ -149,10 +150,11 @@ struct CompensationTable {
         return [TurnOperation(mark)] + makeDue(under: step)
     }
 
-    /// Marks the child runs and the reversible step whose results a cancelled branch does not get. Its other
-    /// work stays in effect.
+    /// Marks the unfinished scopes, the child runs and the reversible step whose results a stopped body does
+    /// not get. Its other work stays in effect.
     func markInterruptedWork(in branch: Node) -> [TurnOperation] {
         let interrupted = InterruptedWork(in: shared.core.history)
+        let scopes: [Node] = interrupted.unfinishedScopes(in: branch)
         var operations: [Node] = interrupted.awaitedChildren(in: branch)
         if !shared.core.hasPendingOperation(in: branch),
             let last = shared.core.history.lastRollback(under: branch),
@@ -161,7 +163,8 @@ struct CompensationTable {
         {
             operations.insert(step, at: 0)
         }
-        return operations.flatMap(markWithoutResult)
+        let marks = scopes.map { TurnOperation(shared.core.markUnused(branch: $0, at: host.now)) }
+        return marks + operations.flatMap(markWithoutResult)
     }
 
     /// Returns the pending and deferred compensations in a scope whose closures this execution has not
@@ -204,14 +207,16 @@ struct CompensationTable {
     // MARK: Removing
 
     /// Drops the compensations of all earlier steps (W50).
-    func checkpoint(_ name: String, in scope: Node, resuming call: OpenOperation<Void>) throws {
+    func checkpoint(_ name: String, in scope: Node, isLocal: Bool, resuming call: OpenOperation<Void>) throws
+    {
         let (node, recorded) = try recorder.visit(name, kind: .checkpoint, in: scope)
         guard recorded == nil else {
             call.succeed()
             return
         }
         let entry = recorder.addEntry(.checkpoint, at: node)
-        let deletions = shared.core.history.rollbacks(before: node).flatMap(delete)
+        let deletions =
+            isLocal ? removeAll(under: scope) : shared.core.history.rollbacks(before: node).flatMap(delete)
         host.record([entry] + deletions, then: call.succeed)
     }
 

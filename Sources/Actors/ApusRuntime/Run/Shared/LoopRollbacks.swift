@@ -22,19 +22,25 @@ struct LoopRollbacks {
         shared.core.setLacksRollbackRule(rollback == nil, of: loop)
         // Earlier code may have finished iterations under another rule. A rollback in progress keeps them.
         guard rollback == false, shared.core.rollbackCause == nil, host.replayCheck == nil else { return }
-        discard(iterations.finishedRollbacks(of: loop))
+        discard(iterations.finishedRollbacks(of: loop), of: loop)
     }
 
     func leave(failed loop: Node) { shared.core.setLacksRollbackRule(false, of: loop) }
 
     /// Discards the rollbacks of an iteration that has just finished. The loop's progress has the same
     /// record.
-    func makeFinal(iteration: Node) { discard(shared.core.history.rollbacks(under: iteration)) }
+    func makeFinal(iteration: Node) {
+        guard let loop = shared.core.history.loop(of: iteration) else { return }
+        discard(shared.core.history.rollbacks(under: iteration), of: loop)
+    }
 
-    private func discard(_ pending: [Node]) {
+    private func discard(_ pending: [Node], of loop: Node) {
         if pending.isEmpty { return }
         let discarded: [Node] = iterations.notDue(among: pending)
         host.addToCommit(discarded.flatMap(CompensationTable(host, shared).delete))
+        // A message that precedes the loop must not repeat this work.
+        guard !discarded.isEmpty, !host.kind.queues.isEmpty else { return }
+        host.addToCommit(recorder.scopeEnds.add(.finalIterations, to: loop))
     }
 
     /// Stalls the run if the failure of an operation would reverse a finished iteration of a loop without

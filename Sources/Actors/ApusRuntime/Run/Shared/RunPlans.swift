@@ -53,12 +53,12 @@ struct RunPlans {
         rollbacks.contains(where: withoutQueues(shared.core.history).mayHaveEffect)
     }
 
-    func planEnd(of fork: Node, cancelling branches: [Node] = []) -> RunPlan {
-        withoutQueues(shared.core.history).plan(.endFork(fork, cancelling: branches))
-    }
+    func planEnd(of fork: Node) -> RunPlan { withoutQueues(shared.core.history).plan(.endFork(fork)) }
 
-    func planCompensation(of scopes: [Node]) -> RunPlan {
-        withoutQueues(shared.core.history).plan(.compensate(scopes))
+    func holdsMessages(in scope: Node) -> Bool { withoutQueues(shared.core.history).holdsMessages(in: scope) }
+
+    func messages(releasedBy scope: Node, hasFailed: Bool) -> [PlannedMessage] {
+        withQueues(shared.core.history).messages(releasedBy: scope, hasFailed: hasFailed)
     }
 
     private func withoutQueues(_ history: WorkflowCore) -> StoredRun {
@@ -68,6 +68,7 @@ struct RunPlans {
     private func withQueues(_ history: WorkflowCore) -> StoredRun {
         var run: StoredRun = withoutQueues(history)
         PlannedQueues(of: host.kind, at: host.now) { host.queues.mailbox }.attach(to: &run)
+        run.childKeepsWork = ChildRollbackReport.showsRemainingWork
         return run
     }
 }

@@ -22,7 +22,7 @@ struct RunRecorder {
     private var scheduler: RunScheduler { RunScheduler(host, shared) }
     var traces: RunTraces { RunTraces(host, shared) }
     var generatedValues: GeneratedValueCheck { GeneratedValueCheck(host: host, shared: shared, stall: stall) }
-    var warnings: CompensationWarnings { CompensationWarnings(host, shared) }
+    var scopeEnds: ScopeEnds { ScopeEnds(host, shared) }
     var loops: LoopRollbacks { LoopRollbacks(host: host, shared: shared) }
     var rejections: RejectedOperations { RejectedOperations(host, shared) }
     /// The review of this replay by a deploy check. It is nil in normal execution.
@@ -151,7 +151,7 @@ struct RunRecorder {
         } else if scope != .root, !shared.core.history.hasChildren(place.node) {
             try requireUnreversed(scope)
         }
-        if place.recorded == nil, kind != .checkpoint { warnings.runContinues(in: scope) }
+        if shared.scopeEnds.hasFailedScopes { try scopeEnds.codeContinues(in: scope) }
         publishPosition(at: place.node)
         return place
     }

@@ -29,7 +29,7 @@ final class SharedRunState: @unchecked Sendable {
     var ledger: RollbackLedger.State = RollbackLedger.State()
     var deferrals: RollbackDeferrals.State = RollbackDeferrals.State()
     var destruction: RunDestruction.State = RunDestruction.State()
-    var warnings: CompensationWarnings.State = CompensationWarnings.State()
+    var scopeEnds: ScopeEnds.State = ScopeEnds.State()
     var rejections: RejectedOperations.State = RejectedOperations.State()
     let outbox: OutboxGate.State = OutboxGate.State()
     var traces: RunTraces.State = RunTraces.State()

@@ -110,12 +110,16 @@ struct TakenMessages {
         }
     }
 
-    /// Stalls the run if the dead-letter queue of a scope's messages is full.
-    func requireRoomForDeadLetters(of scope: Node, mayRedeliver: Bool) throws(RunClosed) {
-        let message = handlers.unsettledMessages(in: scope).first {
-            !mayRedeliver || retryRules(for: $0) == nil
+    /// Stalls the run if one of the messages becomes a dead letter, and its dead-letter queue is full.
+    func requireRoom(for messages: [PlannedMessage]) throws(RunClosed) {
+        var queues: Set<String> = []
+        for planned in messages {
+            let isLast: Bool = planned.fate == .retried && retryRules(for: planned.message) == nil
+            guard isLast || planned.fate == .deadLetter, queues.insert(planned.message.queue).inserted else {
+                continue
+            }
+            try requireRoom(forDeadLetter: planned.message)
         }
-        if let message { try requireRoom(forDeadLetter: message) }
     }
 
     /// Expires old dead letters, and stalls the run if the dead-letter queue of a message is still full.
@@ -169,6 +173,13 @@ struct TakenMessages {
             case (.returned, _):
                 operations += remove(planned)
                 operations.append(reinsert(planned.message))
+            case (.retried, _):
+                operations += remove(planned)
+                if let rules = retryRules(for: planned.message) {
+                    operations.append(redeliver(planned.message, by: rules))
+                } else {
+                    letters.append(planned.message)
+                }
             case (.deadLetter, .held), (.deadLetter, .queued):
                 operations += remove(planned)
                 letters.append(planned.message)
@@ -183,36 +194,11 @@ struct TakenMessages {
     static let interruption: Unretryable = Unretryable(
         "the handler was interrupted, and its work was not rolled back")
 
-    /// Makes dead letters of the messages that finished scopes have taken inside compensated `branches`
-    /// (W288). Call this before their rollbacks run.
-    /// - Throws: `RunClosed`, without any change, if the run stalls because a dead-letter queue is full.
-    private func discardReversed(in branches: [Node]) throws(RunClosed) -> RunChange {
-        let letters: [PlannedMessage] = RunPlans(host, shared).planCompensation(of: branches).messages
-        if letters.isEmpty { return RunChange() }
-        for letter in letters { try requireRoom(forDeadLetter: letter.message) }
-        let reversal = ActorError(.messageUnanswered, "the branch that took the message was rolled back")
-        return apply(letters, because: reversal)
-    }
-
-    /// Like `discardReversed(in:)`, for the unused branches of an ending fork.
-    /// - Parameter includesBranches: Whether the fork compensates these branches as a whole. Otherwise it
-    ///   compensates only their interrupted handlers, whose inner messages stay consumed.
-    func discardReversed(
-        in fork: Node, endingAs outcome: HistoryOperation, includesBranches: Bool
-    ) throws(RunClosed) -> RunChange {
-        if host.kind.queues.isEmpty { return RunChange() }
-        let unused: [Node] = shared.core.history.unusedBranches(of: fork, endingAs: outcome)
-        if includesBranches { return try discardReversed(in: unused) }
-        recorder.warnings.scopesAreCompensated(unused.flatMap(handlers.unsettledHandlers))
-        return RunChange()
-    }
-
     /// Takes a message from the scope or the queue that has it.
     private func remove(_ planned: PlannedMessage) -> [TurnOperation] {
         switch planned.place {
         case .held(let next, let index):
             guard let node = shared.core.history.node(at: next) else { return [] }
-            if planned.fate == .returned, index == 0 { warnIfApplied(planned.message, at: node) }
             let release = markReleased(planned.message, at: node, index: index)
             return release.map { [$0] } ?? []
         case .queued: return [delete(planned.message.number)]
@@ -226,67 +212,18 @@ struct TakenMessages {
         return .deleteMessage(number)
     }
 
-    /// Releases the messages of the handlers that a fork has cancelled, after their rollbacks.
-    func releaseCompensated(under fork: Node) throws(RunClosed) {
-        try recorder.requireOpen(fork)
-        guard !shared.core.history.isReplayOnly(fork) else { return }
-        let plan: RunPlan = RunPlans(host, shared).planEnd(of: fork)
-        for letter in plan.messages(.deadLetter) { try requireRoom(forDeadLetter: letter.message) }
-        host.record(apply(plan.messages))
-    }
-
-    private func warnIfApplied(_ message: TakenMessage, at node: Node) {
-        let isReversed: Bool = shared.core.record.pendingCommand?.options.rollsBack == true
-        guard !isReversed, handlers.hasEffects(after: node) else { return }
-        host.logger.warning(
-            """
-            message \(message.number) returns to queue "\(message.queue)" of \(host.address), although the \
-            code after "\(recorder.path(of: node))" may have applied it; take it with `next(_:from:commit:)`
-            """)
-    }
-
     /// Puts a message back into its queue, in its old position.
     func reinsert(_ message: TakenMessage) -> TurnOperation {
         offers.messageArrived()
         return queues.reinsert(message, after: .zero, delivery: message.deliveryCount, host)
     }
 
-    /// Redelivers or discards the messages that a failed scope has taken and not completed (W34).
-    /// - Parameter then: Called after the change is committed, or at once if the scope holds no messages.
-    func release(
-        takenIn scope: Node, because error: any Error, mayRedeliver: Bool = true,
-        then: @escaping () -> Void = {}
-    ) {
-        let change =
-            release(scope, because: error, mayRedeliver: mayRedeliver)
-            + RunChange(onCommit: then)
-        guard !change.operations.isEmpty else {
-            then()
-            return
-        }
-        host.record(change)
-        // Another branch may be waiting for the redelivered messages.
+    /// Queues a message for its next attempt (W34).
+    private func redeliver(_ message: TakenMessage, by rules: QueueRules) -> TurnOperation {
+        // Another branch may be waiting for the message.
         offers.messageArrived()
-    }
-
-    /// Requeues a scope's uncompleted messages if they may be delivered again, and discards the others.
-    private func release(_ scope: Node, because error: any Error, mayRedeliver: Bool) -> RunChange {
-        var operations: [TurnOperation] = []
-        var lost: [TakenMessage] = []
-        for (node, index, message) in shared.core.history.takenMessages(in: scope) {
-            let settled = markReleased(message, at: node, index: index)
-            guard let settled else { continue }
-            operations.append(settled)
-            if mayRedeliver, let rules = retryRules(for: message) {
-                let redelivery = queues.reinsert(
-                    message, after: rules.visibilityTimeout, delivery: message.deliveryCount + 1, host)
-                operations.append(redelivery)
-            } else {
-                lost.append(message)
-            }
-        }
-        let discarded = discard(lost, because: error)
-        return RunChange(operations: operations) + discarded
+        return queues.reinsert(
+            message, after: rules.visibilityTimeout, delivery: message.deliveryCount + 1, host)
     }
 
     /// Moves messages to their dead-letter queues, and returns an error to any senders that await a reply.
