@@ -8,13 +8,27 @@ import ApusProtocol
 ///
 /// The program ends with a shipment that names the operations whose results it has used.
 struct NestedSaga: Sendable, CustomStringConvertible {
-    typealias Scope = SagaScenario.Scope
+    /// The scopes from `deadline` onward perform their first part, and the second only as a fallback.
+    enum Scope: CaseIterable, Sendable {
+        case sequence, loop, finalLoop
+        /// `join` fails fast and throws. `caughtJoin` awaits both branches, and continues after an error.
+        case join, caughtJoin, race
+        case deadline, attempt, plainAttempt, stoppable, consumer
+
+        var isConcurrent: Bool { self == .join || self == .caughtJoin || self == .race }
+        var hasFallback: Bool { !isConcurrent && ![.sequence, .loop, .finalLoop].contains(self) }
+    }
 
     enum Kind: Sendable {
         case step, limitedStep, remoteStep, turn, call, child, message, checkpoint, sleep
+        /// A step without a rollback.
+        case plainStep
+        /// The message with which a consumer begins its body.
+        case job
 
+        var hasRollback: Bool { [.step, .limitedStep, .remoteStep, .turn, .call, .child].contains(self) }
         /// Whether the operation is a request to the provider.
-        var usesProvider: Bool { [.step, .limitedStep, .remoteStep, .child].contains(self) }
+        var usesProvider: Bool { [.step, .limitedStep, .remoteStep, .child, .plainStep].contains(self) }
     }
 
     struct Operation: Sendable {
@@ -33,7 +47,6 @@ struct NestedSaga: Sendable, CustomStringConvertible {
 
     indirect enum Part: Sendable {
         case operation(Operation)
-        /// A deadline or an attempt performs its first part, and then the others only as a fallback.
         case scope(Scope, name: String, [Part])
 
         var operations: [Operation] {
@@ -71,6 +84,8 @@ struct NestedSaga: Sendable, CustomStringConvertible {
     static let replacement: Operation = Operation(index: 25, kind: .step)
 
     let root: Part
+    /// The tick at which each stoppable scope receives its stop message, by name.
+    let stopTicks: [String: Int]
     let hasRefundOutage: Bool
     let refundsFailOnce: Bool
     let shipmentFails: Bool
@@ -84,6 +99,7 @@ struct NestedSaga: Sendable, CustomStringConvertible {
     init(seed: Int) {
         var generator = Generator(random: SplitMix64(seed: UInt64(seed)))
         root = generator.scope(levels: 3)
+        stopTicks = generator.stopTicks
         hasRefundOutage = generator.isChosen(oneIn: 3)
         refundsFailOnce = !generator.isChosen(oneIn: 4)
         shipmentFails = generator.isChosen(oneIn: 5)
@@ -97,7 +113,7 @@ struct NestedSaga: Sendable, CustomStringConvertible {
     var operations: [Operation] { root.operations }
 
     /// Whether the result can depend on which branch is faster.
-    var hasRace: Bool { root.scopes.contains { $0.kind == .race || $0.kind == .deadline } }
+    var hasRace: Bool { root.scopes.contains { [.race, .deadline, .stoppable].contains($0.kind) } }
 
     /// The pairs of operations of which the first always begins before the second.
     var orderedPairs: [(earlier: Operation, later: Operation)] {
@@ -115,7 +131,8 @@ struct NestedSaga: Sendable, CustomStringConvertible {
             (isNodeSmall, "small node"), (destroysActor, "destroy"), (idle < SagaCase.tick, "hibernation"),
             (refundsFailOnce, "refunds fail once"), (changedJoin != nil, "replaced item"),
         ]
-        return ([root.text] + conditions.filter(\.isMet).map(\.text)).joined(separator: "; ")
+        let stops: [String] = stopTicks.map { "\($0) stops at \($1)" }.sorted()
+        return ([root.text] + stops + conditions.filter(\.isMet).map(\.text)).joined(separator: "; ")
     }
 
     private struct Generator {
@@ -123,13 +140,16 @@ struct NestedSaga: Sendable, CustomStringConvertible {
         /// A kind or a scope that is listed twice is twice as frequent.
         private static let kinds: [Kind] = [
             .step, .step, .step, .step, .limitedStep, .limitedStep, .limitedStep, .remoteStep, .turn, .call,
-            .child, .message, .checkpoint, .sleep,
+            .child, .message, .message, .message, .checkpoint, .checkpoint, .sleep, .plainStep,
         ]
-        private static let scopes: [Scope] = Scope.allCases + [.sequence, .race, .deadline]
+        private static let scopes: [Scope] = Scope.allCases + [.sequence, .race, .deadline, .stoppable]
 
         var random: SplitMix64
         var operationCount: Int = 0
         var scopeCount: Int = 0
+        var stopTicks: [String: Int] = [:]
+        /// Two consumers would take each other's jobs.
+        var hasConsumer: Bool = false
 
         mutating func pick<Value>(_ values: [Value]) -> Value {
             values[Int(random.next() % UInt64(values.count))]
@@ -138,20 +158,29 @@ struct NestedSaga: Sendable, CustomStringConvertible {
         mutating func isChosen(oneIn count: UInt64) -> Bool { random.next().isMultiple(of: count) }
 
         mutating func scope(levels: Int) -> Part {
-            let kind: Scope = pick(Self.scopes)
+            let kind: Scope = pick(Self.scopes.filter { $0 != .consumer || !hasConsumer })
+            if kind == .consumer { hasConsumer = true }
             scopeCount += 1
             let name: String = "scope\(scopeCount)"
-            var parts: [Part] = [body(levels: levels - 1)]
-            let isOptional: Bool = kind == .deadline || kind == .attempt
-            let omitsFallback: Bool = isOptional && isChosen(oneIn: 2)
-            if !omitsFallback { parts.append(body(levels: levels - 1)) }
+            if kind == .stoppable { stopTicks[name] = pick([1, 1, 2, 3]) }
+            let count: Int = kind.hasFallback && isChosen(oneIn: 3) ? 1 : 2
+            let parts: [Part] = (0..<count).map { _ in
+                guard kind == .consumer else { return body(levels: levels - 1) }
+                let job = Operation(index: operationCount, kind: .job)
+                operationCount += 1
+                return .scope(.sequence, name: "job \(job.name)", [.operation(job), body(levels: levels - 1)])
+            }
             return .scope(kind, name: name, parts)
         }
 
         /// Returns an operation, or a scope that an operation can follow.
         private mutating func body(levels: Int) -> Part {
             let hasRoom: Bool = levels > 0 && operationCount + scopeCount < Self.operationsMax
-            guard hasRoom, !isChosen(oneIn: 4) else { return operation() }
+            guard hasRoom, !isChosen(oneIn: 4) else {
+                let first: Part = operation()
+                guard operationCount < Self.operationsMax, isChosen(oneIn: 2) else { return first }
+                return .scope(.sequence, name: "after \(first.name)", [first, operation()])
+            }
             let inner: Part = scope(levels: levels)
             if isChosen(oneIn: 3) { return inner }
             return .scope(.sequence, name: "after \(inner.name)", [inner, operation()])

@@ -5,21 +5,20 @@ import Testing
 /// `APUS_SAGA_SEEDS=FIRST-LAST` selects other sagas.
 @Suite("Random nested sagas, with a replay at each operation and a crash after each record")
 struct NestedSagaTests {
-    private static let seeds: ClosedRange<Int> = {
+    private static let chosenSeeds: ClosedRange<Int>? = {
         let setting: String = ProcessInfo.processInfo.environment["APUS_SAGA_SEEDS"] ?? ""
         let bounds: [Int] = setting.split(separator: "-").compactMap { Int($0) }
-        guard let first = bounds.min(), let last = bounds.max() else {
-            return 1...TestTier.choose(quick: 1, system: 35)
-        }
+        guard let first = bounds.min(), let last = bounds.max() else { return nil }
         return first...last
     }()
+    private static let seeds: ClosedRange<Int> = chosenSeeds ?? 1...TestTier.choose(quick: 1, system: 35)
 
-    /// Few sagas compensate a scope that has taken a message, so this test omits the disturbances.
-    @Test("W288: every message of a saga is used, queued or a dead letter")
-    func noMessageVanishes() throws {
-        for seed in 1...TestTier.choose(quick: 150, system: 1_500) {
+    /// Most combinations of scopes are rare, so this test omits the disturbances.
+    @Test("W280 W288: the effects and the messages of a saga follow the results of its scopes")
+    func ledgerFollowsScopes() throws {
+        let seeds: ClosedRange<Int> = Self.chosenSeeds ?? 1...TestTier.choose(quick: 50, system: 600)
+        for seed in seeds {
             let saga = NestedSaga(seed: seed)
-            guard saga.operations.contains(where: { $0.kind == .message }) else { continue }
             #expect(try NestedSagaTrial(saga, nil).run().violations == [], "seed \(seed): \(saga)")
         }
     }
@@ -38,8 +37,7 @@ struct NestedSagaTests {
         for disturbance in disturbances {
             let outcome: NestedSagaTrial.Outcome = try NestedSagaTrial(saga, disturbance).run()
             try #require(outcome.violations.isEmpty, "\(disturbance) in \(saga)")
-            // Concurrent branches can take each other's messages.
-            let isSame: Bool = outcome.shipped?.filter(\.isLetter) == expected.shipped?.filter(\.isLetter)
+            let isSame: Bool = outcome.shipped == expected.shipped
             try #require(isSame || !hasOneResult, "\(disturbance) changes the result of \(saga)")
         }
     }

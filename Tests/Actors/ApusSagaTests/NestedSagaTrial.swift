@@ -74,11 +74,11 @@ struct NestedSagaTrial {
     func run() throws -> Outcome {
         var sent: [String] = []
         for operation in saga.operations where operation.kind == .message {
-            // Another message would create the actor again.
-            if saga.destroysActor, try status() == Self.destroyed { break }
-            let body: String = "\(operation.index % 10)"
-            // The run may have ended already.
-            if (try? shop.order(body)) != nil { sent.append(body) }
+            if try send("order \(operation.index)", to: "orders") { sent.append("order \(operation.index)") }
+        }
+        if saga.operations.contains(where: { $0.kind == .job }) {
+            for job in NestedSagaProgram.jobs.dropLast() where try send(job, to: "jobs") { sent.append(job) }
+            try send(NestedSagaProgram.jobs[2], to: "jobs")
         }
         try work()
         for tick in 1...Self.ticksMax {
@@ -91,16 +91,30 @@ struct NestedSagaTrial {
                 if try owed().isEmpty { break }
                 if isDeployed { try retryWithEarlierRelease() }
             }
+            for name in saga.stopTicks.keys.sorted() where saga.stopTicks[name] == tick {
+                try send(name, to: "stops")
+            }
             shop.provider.set(Self.health(of: saga, at: tick))
             try shop.node.run(for: SagaCase.tick)
             try work()
         }
         let shipments: [String] = shop.provider.open.filter { $0.service == "ship" }.map(\.request.order)
+        let model = NestedSagaModel(
+            saga: saga, observed: program.observations.withLock { $0 }, isShipped: !shipments.isEmpty)
+        let effects: [String: Int] = try countEffects()
         let violations: [String] =
-            try runViolations(shipments) + ledgerViolations(used: shipments.joined()) + orderViolations()
-            + messageViolations(of: sent, used: shipments.joined())
+            try runViolations(shipments) + model.violations(ofEffects: effects) + refundViolations()
+            + orderViolations() + messageViolations(of: sent, model, effects)
         return Outcome(
             shipped: shipments.first, recordCount: shop.node.store.recordCount, violations: violations)
+    }
+
+    /// Returns false if the run has ended already.
+    @discardableResult
+    private func send(_ body: String, to queue: String) throws -> Bool {
+        // Another message would create the actor again.
+        if saga.destroysActor, try status() == Self.destroyed { return false }
+        return (try? shop.node.send("\"\(body)\"", to: queue, of: SagaShop.sale)) != nil
     }
 
     /// Follows the advice for a rollback that is owed because the deployed code does not have it.
@@ -154,54 +168,48 @@ struct NestedSagaTrial {
         if shipments.count != (status == success ? 1 : 0) {
             violations.append("the shipments are \(shipments)")
         }
-        let messages: [Character] = shipments.joined().filter(\.isNumber)
-        if Set(messages).count < messages.count { violations.append("\(shipments) uses a message twice") }
         let owed: [String] = try owed().compactMap { $0["operation"]?.string }
         if !owed.isEmpty { violations.append("\(owed) stay owed") }
         return violations
     }
 
-    /// An operation is in effect once if the result uses it or a checkpoint follows it. Every other effect is
-    /// reversed with its own amount.
-    private func ledgerViolations(used: String) throws -> [String] {
-        let observed: NestedSagaProgram.Observations = program.observations.withLock { $0 }
+    /// Counts the effects of each operation in the provider's ledger and in the balances.
+    private func countEffects() throws -> [String: Int] {
         var balance: Int = 0
         for actor in [SagaShop.sale, SagaCase.ledger] {
             balance += try ifActorExists { try shop.paid(actor) ?? 0 } ?? 0
         }
-        var violations: [String] = []
+        var counts: [String: Int] = [:]
         for operation in saga.operations + [NestedSaga.replacement] {
-            let name: String = operation.name
-            let count: Int = shop.provider.open.count { $0.service == name } + balance / operation.amount % 4
-            let least: Int = (used + observed.certainlyFinal).contains(name) ? 1 : 0
-            let most: Int = (used + observed.possiblyFinal).contains(name) ? 1 : 0
-            if count < least || count > most {
-                violations.append("\(name) has \(count) effects, and the result uses \"\(used)\"")
-            }
+            let charges: Int = shop.provider.open.count { $0.service == operation.name }
+            counts[operation.name] = charges + balance / operation.amount % 4
         }
-        let state: SagaProvider.State = shop.provider.state
-        for effect in state.effects {
-            guard let refund = state.reversed[effect.key], refund != effect.request.cents else { continue }
-            violations.append("\(effect.service) is refunded with the amount of another operation")
-        }
-        return violations
+        return counts
     }
 
-    /// A message is used, queued or a dead letter, and only one of these. It may instead be consumed by a
-    /// checkpoint, by an earlier iteration of a loop, by an inner scope of a failed `attempt`, or by the
-    /// failure of the run (W288).
-    private func messageViolations(of sent: [String], used: String) throws -> [String] {
-        let status: String? = try status()
-        if status == Self.destroyed { return [] }
-        let observed: NestedSagaProgram.Observations = program.observations.withLock { $0 }
-        let kept: [String] = try shop.messages(in: "orders") + shop.messages(in: "orders:failed")
-        let consumed: String = observed.possiblyFinal + observed.possiblyProcessed + observed.possiblyConsumed
-        return sent.compactMap { body in
-            let count: Int = kept.count { $0 == body } + (used.contains(body) ? 1 : 0)
-            let mayBeConsumed: Bool = status == "failed" || consumed.contains(body)
-            if count == 1 || count == 0 && mayBeConsumed { return nil }
-            return "message \(body) is in \(count) places, and the result uses \"\(used)\""
+    private func refundViolations() -> [String] {
+        let state: SagaProvider.State = shop.provider.state
+        return state.effects.compactMap { effect in
+            guard let refund = state.reversed[effect.key], refund != effect.request.cents else { return nil }
+            return "\(effect.service) is refunded with the amount of another operation"
         }
+    }
+
+    private func messageViolations(
+        of sent: [String], _ model: NestedSagaModel, _ effects: [String: Int]
+    ) throws -> [String] {
+        if sent.isEmpty { return [] }
+        if try status() == Self.destroyed { return [] }
+        var places: [String: [NestedSagaModel.Place]] = [:]
+        for queue in ["orders", "jobs"] {
+            let list: Payload = try shop.document(.read(ListMessages(queue: queue)), of: SagaShop.sale)
+            for message in list["messages"]?.elements ?? [] {
+                let attempt: UInt64 = message["delivery"]?.integer ?? 1
+                places[message["body"]?.string ?? "", default: []].append(.queued(attempt: attempt))
+            }
+            for body in try shop.messages(in: "\(queue):failed") { places[body, default: []].append(.deadLetter) }
+        }
+        return sent.flatMap { model.violations(ofMessage: $0, in: places[$0] ?? [], effects: effects) }
     }
 
     /// Of two steps that are in effect together, the later one is refunded first, unless it is deferred.

@@ -128,7 +128,8 @@ struct SagaCase: Hashable, Sendable, CustomStringConvertible {
                 if branches.count == 1 { return try await workflow.race(name, branches[0]) }
                 return try await workflow.race(name, branches[0], branches[1])
             case .loop:
-                return try await workflow.loop(name, state: [String]()) { (loop, used) -> LoopStep<String> in
+                return try await workflow.loop(name, state: [String](), rollback: true) {
+                    (loop, used) -> LoopStep<String> in
                     let next: String = try await parts[used.count](&loop)
                     used.append(next)
                     return used.count == parts.count ? .done(used.joined()) : .again

@@ -117,6 +117,7 @@ package struct Expectation {
                     perform(
                         body, at: "\(place)/\(number)", isCertain: isCertain && !(failFast && others),
                         from: pendingCompensations.count))
+                if failing[number] { compensate(under: "\(place)/\(number)/") }
             }
             return results.reduce(0) { sum, value in value.flatMap { value in sum.map { combine($0, value) } }
             }
