@@ -46,11 +46,15 @@ struct CompensatedMessageTests {
         case deadline, stoppedAttempt, stoppedDeadline, stoppedHandler
         case failedRaceBranch, failedJoinBranch, failedBody, attempt, failedIteration, failedHandler
 
-        var isFailure: Bool { ![.deadline, .stoppedAttempt, .stoppedDeadline, .stoppedHandler].contains(self) }
+        var isFailure: Bool {
+            ![.deadline, .stoppedAttempt, .stoppedDeadline, .stoppedHandler].contains(self)
+        }
     }
 
     /// The work that follows the order.
-    enum Work: CaseIterable { case nothing, refunded, withoutRollback, final, finalIteration, finalInChild, owed }
+    enum Work: CaseIterable {
+        case nothing, refunded, withoutRollback, final, finalIteration, finalInChild, owed
+    }
 
     /// Where the order is afterward. It has two attempts.
     enum Fate { case returned, retried, deadLetter, consumed }
@@ -66,12 +70,17 @@ struct CompensatedMessageTests {
             try await workflow.pay(provider)
             try await workflow.rollbackCheckpoint("paid")
         case .finalIteration:
-            _ = try await workflow.loop("once", state: 0, rollback: false) { (iteration, _) -> LoopStep<Int> in
+            _ = try await workflow.loop("once", state: 0, rollback: false) {
+                (iteration, _) -> LoopStep<Int> in
                 try await iteration.pay(provider)
                 return .done(0)
             }
         case .finalInChild: try await workflow.payInChild()
-        case .owed: try await workflow.turn("book") { _ in } rollback: { _ in throw Unretryable("locked") }
+        case .owed:
+            try await workflow.turn("book") { _ in
+            } rollback: { _ in
+                throw Unretryable("locked")
+            }
         }
     }
 
@@ -109,7 +118,9 @@ struct CompensatedMessageTests {
         case .stoppedAttempt, .stoppedDeadline:
             try await workflow.turn("limit") { $0.send("stop", to: \.stops, delay: .minutes(1)) }
             try await workflow.run("outer", until: \.stops) { branch in
-                if reversal == .stoppedDeadline { try await branch.withDeadline("scope", in: .days(2), waiting) }
+                if reversal == .stoppedDeadline {
+                    try await branch.withDeadline("scope", in: .days(2), waiting)
+                }
                 _ = try await branch.attempt("scope", rollback: true, waiting)
             }
         case .failedRaceBranch:
@@ -188,7 +199,8 @@ struct CompensatedMessageTests {
         for work in TestTier.choose(quick: [Work.refunded], system: Work.allCases) {
             for records in 0... {
                 let (shop, hasCrashed) = try run(reversal, .race, work, crashingAfter: records)
-                #expect(try fate(in: shop) == expectedFate(after: work, reversal), "\(work), \(records) records")
+                #expect(
+                    try fate(in: shop) == expectedFate(after: work, reversal), "\(work), \(records) records")
                 if !hasCrashed { break }
             }
         }
@@ -225,7 +237,9 @@ struct CompensatedMessageTests {
     /// A scope that gives no result, but keeps its work.
     enum Keeper: CaseIterable { case stop, plainAttempt, caughtIteration }
 
-    @Test("W288: a message whose payment stays is a dead letter", arguments: Keeper.allCases, [Scope.same, .race])
+    @Test(
+        "W288: a message whose payment stays is a dead letter", arguments: Keeper.allCases,
+        [Scope.same, .race])
     func keptPaymentIsNotRepeated(keeper: Keeper, scope: Scope) throws {
         let shop = try SagaShop { workflow, provider in
             let body: @Sendable (inout Workflow<Sale>) async throws -> Void = { inner in
@@ -346,7 +360,8 @@ struct CompensatedMessageTests {
         #expect(try shop.messages(in: "orders:failed") == ["lamp"])
     }
 
-    @Test("A compensation stalls while its dead letter has no room",
+    @Test(
+        "A compensation stalls while its dead letter has no room",
         arguments: [Reversal.deadline, .failedRaceBranch, .attempt])
     func fullQueueStallsCompensation(reversal: Reversal) throws {
         let sale = Sale(parent: { workflow, provider in

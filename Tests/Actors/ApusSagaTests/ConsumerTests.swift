@@ -180,7 +180,9 @@ struct ConsumerTests {
             }
         }
         #expect(try node.json("state", "count", of: "lab/e") == "1")
-        guard case .document(let letters) = try node.perform(.read(ListMessages(queue: "asks:failed")), on: "lab/e")
+        guard
+            case .document(let letters) = try node.perform(
+                .read(ListMessages(queue: "asks:failed")), on: "lab/e")
         else { throw Oops("the dead letters are not listed") }
         #expect(letters["messages"]?.elements?.compactMap { $0["body"]?.string } == ["bad"])
     }

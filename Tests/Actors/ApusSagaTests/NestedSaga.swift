@@ -168,7 +168,8 @@ struct NestedSaga: Sendable, CustomStringConvertible {
                 guard kind == .consumer else { return body(levels: levels - 1) }
                 let job = Operation(index: operationCount, kind: .job)
                 operationCount += 1
-                return .scope(.sequence, name: "job \(job.name)", [.operation(job), body(levels: levels - 1)])
+                return .scope(
+                    .sequence, name: "job \(job.name)", [.operation(job), body(levels: levels - 1)])
             }
             return .scope(kind, name: name, parts)
         }

@@ -30,7 +30,9 @@ struct NestedSagaModel {
 
     /// Returns the positions around an operation, innermost first, or nil if `part` does not contain it.
     private func positions(of name: String, in part: Part) -> [Position]? {
-        guard case .scope(let kind, let scopeName, var parts) = part else { return part.name == name ? [] : nil }
+        guard case .scope(let kind, let scopeName, var parts) = part else {
+            return part.name == name ? [] : nil
+        }
         if scopeName == saga.changedJoin { parts.append(.operation(NestedSaga.replacement)) }
         for (index, child) in parts.enumerated() {
             guard let inner = positions(of: name, in: child) else { continue }
@@ -119,7 +121,9 @@ struct NestedSagaModel {
         let isUsed: Bool = deliveries.dropLast(places.isEmpty ? 1 : 0).contains { delivery in
             positions(of: delivery.taker).allSatisfy { gaveResult($0, .certainly) }
         }
-        if isUsed, isShipped { violations.append("\(body) is used, and also delivered again or a dead letter") }
+        if isUsed, isShipped {
+            violations.append("\(body) is used, and also delivered again or a dead letter")
+        }
         return violations
     }
 
@@ -151,7 +155,9 @@ struct NestedSagaModel {
     /// Whether an operation was reversed, although each of its scopes inside the nearest loop gave a result.
     private func isRefunded(_ operation: Operation, _ effects: [String: Int]) -> Bool {
         guard operation.kind.hasRollback, observed.returned.contains(operation.name) else { return false }
-        let inner: [Position] = positions(of: operation.name).prefix { ![.loop, .finalLoop].contains($0.kind) }
+        let inner: [Position] = positions(of: operation.name).prefix {
+            ![.loop, .finalLoop].contains($0.kind)
+        }
         return effects[operation.name] == 0 && inner.allSatisfy { keepsWork($0, .certainly) }
     }
 }

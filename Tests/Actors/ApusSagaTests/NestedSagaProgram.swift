@@ -147,7 +147,9 @@ final class NestedSagaProgram: Sendable {
         _ name: String, _ parts: [Part], _ provider: SagaProvider, in workflow: inout Workflow<Sale>
     ) async throws -> String {
         let branches = parts.map { part in
-            Branch<Sale, [String]>(part.name) { [self] in [part.name, try await perform(part, provider, in: &$0)] }
+            Branch<Sale, [String]>(part.name) { [self] in
+                [part.name, try await perform(part, provider, in: &$0)]
+            }
         }
         let winner: [String] = try await workflow.race(name, branches[0], branches[1])
         for part in parts { judge(part, part.name == winner[0] ? .result : .noResult) }
@@ -161,7 +163,8 @@ final class NestedSagaProgram: Sendable {
         let isChanged: Bool = name == saga.changedJoin && provider.state.isDeployed
         let items: [Part] = isChanged ? [parts[0], .operation(NestedSaga.replacement)] : parts
         do {
-            let used: [String] = try await workflow.forEach(name, over: items.map(\.name), failFast: failFast) {
+            let used: [String] = try await workflow.forEach(name, over: items.map(\.name), failFast: failFast)
+            {
                 [self] (branch, item) -> String in
                 try await perform(item == items[0].name ? items[0] : items[1], provider, in: &branch)
             }

@@ -207,7 +207,9 @@ struct NestedSagaTrial {
                 let attempt: UInt64 = message["delivery"]?.integer ?? 1
                 places[message["body"]?.string ?? "", default: []].append(.queued(attempt: attempt))
             }
-            for body in try shop.messages(in: "\(queue):failed") { places[body, default: []].append(.deadLetter) }
+            for body in try shop.messages(in: "\(queue):failed") {
+                places[body, default: []].append(.deadLetter)
+            }
         }
         return sent.flatMap { model.violations(ofMessage: $0, in: places[$0] ?? [], effects: effects) }
     }

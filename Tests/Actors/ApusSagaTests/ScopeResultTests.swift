@@ -122,7 +122,8 @@ struct ScopeResultTests {
     /// and the second for the opposite.
     private func attempt(rollback: Bool) throws -> SagaShop {
         try SagaShop { workflow, provider in
-            _ = try await workflow.attempt("first", rollback: rollback != provider.state.isDeployed) { scope in
+            _ = try await workflow.attempt("first", rollback: rollback != provider.state.isDeployed) {
+                scope in
                 try await scope.use("card", of: provider)
                 try await scope.use("wallet", of: provider)
                 try await scope.next("order", from: \.orders, commit: { _, _ in })

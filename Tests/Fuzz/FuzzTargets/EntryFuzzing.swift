@@ -94,6 +94,7 @@ extension FuzzTarget {
                 BranchRecord(name: "a", outcome: .completed(value: [0x31])),
                 BranchRecord(name: "b", outcome: .failed(failure)),
             ]), .race([BranchRecord(name: "a", outcome: .cancelled)]),
+            .race([BranchRecord(name: "a", outcome: .cancelled, role: .timer, storesRole: true)]),
             .rollback(
                 .completed(value: [1]), attempts: 2, log: AttemptLog(failures: [attempt]), startedAt: 5),
             .items(FanOutItems([Array(#"{"a":[1]}"#.utf8)])),

@@ -1,3 +1,4 @@
+import ApusActorData
 import ApusProtocol
 import ApusWorkflowCore
 

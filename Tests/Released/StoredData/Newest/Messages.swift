@@ -63,16 +63,18 @@ struct Consumer: DurableActor {
         let held: [Move] = [job, .expect("running | +job | held")]
         let redeliver = Move.command("redeliver", #"{"queue":"dead","to":"jobs"}"#)
         let ledgers = ["interrupted": "+job -job", "paid": "+job", "checkpoint": "+job", "taken": "+job"]
+        // Each of them has written a line in a turn without a rollback, which uses the job's only attempt.
         let interrupted = ledgers.map { name, ledger in
             Scenario(
                 "consumer", name, fill: held,
-                check: [.send("true", to: "stop"), .expect("running | \(ledger) | held ended | jobs: job")])
+                check: [.send("true", to: "stop"), .expect("running | \(ledger) | held ended | dead: job")])
         }
         let asked = Move.expect("running | +question |  | dead: question")
         let owed = "owes jobs/#0/(handler)/job"
         return interrupted + [
             Scenario(
-                "consumer", "inner", fill: held, check: [.go, .expect("running | +job -job | held ended")]),
+                "consumer", "inner", fill: held,
+                check: [.go, .expect("running | +job -job | held ended | dead: job")]),
             Scenario(
                 "consumer", "dead-reversed", fill: [job, .expect("running | +job -job |  | dead: job")],
                 check: [redeliver, .expect("running | +job -job +job | delivered")]),

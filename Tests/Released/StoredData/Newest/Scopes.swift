@@ -113,7 +113,7 @@ struct Deadline: DurableActor {
                 check: [.go, .expect("completed | \(threw) | body ended")]),
             Scenario(
                 "deadline", "throwing-open", fill: open,
-                check: [.go, .go, .expect("completed | \(threw) | body ended")]),
+                check: [.go, .go, .expect("completed | \(refunded) | body ended")]),
             Scenario(
                 "deadline", "checkpoint", fill: open,
                 check: [.cancelWithRollback, .expect("cancelled | +before +body -before | body")]),
@@ -148,18 +148,23 @@ struct Stop: DurableActor {
 
     static var scenarios: [Scenario] {
         let stop = Move.send("true", to: "stop")
-        let endings: [(name: String, before: String, move: Move, after: String)] = [
-            ("stopped", "+work", stop, "+work"),
-            ("attempt", "+work +inner", stop, "+work +inner"),
-            ("throwing", "+work", .go, "+work +fallback"),
+        // The release has reached `after` in the finished scenarios, and the open ones reach `later`.
+        let endings: [(name: String, before: String, move: Move, after: String, later: String)] = [
+            ("stopped", "+work", stop, "+work", "+work"),
+            ("attempt", "+work +inner", stop, "+work +inner", "+work +inner -inner"),
+            ("throwing", "+work", .go, "+work +fallback", "+work -work +fallback"),
         ]
-        return endings.flatMap { name, before, move, after -> [Scenario] in
+        return endings.flatMap { name, before, move, after, later -> [Scenario] in
             let open: [Move] = [.create, .expect("running | \(before) | work")]
             let finish: [Move] = [move, .expect("running | \(after) | work ended")]
             let complete: [Move] = [.go, .expect("completed | \(after) | work ended")]
+            let finishLater: [Move] = [
+                move, .expect("running | \(later) | work ended"), .go,
+                .expect("completed | \(later) | work ended"),
+            ]
             return [
                 Scenario("stop", "\(name)-finished", fill: open + finish, check: complete),
-                Scenario("stop", "\(name)-open", fill: open, check: finish + complete),
+                Scenario("stop", "\(name)-open", fill: open, check: finishLater),
             ]
         }
     }
@@ -205,7 +210,7 @@ struct Join: DurableActor {
             let open: [Move] = [.create, .expect("running | +good +bad | good bad")]
             let finish: [Move] = [.go, .expect("running | \(ledger) | good bad caught")]
             let complete: [Move] = [.go, .expect("completed | \(ledger) | good bad caught")]
-            let later = "\(name == "fast" ? "+good +bad -good" : "+good +bad") | good bad caught"
+            let later = "+good +bad -bad\(name == "fast" ? " -good" : "") | good bad caught"
             let finishLater: [Move] = [
                 .go, .expect("running | \(later)"), .go, .expect("completed | \(later)"),
             ]

@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import ApusWorkflowCore
 
 /// Makes the work of the branches that give no result due, and releases their messages (W280, W288).

@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
