@@ -1,6 +1,7 @@
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
+import Synchronization
 
 /// The error that a step throws when no retries remain. Every replay throws it again.
 public struct StepFailure: Error, Sendable, CustomStringConvertible {
@@ -16,6 +17,8 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
     public var timedOut: Bool
     /// The messages of the last 20 failed attempts, oldest first.
     public var history: [String]
+    /// Whether any attempt may have taken effect.
+    package var isOutcomeUnknown: Bool = false
     /// The last error as JSON.
     let value: ErrorValue?
     /// The `errorDescription` of the last error.
@@ -123,6 +126,7 @@ public protocol RetryAdvising: Error {
 /// An error that fails a step immediately, without retries.
 public struct Unretryable: RetryAdvising, Sendable, CustomStringConvertible {
     public var description: String
+    package var leavesStepInDoubt: Bool = false
     /// Always `.never`: the step is not retried.
     public var retryAdvice: RetryAdvice { .never }
     /// Creates an error with the given message.
@@ -239,6 +243,7 @@ public struct StepAttempt: Sendable {
         let digest: InputDigest
         let path: HistoryPath
         let address: ActorAddress?
+        let requests: Mutex<Requests> = Mutex(Requests())
 
         init(runName: [UInt8], digest: InputDigest, path: HistoryPath, address: ActorAddress?) {
             self.runName = runName
@@ -260,6 +265,7 @@ public struct StepAttempt: Sendable {
     public var actor: String { details.address.map { "\($0)" } ?? "" }
     /// The maximum duration of the attempt, if it has one.
     package var timeout: Duration?
+    package var facts: Facts = Facts()
     private let details: Details
     /// The runtime's handler for this attempt's heartbeats, stream values and blob requests.
     package var control: (any AttemptControl)?
@@ -270,6 +276,13 @@ public struct StepAttempt: Sendable {
     ) {
         details = Details(runName: run, digest: digest, path: path, address: address)
         self.number = number
+    }
+
+    /// The findings of the HTTP client in this attempt.
+    package var requests: Requests { details.requests.withLock { $0 } }
+
+    package func updateRequests(_ change: (inout Requests) -> Void) {
+        details.requests.withLock { change(&$0) }
     }
 
     /// The current attempt, or `nil` outside of a step.

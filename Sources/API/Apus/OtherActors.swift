@@ -71,6 +71,8 @@ package struct OutgoingCall: Sendable {
     package let input: [UInt8]
     /// Nil for the input of a built-in action.
     package var inputType: Any.Type?
+    /// Nil for a built-in action.
+    package var outputType: (any (Codable & Sendable).Type)?
     package var rollback: TurnCompensation?
     /// Set if the call starts a child run.
     package var childStart: ChildStart?
@@ -88,6 +90,7 @@ package struct OutgoingCall: Sendable {
     init<Output>(_ call: ActionCall<Output>, of target: ActorAddress) throws {
         self.init(.call(action: try call.name.get(), input: try call.input.get()), of: target)
         inputType = call.inputType
+        outputType = Output.self
     }
 }
 

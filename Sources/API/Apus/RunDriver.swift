@@ -280,13 +280,23 @@ package final class StepRequest: Sendable {
     /// Converts an operator's JSON to the step's result. It runs the user's decoder.
     /// - Throws: A validation error if the JSON is missing or has the wrong type.
     package func decodeResult(_ json: Payload?) throws(ActorError) -> RecordedValue {
+        try RecordedValue(settling: "step \"\(name)\"", with: json, as: resultType)
+    }
+}
+
+extension RecordedValue {
+    /// Decodes the result that an operator supplies for `subject`. A nil type stands for `Void`.
+    package init(
+        settling subject: String, with json: Payload?, as resultType: (any (Codable & Sendable).Type)?
+    ) throws(ActorError) {
         guard let resultType else {
             guard json == nil || json == Payload.null else {
-                throw .validation("step \"\(name)\" returns nothing; omit the result", field: "result")
+                throw .validation("\(subject) returns nothing; omit the result", field: "result")
             }
-            return .void
+            self = .void
+            return
         }
-        let expectation: String = "step \"\(name)\" needs a result of the type \(resultType)"
+        let expectation: String = "\(subject) needs a result of the type \(resultType)"
         guard json != nil || resultType is NoOutput.Type else {
             throw .validation(expectation, field: "result")
         }
@@ -294,7 +304,7 @@ package final class StepRequest: Sendable {
             try RecordedValue(encoding: PayloadCoding.decodeInput(type, from: (json ?? .null).bytes))
         }
         do {
-            return try decode(resultType)
+            self = try decode(resultType)
         } catch {
             let cause: String = (error as? ActorError)?.message ?? "\(error)"
             throw .validation("\(expectation): \(cause)", field: "result")

@@ -9,8 +9,8 @@ public struct HTTPAnswer: Sendable {
     public var headers: [(name: String, value: String)]
     /// The response body.
     public var body: [UInt8]
-    /// Whether the client resent the request, which the server may therefore have received twice.
-    var wasResent: Bool = false
+    /// Nil if the program has created the response.
+    var progress: CallProgress?
 
     /// Creates a response.
     public init(status: Int, headers: [(name: String, value: String)] = [], body: [UInt8] = []) {
@@ -38,10 +38,13 @@ public struct HTTPAnswer: Sendable {
     }
 
     /// Decodes the body as JSON. A `Date` can be RFC 3339 text, or a Unix time in seconds or milliseconds.
-    /// - Throws: `Unretryable` if decoding fails, because a retry would receive the same response.
+    /// - Throws: `Unretryable` if decoding fails, because a retry would receive the same response. If the
+    ///   service has executed a request with an idempotency key, this error leaves a plain step in doubt.
     public func json<Value: Decodable>(_ type: Value.Type = Value.self) throws -> Value {
         do { return try PayloadCoding.decode(type, from: body, using: ForeignJSON.decoder) } catch {
-            throw Unretryable("cannot decode the response as \(type): \(error)")
+            throw Unretryable(
+                "cannot decode the response as \(type): \(error)",
+                isInDoubt: progress?.isBeyondFailure == true)
         }
     }
 }

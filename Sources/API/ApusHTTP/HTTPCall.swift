@@ -22,12 +22,12 @@ public struct HTTPCall: Sendable {
     /// Whether to follow redirects. Convenience methods such as ``HTTP/get(_:headers:timeout:)`` always
     /// follow them.
     public var followsRedirects = false
-    /// Whether a `POST` or `PATCH` request in a step carries the step's idempotency key.
+    /// Whether the request carries the step's idempotency key if its method is not idempotent, such as
+    /// `POST`.
     public var sendsIdempotencyKey = true
     /// Whether the request may be resent if a reused connection closes before any response.
     ///
-    /// A `POST` or `PATCH` request without an idempotency key is never resent. In a step with
-    /// `retry: .never`, only a key in `headers` counts.
+    /// Only a request with an idempotent method, such as `GET`, `PUT` or `DELETE`, is ever resent.
     public var allowsResending = true
 
     /// Creates a request without sending it.
@@ -65,7 +65,9 @@ public struct HTTPCall: Sendable {
     /// The URL without its credentials and its query, which can contain secrets.
     var redactedURL: String { url.redactedAsURL }
 
-    private var hasIdempotentMethod: Bool { method != "POST" && method != "PATCH" }
+    /// The lists are those of RFC 9110, sections 9.2.1 and 9.2.2. Methods are case-sensitive.
+    var hasSafeMethod: Bool { ["GET", "HEAD", "OPTIONS", "TRACE"].contains(method) }
+    private var hasIdempotentMethod: Bool { hasSafeMethod || method == "PUT" || method == "DELETE" }
 
     /// The `Idempotency-Key` header to send. An explicit header takes precedence over the current step's key.
     var idempotencyKey: String? {
@@ -85,9 +87,9 @@ public struct HTTPCall: Sendable {
 
     var idleConnectionPolicy: IdleConnectionPolicy {
         guard allowsResending else { return .fail }
-        if hasIdempotentMethod || self[header: "Idempotency-Key"] != nil { return .resend }
-        guard sendsIdempotencyKey, let attempt = StepAttempt.current else { return .fail }
-        // The service of a step without retries may ignore the step's key.
-        return attempt.control?.isSingleAttempt == true ? .avoid : .resend
+        if hasIdempotentMethod { return .resend }
+        // A step without retries could not make up for a connection that has just been closed.
+        let isSingleAttempt: Bool = StepAttempt.current?.control?.isSingleAttempt == true
+        return isSingleAttempt && idempotencyKey != nil ? .avoid : .fail
     }
 }

@@ -2,9 +2,10 @@ import Apus
 
 /// The reason that a request received no complete response. A step retries these errors.
 public enum HTTPCallError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// No connection was established, so the request was not executed.
+    /// Nothing of the call was sent, or the server has reported that it did not process the request.
     case unreachable(String)
-    /// The connection closed before the end of the response. The request may have been executed.
+    /// The connection closed before the end of the response, or the server of a redirect is unreachable. The
+    /// request may have been executed.
     case brokenOff(String)
     /// The request timed out and may have been executed.
     case timedOut
@@ -21,6 +22,15 @@ public enum HTTPCallError: Error, Hashable, Sendable, CustomStringConvertible {
 extension HTTPCallError: RetryAdvising {
     /// Always `.byPolicy`: the step's retry policy applies.
     public var retryAdvice: RetryAdvice { .byPolicy }
+}
+
+extension HTTPCallError: OutcomeReporting {
+    package var leavesOutcomeUnknown: Bool {
+        guard case .unreachable = self else { return true }
+        return false
+    }
+
+    package var leavesStepInDoubt: Bool { false }
 }
 
 extension HTTPCallError: SummarizedError {

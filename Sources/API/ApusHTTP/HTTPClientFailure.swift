@@ -23,9 +23,12 @@ struct HTTPClientFailure {
         if error is HostnameCheck.Failure { return error }
         if !wasSent, isInvalidHeader { return Unretryable("a header contains invalid characters") }
         if isUnprocessed { return HTTPCallError.unreachable("the server accepts no further requests") }
-        // If the connection closed during the write, assume that the server may have received the request.
-        return wasSent || isClosed ? HTTPCallError.brokenOff(reason) : HTTPCallError.unreachable(reason)
+        return mayHaveArrived ? HTTPCallError.brokenOff(reason) : HTTPCallError.unreachable(reason)
     }
+
+    /// Whether the server may have processed the request. That includes a connection that closed during the
+    /// write, which async-http-client does not report as sent.
+    var mayHaveArrived: Bool { !isUnprocessed && (wasSent || isClosed) }
 
     /// Whether the request timed out waiting for a free stream on the pool's HTTP/2 connection.
     var isPoolBusy: Bool { error as? HTTPClientError == .getConnectionFromPoolTimeout }

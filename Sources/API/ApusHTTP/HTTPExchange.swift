@@ -64,6 +64,12 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
     /// The error from async-http-client, if any. It is nil after a timeout or a cancellation.
     var failure: HTTPClientFailure? { state.withLock { $0.failure } }
 
+    /// Whether the server may have received a request that has ended without a response.
+    var mayHaveArrived: Bool {
+        // After a timeout or a cancellation, the event loop can still be writing the request.
+        state.withLock { $0.failure?.mayHaveArrived ?? true }
+    }
+
     func head() async throws -> HTTPResponseHead {
         await wait { $0.head != nil }
         return try state.withLock { state in

@@ -2,8 +2,8 @@ import Apus
 
 /// The error for a response whose status is outside 2xx.
 ///
-/// The statuses 408, 425, 429 and 5xx are retried, as is 409 for a repeated request. Other statuses fail the
-/// step immediately.
+/// The statuses 408, 425, 429 and 5xx are retried, as are those that prove nothing about an earlier request.
+/// Other statuses fail the step immediately. See ``retryAdvice``.
 public struct HTTPStatusError: Error, Sendable, CustomStringConvertible {
     /// The HTTP status code.
     public var status: Int
@@ -30,7 +30,10 @@ public struct HTTPStatusError: Error, Sendable, CustomStringConvertible {
     }
 
     private var outcome: String {
-        guard answer.wasResent else { return "\(status)" }
+        if answer.progress?.isExecuted == true, status != 303 {
+            return "303, so it was executed, and the GET of its Location returned \(status)"
+        }
+        guard wasResent else { return "\(status)" }
         return "\(status) after a resend (the first request may have had an effect)"
     }
 }
@@ -38,19 +41,42 @@ public struct HTTPStatusError: Error, Sendable, CustomStringConvertible {
 extension HTTPStatusError: RetryAdvising {
     /// Advises a retry for 408, 425, 429 and 5xx, honoring `Retry-After`. Also advises a retry for 409 in
     /// attempts 2 to 10 and after a resend, because the server may still be processing an earlier request.
-    /// Other statuses are not retried.
+    ///
+    /// If a plain step repeats a request with an idempotency key after an unknown outcome, it also retries
+    /// 401, 403, 404, 407, 409 and redirects, which prove nothing about the earlier request. Other statuses
+    /// are not retried.
     public var retryAdvice: RetryAdvice {
         switch status {
         case 408, 425, 429, 500...: return answer.retryAfter.map { .after($0) } ?? .byPolicy
+        case _ where isInconclusive: return .byPolicy
         // An earlier request with the same key may still be running. Limit retries in case the 409 persists.
         case 409: return followsEarlierRequest && attempt <= Self.conflictsMax ? .byPolicy : .never
         default: return .never
         }
     }
 
-    private var followsEarlierRequest: Bool { attempt > 1 || answer.wasResent }
+    /// Whether the status can come from a gateway or a check that does not know the earlier request's
+    /// outcome.
+    private var isInconclusive: Bool {
+        guard let progress = answer.progress, progress.needsConclusiveResponse, !progress.isExecuted else {
+            return false
+        }
+        return 300..<400 ~= status || [401, 403, 404, 407, 409].contains(status)
+    }
+
+    private var followsEarlierRequest: Bool { attempt > 1 || wasResent }
+
+    private var wasResent: Bool { answer.progress?.wasResent == true }
 
     private static let conflictsMax = 10
+}
+
+extension HTTPStatusError: OutcomeReporting {
+    package var leavesOutcomeUnknown: Bool {
+        answer.progress?.mayHaveEffect(despite: status) ?? (status >= 500)
+    }
+
+    package var leavesStepInDoubt: Bool { answer.progress?.isBeyondFailure == true && retryAdvice == .never }
 }
 
 extension HTTPStatusError: SummarizedError {

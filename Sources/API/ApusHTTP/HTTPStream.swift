@@ -25,11 +25,11 @@ public final class HTTPStream: Sendable {
     /// Whether the response has a length or chunked framing. If not, a lost connection is indistinguishable
     /// from the end of the body.
     private let hasLength: Bool
-    private let wasResent: Bool
+    private let progress: CallProgress
     private let isDiscarded = Atomic(false)
 
-    init(_ head: HTTPResponseHead, _ exchange: HTTPExchange, for call: HTTPCall, wasResent: Bool) {
-        self.wasResent = wasResent
+    init(_ head: HTTPResponseHead, _ exchange: HTTPExchange, for call: HTTPCall, progress: CallProgress) {
+        self.progress = progress
         status = Int(head.status.code)
         self.exchange = exchange
         bytesMax = call.answerBytesMax
@@ -51,14 +51,23 @@ public final class HTTPStream: Sendable {
         guard decoder.withLock({ $0 != nil }) else { return try await exchange.read() }
         while true {
             try Task.checkCancellation()
-            if let piece = try decoder.withLock({ try $0?.next() }) { return piece }
+            do {
+                if let piece = try decoder.withLock({ try $0?.next() }) { return piece }
+            } catch {
+                throw unreadable("\(error)")
+            }
             guard let bytes = try await exchange.read() else { break }
             decoder.withLock { $0?.append(bytes) }
         }
         if decoder.withLock({ $0?.isComplete == true }) { return nil }
         let problem = "the response's compressed body is incomplete"
-        if hasLength { throw Unretryable(problem) }
+        if hasLength { throw unreadable(problem) }
         throw HTTPCallError.brokenOff(problem)
+    }
+
+    /// Returns the error for a body that a retry would receive again.
+    private func unreadable(_ problem: String) -> Unretryable {
+        Unretryable(problem, isInDoubt: progress.isBeyondFailure)
     }
 
     deinit {
@@ -81,7 +90,7 @@ public final class HTTPStream: Sendable {
     /// Reads the rest of the body, up to ``HTTPCall/answerBytesMax``.
     public func collect() async throws -> HTTPAnswer {
         var answer = HTTPAnswer(status: status, headers: headers)
-        answer.wasResent = wasResent
+        answer.progress = progress
         while true {
             let chunk: [UInt8]?
             // For an error response, ignore a truncated or damaged body, because the status alone determines
@@ -94,7 +103,9 @@ public final class HTTPStream: Sendable {
             guard let chunk else { break }
             answer.body += chunk
             guard answer.body.count <= bytesMax else {
-                throw Unretryable("the response exceeds the limit of \(bytesMax) bytes")
+                // A 5xx status leaves the outcome unknown, whatever the size of its body.
+                if status >= 500 || (progress.needsConclusiveResponse && !progress.isExecuted) { break }
+                throw unreadable("the response exceeds the limit of \(bytesMax) bytes")
             }
         }
         return answer
@@ -132,7 +143,8 @@ public final class HTTPStream: Sendable {
                 do {
                     pendingEvents = try parser.parse(chunk)[...]
                 } catch {
-                    throw Unretryable("a server-sent event exceeds the limit of \(stream.bytesMax) bytes")
+                    throw stream.unreadable(
+                        "a server-sent event exceeds the limit of \(stream.bytesMax) bytes")
                 }
             }
             return pendingEvents.popFirst()

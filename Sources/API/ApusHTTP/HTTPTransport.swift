@@ -38,12 +38,23 @@ package final class HTTPTransport: Sendable {
     package func perform(_ call: HTTPCall) async throws -> HTTPAnswer { try await open(call).collect() }
 
     /// Sends a call and returns when the head of the final response has arrived.
-    func open(_ original: HTTPCall) async throws -> HTTPStream {
+    func open(_ call: HTTPCall) async throws -> HTTPStream {
+        var progress = CallProgress(call)
+        do {
+            return try await followRedirects(of: call, progress: &progress)
+        } catch {
+            throw progress.error(from: error)
+        }
+    }
+
+    private func followRedirects(
+        of original: HTTPCall, progress: inout CallProgress
+    ) async throws -> HTTPStream {
         var call = original
         var deadline: NIODeadline?
         for _ in 0...Self.redirectsMax {
             let address = try ServiceAddress(call.url)
-            let response = try await send(call, to: address, deadline: &deadline)
+            let response = try await send(call, to: address, deadline: &deadline, progress: &progress)
             guard call.followsRedirects, let next = call.redirected(by: response, from: address) else {
                 return response
             }
@@ -56,7 +67,8 @@ package final class HTTPTransport: Sendable {
     /// Sends one request without following redirects. Sets `deadline` when the first request is admitted, so
     /// that queueing does not count toward the timeout.
     private func send(
-        _ call: HTTPCall, to address: ServiceAddress, deadline: inout NIODeadline?
+        _ call: HTTPCall, to address: ServiceAddress, deadline: inout NIODeadline?,
+        progress: inout CallProgress
     ) async throws -> HTTPStream {
         let policy: HTTPCall.IdleConnectionPolicy = call.idleConnectionPolicy
         var request = try call.request(to: address)
@@ -77,6 +89,7 @@ package final class HTTPTransport: Sendable {
         var refusals = 0
         var busyPools = 0
         while true {
+            try progress.checkKey(of: call)
             let permit = try await gate(for: address.server).acquire(timeout: timeout ?? HTTP.defaultTimeout)
             if deadline == nil { deadline = call.timeout.map { .now() + TimeAmount($0) } }
             let span = TraceSpan.startHTTPCall(call.method, to: address.server)
@@ -88,7 +101,9 @@ package final class HTTPTransport: Sendable {
                 request.addingTraceHeaders(span?.trace), on: client(key), deadline: deadline,
                 idleTimeout: call.idleTimeout)
             do {
-                return HTTPStream(try await exchange.head(), exchange, for: call, wasResent: resends > 0)
+                let head: HTTPResponseHead = try await exchange.head()
+                progress.noteResponse(status: Int(head.status.code))
+                return HTTPStream(head, exchange, for: call, progress: progress)
             } catch let failure as HostnameCheck.Failure {
                 guard check == .anyHost, failure.covers(address.server.host) else {
                     throw HTTPCallError.unreachable(TLSProblem.wrongHostMessage)
@@ -101,10 +116,12 @@ package final class HTTPTransport: Sendable {
                 guard deadline.map({ $0 > .now() }) ?? true else { throw error }
                 refusals += 1
             } catch {
+                if exchange.mayHaveArrived { progress.noteLostResponse() }
                 // Resend if the server may have closed a reused idle connection just as the request was sent.
                 let mayHaveBeenIdle: Bool = permit.mayReuseConnection && exchange.failure?.isClosed == true
                 guard policy == .resend, mayHaveBeenIdle, resends < Self.resendsMax else { throw error }
                 resends += 1
+                progress.noteResend()
             }
         }
     }

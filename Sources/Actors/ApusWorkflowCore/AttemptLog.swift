@@ -6,6 +6,7 @@ package struct AttemptLog: Hashable, Sendable {
         var origin: JobOrigin?
         var input: [UInt8]?
         var tail: LogTail?
+        var unknownOutcome: Bool?
     }
 
     /// Keeps the log as small as a pointer, because each history entry has one and most are empty.
@@ -20,14 +21,15 @@ package struct AttemptLog: Hashable, Sendable {
 
     package init(
         failures: [AttemptRecord], checkpoint: [UInt8]? = nil, origin: JobOrigin? = nil,
-        input: [UInt8]? = nil,
-        tail: LogTail? = nil
+        input: [UInt8]? = nil, tail: LogTail? = nil, unknownOutcome: Bool? = nil
     ) {
         guard !failures.isEmpty || checkpoint != nil || origin != nil || input != nil || tail != nil else {
             return
         }
         storage = .filled(
-            Contents(failures: failures, checkpoint: checkpoint, origin: origin, input: input, tail: tail))
+            Contents(
+                failures: failures, checkpoint: checkpoint, origin: origin, input: input, tail: tail,
+                unknownOutcome: unknownOutcome))
     }
 
     private mutating func update(_ change: (inout Contents) -> Void) {
@@ -36,7 +38,7 @@ package struct AttemptLog: Hashable, Sendable {
         change(&new)
         self = AttemptLog(
             failures: new.failures, checkpoint: new.checkpoint, origin: new.origin, input: new.input,
-            tail: new.tail)
+            tail: new.tail, unknownOutcome: new.unknownOutcome)
     }
 
     /// The most recent failed attempts, oldest first.
@@ -82,9 +84,30 @@ package struct AttemptLog: Hashable, Sendable {
         set { update { $0.tail = newValue } }
     }
 
-    /// The version of `HistoryEntry` that the tail or an input needs, if there is either.
+    /// Whether any failed attempt may have taken effect, including those that the log no longer lists.
+    package var hasUnknownOutcome: Bool { storedUnknownOutcome ?? impliesUnknownOutcome }
+
+    /// The value of `hasUnknownOutcome`, if the failures do not imply it. Requires format version 11.
+    var storedUnknownOutcome: Bool? {
+        guard case .filled(let contents) = storage else { return nil }
+        return contents.unknownOutcome
+    }
+
+    /// A full log may have dropped such an attempt. A lease takes the place of one failure.
+    private var impliesUnknownOutcome: Bool {
+        failures.count >= HistoryEntry.failuresMax - 1
+            || failures.contains(where: \.failure.impliesUnknownOutcome)
+    }
+
+    mutating func setUnknownOutcome(_ isUnknown: Bool) {
+        let stored: Bool? = isUnknown == impliesUnknownOutcome ? nil : isUnknown
+        update { $0.unknownOutcome = stored }
+    }
+
+    /// The version of `HistoryEntry` that the log needs, if that is 15 or later.
     var entryVersion: UInt8? {
         guard case .filled(let contents) = storage else { return nil }
+        if contents.unknownOutcome != nil { return 21 }
         if contents.tail != nil { return 17 }
         return contents.input != nil || contents.origin?.input != nil ? 15 : nil
     }
@@ -122,5 +145,6 @@ package struct AttemptLog: Hashable, Sendable {
     mutating func append(_ attempt: AttemptRecord) {
         makeRoomForAttempt()
         update { $0.failures.append(attempt) }
+        if attempt.failure.leavesOutcomeUnknown { update { $0.unknownOutcome = nil } }
     }
 }

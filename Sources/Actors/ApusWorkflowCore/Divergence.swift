@@ -13,6 +13,8 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         /// The code removed a step that has an interrupted attempt, and starts the new operation `successor`
         /// instead.
         case attemptRemoved(successor: String)
+        /// The code removed an operation that is in doubt.
+        case doubtRemoved
         /// The code computes another input for a step than the recorded one.
         case input(recorded: String, computed: String)
         /// The current type of a step's input cannot decode the recorded input.
@@ -62,7 +64,7 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
             mismatch += " (recorded: \(recorded), now: \(computed))"
         }
         return switch reason {
-        case .nameReused, .nameReserved, .limit, .attemptRemoved, .undecodableInput: mismatch
+        case .nameReused, .nameReserved, .limit, .attemptRemoved, .doubtRemoved, .undecodableInput: mismatch
         case _ where isCodeUnchanged: "\(mismatch); no deploy has happened, so \(Self.determinismAdvice)"
         default: advice.map { "\(mismatch); after a rollback, deploy the later release; \($0)" } ?? mismatch
         }
@@ -111,6 +113,8 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
             replaces it, use `formerly:` instead of `removed`; otherwise pass `abandoningAttempt: true` to \
             `removed`
             """
+        case .doubtRemoved:
+            "the removed operation \(place) is in doubt; deploy code that has it, and settle it first"
         case .branches(let recorded, let asked):
             "the history of \(place) has the branches \(Self.quotedList(recorded)), "
                 + "and the code has \(Self.quotedList(asked))"

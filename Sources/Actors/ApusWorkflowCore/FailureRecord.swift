@@ -45,6 +45,11 @@ extension FailureRecord {
     /// The lease of a remote step's attempt expired.
     package static let workerLost: String = "WorkerLost"
 
+    /// An operation waits for an operator, because it can neither be repeated nor be called failed.
+    package static let inDoubt: String = "InDoubt"
+    /// An operator has given the step new attempts.
+    package static let recovered: String = "Recovered"
+
     /// An operator has ended the step with `fail`.
     package static let failedByOperator: String = "FailedByOperator"
     /// An operator has reversed the step's effect, and ended its rollback with `complete`.
@@ -72,8 +77,18 @@ extension FailureRecord {
     package var leavesOutcomeUnknown: Bool {
         [
             Self.interrupted, Self.timedOut, Self.unstorableResult, RunCore.crashFailureType, Self.workerLost,
-            Self.failedByOperator,
+            Self.failedByOperator, Self.inDoubt,
         ].contains(type)
+    }
+
+    /// Whether a stored log without `AttemptLog.storedUnknownOutcome` counts this attempt as unknown. The
+    /// rule is part of the format, and must not change.
+    var impliesUnknownOutcome: Bool {
+        switch type {
+        case "HTTPCallError": !message.hasPrefix("cannot connect")
+        case "HTTPStatusError": message.split(separator: " ").dropFirst(3).first?.first == "5"
+        default: leavesOutcomeUnknown
+        }
     }
 }
 

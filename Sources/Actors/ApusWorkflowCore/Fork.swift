@@ -37,6 +37,11 @@ package struct Fork: Sendable {
 
     package mutating func begin() -> [Effect] { advance() }
 
+    /// Whether a branch that ends in this way cancels the others.
+    package func cancelsOthers(ifBranchSucceeds succeeds: Bool) -> Bool {
+        rule == (succeeds ? .first : .all(failFast: true))
+    }
+
     /// Records the outcome of a branch that returned or threw.
     package mutating func finishBranch(_ branch: Int, _ outcome: BranchOutcome) -> [Effect] {
         outcomes[branch] = outcome

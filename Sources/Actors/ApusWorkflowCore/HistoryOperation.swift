@@ -74,8 +74,9 @@ package enum HistoryOperation: Hashable, Sendable {
     package var isOpen: Bool {
         switch self {
         case .step(.started, _, _, _), .step(.retrying, _, _, _), .step(.leased, _, _, _),
-            .step(.commitPending, _, _, _), .sleep(_, done: false), .next(_, taken: nil),
-            .loop(_, _, result: nil), .call(_, _, .waiting), .wait(_, .waiting):
+            .step(.commitPending, _, _, _), .step(.inDoubt, _, _, _), .sleep(_, done: false),
+            .next(_, taken: nil), .loop(_, _, result: nil), .call(_, _, .waiting), .call(_, _, .inDoubt),
+            .wait(_, .waiting):
             true
         case .rollback(let status, _, _, _): status.isPending
         default: false
@@ -135,6 +136,7 @@ package enum HistoryOperation: Hashable, Sendable {
         case .step(.failed(let failure, _), _, _, _), .rollback(.failed(let failure, _), _, _, _),
             .turn(.failed(let failure)):
             failure.value == nil ? kind.firstVersion : 8
+        case .call(_, _, .inDoubt): 16
         case .call(let sent, _, _), .send(let sent): sent.request == nil ? kind.firstVersion : 16
         default: kind.firstVersion
         }
@@ -173,10 +175,10 @@ package enum HistoryOperation: Hashable, Sendable {
             writer.varint(message)
             if version > 17 { writer.bool(self == .release(message: message)) }
         case .call(let sent, let deadline, let state):
-            sent.write(to: &writer, version)
+            sent.stored(with: state).write(to: &writer, version)
             writer.optional(deadline) { $0.varint($1) }
             switch state {
-            case .waiting: writer.byte(0)
+            case .waiting, .inDoubt: writer.byte(0)
             case .answered(let reply):
                 writer.byte(1)
                 writer.blob(reply)
@@ -236,7 +238,7 @@ package enum HistoryOperation: Hashable, Sendable {
             let sent = try SentMessage.read(&reader, version)
             let deadline = try reader.optional { reader throws(WireError) in try reader.varint() }
             switch try reader.byte() {
-            case 0: return .call(sent, deadline: deadline, .waiting)
+            case 0: return sent.unansweredCall(until: deadline)
             case 1: return .call(sent, deadline: deadline, .answered(try reader.blob()))
             case 2: return .call(sent, deadline: deadline, .timedOut)
             case let tag: throw .unknown(what: "call state", value: UInt64(tag))
@@ -301,6 +303,7 @@ package enum HistoryOperation: Hashable, Sendable {
         if version > 13 { writer.optional(log.origin) { $1.write(to: &$0, version) } }
         if version > 14 { writer.optional(log.input) { $0.blob($1) } }
         if version > 16 { writer.optional(log.tail) { $1.write(to: &$0) } }
+        if version > 20 { writer.optional(log.storedUnknownOutcome) { $0.bool($1) } }
     }
 
     private static func readStep(
@@ -326,6 +329,10 @@ package enum HistoryOperation: Hashable, Sendable {
         var input: [UInt8]?
         if version > 14 { input = try reader.optional { reader throws(WireError) in try reader.blob() } }
         let tail: LogTail? = version > 16 ? try reader.optional(LogTail.init(from:)) : nil
+        var unknownOutcome: Bool?
+        if version > 20 {
+            unknownOutcome = try reader.optional { reader throws(WireError) in try reader.bool() }
+        }
         let mayHaveJobs = kind == .step && origin != nil
         guard mayHaveJobs || records.allSatisfy({ $0.job == nil }) else {
             throw .invalid("a failed job has no origin")
@@ -335,7 +342,7 @@ package enum HistoryOperation: Hashable, Sendable {
         guard kind == .step else {
             return .rollback(
                 RollbackStatus(stored: state), attempts: attempts,
-                log: AttemptLog(failures: failures, tail: tail),
+                log: AttemptLog(failures: failures, tail: tail, unknownOutcome: unknownOutcome),
                 startedAt: startedAt)
         }
         if case .retrying(let time, let interruptions) = state, let last = records.last,
@@ -344,8 +351,10 @@ package enum HistoryOperation: Hashable, Sendable {
             let lease = AttemptLease(worker: last.failure.message, startedAt: last.startedAt, updatedAt: time)
             state = .leased(lease, interruptions: interruptions - min(1, interruptions))
         }
+        if state == .retrying(at: StepState.doubtRetryTime) { state = .inDoubt }
         let log = AttemptLog(
-            failures: failures, checkpoint: checkpoint, origin: origin, input: input, tail: tail)
+            failures: failures, checkpoint: checkpoint, origin: origin, input: input, tail: tail,
+            unknownOutcome: unknownOutcome)
         return .step(state, attempts: attempts, log: log, startedAt: startedAt)
     }
 

@@ -58,4 +58,35 @@ package enum CallState: Hashable, Sendable {
     /// The call received a reply, encoded as a `ReplyRecord`.
     case answered([UInt8])
     case timedOut
+    /// The action was interrupted after a change, so the call waits for an operator. It has no deadline.
+    case inDoubt(reason: String)
+}
+
+/// The format stores a call in doubt as one that still waits, so that release 0.11 neither repeats nor fails
+/// it. The name of its request consists of a marker, the original name, a line feed and the reason.
+extension SentMessage {
+    private static let doubtMarker: String = "(in doubt)"
+
+    /// Returns the form in which a call in this state stores its message.
+    func stored(with state: CallState) -> SentMessage {
+        guard case .inDoubt(let reason) = state else { return self }
+        var marked: SentMessage = self
+        marked.request = Request(
+            name: Self.doubtMarker + (request?.name ?? "") + "\n" + reason,
+            argument: request?.argument ?? Array("null".utf8))
+        return marked
+    }
+
+    /// Returns the operation for a stored call that has this message and no response.
+    func unansweredCall(until deadline: UInt64?) -> HistoryOperation {
+        guard let request, request.name.utf8.starts(with: Self.doubtMarker.utf8),
+            let separator = request.name.utf8.firstIndex(of: UInt8(ascii: "\n"))
+        else { return .call(self, deadline: deadline, .waiting) }
+        let text: String.UTF8View = request.name.utf8
+        let name = String(decoding: text[..<separator].dropFirst(Self.doubtMarker.utf8.count), as: UTF8.self)
+        let reason = String(decoding: text[separator...].dropFirst(), as: UTF8.self)
+        var original: SentMessage = self
+        original.request = name.isEmpty ? nil : Request(name: name, argument: request.argument)
+        return .call(original, deadline: deadline, .inDoubt(reason: reason))
+    }
 }

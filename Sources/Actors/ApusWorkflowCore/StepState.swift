@@ -20,6 +20,13 @@ package enum StepState: Hashable, Sendable {
     indirect case uncommitted(value: [UInt8], FailureRecord)
     /// The step's body succeeded, and its commit turn has yet to take effect. A replay retries the turn.
     indirect case commitPending(value: [UInt8], reason: String)
+    /// The step can neither be repeated nor be called failed, and waits for an operator. The last failure in
+    /// its log is the reason.
+    case inDoubt
+
+    /// The format stores `inDoubt` as a retry at this time, in the year 2200. Release 0.11 therefore makes no
+    /// attempt either, and can settle the step.
+    static let doubtRetryTime: UInt64 = 7_258_118_400_000_000
 
     /// Converts the stored form of `uncommitted` and `commitPending`.
     init(storedResult value: [UInt8], _ failure: FailureRecord) {
@@ -52,6 +59,7 @@ package enum StepState: Hashable, Sendable {
             writer.byte(failure.value == nil ? 4 : 6)
             writer.blob(value)
             failure.writeWithValue(to: &writer)
+        case .inDoubt: StepState.retrying(at: Self.doubtRetryTime).write(to: &writer, version)
         case .commitPending(let value, let reason):
             StepState.uncommitted(value: value, .pendingCommit(because: reason)).write(to: &writer, version)
         }

@@ -69,6 +69,9 @@ extension WorkflowCore {
         guard recorded == kind || isAmbiguous else {
             throw Divergence(path: path(of: node(child)), reason: .kind(recorded: recorded, asked: kind))
         }
+        if let doubt = Doubts(in: self).all(under: node(child)).first, !isReplayOnly(scope) {
+            throw Divergence(path: doubt.path, reason: .doubtRemoved)
+        }
         items[Int(scope.index)].unvisitedChildCount -= 1
         if let entry { advancePast(entry, at: child) }
         markSubtreeVisited(child)

@@ -53,8 +53,8 @@ extension WorkflowCore {
 }
 
 extension HistoryOperation {
-    /// Whether the last attempt of a step or compensation may have taken effect even though no result was
-    /// stored.
+    /// Whether a call, any attempt of a step, or the last attempt of a compensation may have taken effect
+    /// even though no result was stored.
     package var isOutcomeUnknown: Bool {
         switch self {
         case .rollback(let status, _, let log, _):
@@ -66,10 +66,11 @@ extension HistoryOperation {
         case .step(let state, _, let log, _):
             switch state {
             case .completed, .uncommitted, .commitPending: false
-            case .failed(let failure, _): failure.leavesOutcomeUnknown
-            case .leased: true
-            case .started, .retrying: log.lastFailure?.leavesOutcomeUnknown ?? false
+            case .failed(let failure, _): failure.leavesOutcomeUnknown || log.hasUnknownOutcome
+            case .leased, .inDoubt: true
+            case .started, .retrying: log.hasUnknownOutcome
             }
+        case .call(_, _, .inDoubt): true
         default: false
         }
     }

@@ -93,7 +93,7 @@ extension WorkflowCore {
     package func recovery(
         at time: UInt64, isFailure: ([UInt8]) -> Bool, isQueued: (UInt64) -> Bool
     ) throws(RecoveryRejection) -> RunRecovery {
-        var search = RecoverySearch(time: time, receiveCounts: receiveCounts)
+        var search = RecoverySearch(time: time, receiveCounts: RecoverySearch.receiveCounts(in: self))
         try reopen(lastIn: 0, &search, isFailure)
         let undone = compensatedSteps(besides: search.recovery.deletedSequences)
         guard undone.isEmpty else { throw .undone(undone) }
@@ -270,16 +270,6 @@ extension WorkflowCore {
 
     // MARK: Messages of branches
 
-    /// The number of times that the run has received each message, by message number.
-    private var receiveCounts: [UInt64: Int] {
-        var counts: [UInt64: Int] = [:]
-        for item in items {
-            guard case .next(_, let messages?)? = item.entry?.operation else { continue }
-            for message in messages { counts[message.number, default: 0] += 1 }
-        }
-        return counts
-    }
-
     /// Takes back the messages that a branch requeued when it was cancelled, so that the branch can resume.
     /// Throws if another part of the run has since received any of them.
     private func reclaimMessages(
@@ -313,6 +303,16 @@ private struct RecoverySearch {
     var resumedBranches: [Int32] = []
     /// The race at which the search has stopped because it has a winner.
     var wonRace: Int32?
+
+    /// Returns the number of times that the run has received each message, by message number.
+    static func receiveCounts(in history: WorkflowCore) -> [UInt64: Int] {
+        var counts: [UInt64: Int] = [:]
+        for item in history.items {
+            guard case .next(_, let messages?)? = item.entry?.operation else { continue }
+            for message in messages { counts[message.number, default: 0] += 1 }
+        }
+        return counts
+    }
 }
 
 extension RunRecovery {

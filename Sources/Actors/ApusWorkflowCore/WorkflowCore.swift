@@ -70,6 +70,8 @@ package struct WorkflowCore: Sendable {
     var deferredRollbacks: DeferredRollbacks = DeferredRollbacks()
     /// The node indexes of calls that await a response, by outgoing message.
     private(set) var waitingCalls: [Call: Int32] = [:]
+    /// The node indexes of the operations that are or have been in doubt. See `Doubts`.
+    private(set) var doubtCandidates: Set<Int32> = []
 
     struct Call: Hashable, Sendable {
         var partition: UInt32
@@ -122,7 +124,7 @@ package struct WorkflowCore: Sendable {
         if !entry.generatedValues.isEmpty {
             generatedValues.restore(entry.generatedValues, of: index, in: items)
         }
-        indexCall(entry.operation, index)
+        indexWait(entry.operation, index)
         indexRollback(entry, index)
         restoredResultBytes += entry.operation.resultBytes
         if case .version = entry.operation {
@@ -234,7 +236,7 @@ package struct WorkflowCore: Sendable {
             entryCount += 1
         }
         items[index].entry = entry
-        indexCall(operation, node.index)
+        indexWait(operation, node.index)
         indexRollback(entry, node.index)
         // Advance the replay time only for a visited node. A response can arrive before replay reaches its
         // call, and the workflow has already passed a deferred rollback.
@@ -253,7 +255,8 @@ package struct WorkflowCore: Sendable {
         return (node(index), entry.operation)
     }
 
-    private mutating func indexCall(_ operation: HistoryOperation, _ index: Int32) {
+    private mutating func indexWait(_ operation: HistoryOperation, _ index: Int32) {
+        if operation.isInDoubt { doubtCandidates.insert(index) }
         guard case .call(let sent, _, let state) = operation else { return }
         let call = Call(partition: sent.partition, number: sent.number)
         waitingCalls[call] = state == .waiting ? index : nil

@@ -40,6 +40,8 @@ public struct Steering: Hashable, Sendable {
     package var condition: CommandCondition = CommandCondition()
     /// The options of the command.
     public var options: Options = []
+    /// The names or paths of the operations in doubt that `recover` attempts again. `*` selects all of them.
+    public var repeats: [String] = []
     /// The reason for a command whose case has no such parameter.
     package var givenReason: String = ""
 
@@ -98,13 +100,21 @@ extension Steering {
     /// Like `usualStatuses`, except that a run in any status can owe a rollback that `recover` retries.
     package func usualStatuses(with filter: ActorFilter) -> [String] {
         let selectsOwed: Bool = (try? filter.attentionReason()) == .owedRollback
-        return actorCommand == .recover && selectsOwed ? [] : usualStatuses
+        // Another branch can determine the status of a run that has an operation in doubt.
+        let selectsDoubts: Bool = filter.errorType == ProblemReason.doubtErrorType
+        switch actorCommand {
+        case .recover where selectsOwed || selectsDoubts: return []
+        case .completeStep where selectsDoubts, .failStep where selectsDoubts: return []
+        default: return usualStatuses
+        }
     }
 
     /// The run statuses that a bulk command selects if its filter has no status. An empty list selects all
     /// statuses.
     public var usualStatuses: [String] {
-        actorCommand == .recover && options.contains(.acceptInputs) ? ["stalled"] : actorCommand.usualStatuses
+        guard actorCommand == .recover else { return actorCommand.usualStatuses }
+        if options.contains(.acceptInputs) { return ["stalled"] }
+        return actorCommand.usualStatuses + (repeats.isEmpty ? [] : ActorFilter.going)
     }
 
     /// The statuses of the runs that a bulk command lists if its filter has no status.
@@ -151,8 +161,8 @@ extension Steering {
     /// - Parameters:
     ///   - name: The command's name, such as `pause`.
     ///   - document: `null`, or a JSON object with any of `by`, `reason`, `rollback`, `step`, `preview`,
-    ///     `schedule`, `queue`, `message`, `to`, `input`, `abandon`, `acceptInputs`, `id`, `all` and
-    ///     `ifStatus`.
+    ///     `schedule`, `queue`, `message`, `to`, `input`, `abandon`, `acceptInputs`, `repeat`, `id`, `all`
+    ///     and `ifStatus`.
     /// - Throws: A validation error if an argument is missing or has the wrong type.
     public init?(name: String, document: Payload) throws(ActorError) {
         let definition = Self.definitions.first { $0.name == name }

@@ -125,6 +125,7 @@ extension EntryDocument {
         case .step(let state, let count, let log, let start):
             addStep(entry, of: run, attempts: count, log, since: start)
             add(state, runStatus: runStatus)
+            if state == .inDoubt { failure = log.lastFailure?.document() }
         case .rollback(let status, let count, let log, let start):
             addStep(entry, of: run, attempts: count, log, since: start)
             add(status.stored, runStatus: runStatus)
@@ -157,6 +158,9 @@ extension EntryDocument {
             switch state {
             case .waiting: status = "waiting"
             case .timedOut: status = "timedOut"
+            case .inDoubt(let reason):
+                outcome = "unknown"
+                setFailure(FailureRecord(type: FailureRecord.inDoubt, message: reason), as: "inDoubt")
             case .answered(let reply):
                 switch try? ReplyRecord.decode(reply) {
                 case .success(let reply):
@@ -194,7 +198,7 @@ extension EntryDocument {
     private mutating func markIfCancelled(
         _ entry: HistoryEntry, cancelled: Set<[PathComponent]>, runStatus: StoredRunStatus
     ) {
-        guard ["running", "retrying", "sleeping", "waiting"].contains(status) else { return }
+        guard ["running", "retrying", "sleeping", "waiting", "inDoubt"].contains(status) else { return }
         // A rollback continues in a cancelled branch.
         if entry.operation.kind == .rollback, !runStatus.hasEnded { return }
         let isCancelled: Bool = runStatus == .cancelled || BranchCancellation.isInside(entry, of: cancelled)
@@ -206,6 +210,7 @@ extension EntryDocument {
     private mutating func add(_ state: StepState, runStatus: StoredRunStatus) {
         switch state {
         case .started: status = "running"
+        case .inDoubt: status = "inDoubt"
         case .completed(let result): value = .encoded(result)
         case .retrying(let time, _):
             (status, retryAt) = (attempts == 0 ? "due" : "retrying", time > 0 ? time.instant : nil)

@@ -28,7 +28,9 @@ enum RunExplanation {
         let diagnosis: RunDiagnosis = run.diagnosis
         func more(_ count: UInt64) -> [String] { count > 0 ? ["and \(count) more"] : [] }
         var text = ""
-        if let error = diagnosis.error, error != diagnosis.failedBranches.first?.failure {
+        if let error = diagnosis.error, error.type == FailureRecord.inDoubt {
+            text += " Operation \"\(diagnosis.step)\" is in doubt: \(error.message)."
+        } else if let error = diagnosis.error, error != diagnosis.failedBranches.first?.failure {
             let subject: String = run.status == .rollingBack ? "The rollback of" : "Step"
             text += " \(subject) \"\(diagnosis.step)\" last failed with \(error.type) (\(error.message))."
         }

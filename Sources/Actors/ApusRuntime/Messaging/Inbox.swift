@@ -351,8 +351,10 @@ final class Inbox {
                 guard let call = core.waitingCall(partition: place.source.rawValue, number: number),
                     case .call(let sent, let deadline, _) = call.operation
                 else { return drop(message, place) }
+                let answered = HistoryOperation(
+                    call: sent, at: core.path(of: call.node), deadline: deadline, response: reply)
                 let answer = core.record(
-                    .call(sent, deadline: deadline, .answered(reply)), at: call.node,
+                    answered, at: call.node,
                     time: partition.now(shard.reading).rawValue)
                 _ = shard.append(
                     ActorCommit.record(of: stored.id, answer, [markApplied(place)]), to: partition)

@@ -69,6 +69,9 @@ struct ManagementCommand {
         guard steering.actorCommand.supportedOptions.isSuperset(of: steering.options) else {
             throw .validation("\(steering.name) does not support one of these options", field: "options")
         }
+        guard steering.repeats.isEmpty || steering.actorCommand == .recover else {
+            throw .validation("\(steering.name) does not support \"repeat\"", field: "repeat")
+        }
     }
 
     /// Replies to a command that had no effect. Another run's command is repeated after a crash, when a later
@@ -117,7 +120,8 @@ struct ManagementCommand {
         case .recover:
             try requireRunnableCode()
             let actions = RepeatedActions(kinds: actor.shard.kinds)
-            return try RecoveryCommands(commands: commands).recover(warningOf: actions, resume: resume)
+            return try RecoveryCommands(commands: commands).recover(
+                warningOf: actions, resume: resume, retryLater: retryInLaterRound)
         case .retry: return try commands.retryNow()
         case .failStep(let name): return try steps.fail(name)
         case .completeStep(let name, let result): return try steps.complete(name, with: result)

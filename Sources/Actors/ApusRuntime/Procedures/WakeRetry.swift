@@ -63,8 +63,10 @@ struct WakeRetry: ActorProcedure {
     /// Whether a call has received its response since the run began to wait.
     private var hasNewResponse: Bool {
         run.history.entries.contains { entry in
-            guard case .call(_, _, .answered) = entry.operation else { return false }
-            return entry.recordedAt >= run.record.statusChangedAt
+            switch entry.operation {
+            case .call(_, _, .answered), .call(_, _, .inDoubt): entry.recordedAt >= run.record.statusChangedAt
+            default: false
+            }
         }
     }
 }

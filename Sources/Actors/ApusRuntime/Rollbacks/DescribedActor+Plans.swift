@@ -258,6 +258,7 @@ extension ReadAdvice: ActorReader {
             advice.canContinueIfPermitted = true
         }
         advice.uncertainRecoverySteps = UncertainSteps(of: run).list(in: recovery)
+        advice.doubt = run.doubts.first?.path.description
         advice.retryingRollback = Rollbacks(in: run.history).retrying.map { "\(run.history.path(of: $0))" }
         advice.heldMessages = run.skippableMessages.prefix(heldMessagesMax).map { message in
             HeldMessage {

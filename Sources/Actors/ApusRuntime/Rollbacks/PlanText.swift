@@ -88,6 +88,7 @@ struct PlanText {
             messages(.deadLetter, "these messages are kept as dead letters"),
             messages(.consumed, "these messages will not return"), expired,
             Self.clause("these rollbacks become owed", plan.abandoned), owed, withdrawn, unreversed,
+            abandonedDoubts,
             Self.clause(
                 "these child runs are not rolled back with this run, so the work of a completed child stays",
                 plan.unreversedChildren),
@@ -109,7 +110,7 @@ struct PlanText {
     var deletionClauses: [String] {
         let clauses: [String?] = [
             Self.clause("these owed rollbacks are lost", plan.owed),
-            Self.clause("these unfinished rollbacks are lost", plan.abandoned), unreversed,
+            Self.clause("these unfinished rollbacks are lost", plan.abandoned), unreversed, abandonedDoubts,
             messages(.deleted, "these messages are lost while the run handles them"),
         ]
         return clauses.compactMap { $0 }
@@ -120,7 +121,12 @@ struct PlanText {
         let count: Int = plan.messages(.returned).count
         let letters: String = count == 1 ? "1 dead letter returns" : "\(count) dead letters return"
         let returned: String? = count > 0 ? "\(letters) to the run" : nil
-        return Self.joined([returned, expired, withdrawn, Self.unreachable(plan.owed)])
+        let doubts: String? = Self.clause("these operations stay in doubt", plan.doubts)
+        return Self.joined([returned, expired, withdrawn, Self.unreachable(plan.owed), doubts])
+    }
+
+    private var abandonedDoubts: String? {
+        Self.clause("these operations in doubt may have taken effect, and are no longer listed", plan.doubts)
     }
 
     private var withdrawn: String? {
@@ -145,6 +151,14 @@ struct PlanText {
         case .severalSteps(let paths):
             return .validation(
                 "several steps are retrying; pass --step with one of \(Self.list(paths))", field: "step")
+        case .inDoubt(let paths):
+            let name: String = paths.count == 1 ? Remedy.quoted(paths[0].description) : "PATH"
+            return .notRecoverable(
+                """
+                these operations are in doubt: \(Self.list(paths)); find out whether each has taken effect; \
+                if so, use `complete --step \(name) --result JSON`; otherwise use `fail --step \(name)` or \
+                `recover --repeat \(name)`
+                """)
         case .queueFull: return ActorError(.queueFull, "the queue has no room for the messages")
         case .owed(let owed):
             let remedies: String = Self.joined([

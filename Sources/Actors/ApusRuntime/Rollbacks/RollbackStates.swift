@@ -90,7 +90,7 @@ struct RollbackStates {
         guard entry.operation == .unstartedRollback else { return due }
         switch operation {
         case .step(.failed, _, _, _), .step(.uncommitted, _, _, _): return .notRolledBack
-        case .call(_, _, .waiting): return isAbandoned ? .unknown : .notApplicable
+        case .call(_, _, .waiting), .call(_, _, .inDoubt): return isAbandoned ? .unknown : .notApplicable
         case .call(_, _, .timedOut): return .unknown
         default: return operation.startsChild ? state(ofChildReversedBy: entry) : .kept
         }

@@ -19,7 +19,7 @@ struct ProblemCounter {
             case .runError: counts[reason.rawValue] = runErrors[reason]
             case .attention(let cause): counts[reason.rawValue] = attention[cause.rawValue]
             case .wait(let step):
-                let found: [String] = try statuses(of: actors(in: .step(step, of: kind)))
+                let found: [String] = try runs(of: actors(in: .step(step, of: kind))).map(\.status)
                 counts[reason.rawValue] = Double(found.count(where: ProblemReason.waitingStatuses.contains))
             // A task belongs to no kind, and has its own metrics.
             case .task: break
@@ -34,8 +34,8 @@ struct ProblemCounter {
         // Failed runs accumulate, so count them without reading their records.
         let others = failing.subtracting(try actors(in: .status(RunStatus.failed.rawValue, of: kind)))
         var counts: [ProblemReason: Double] = [.failed: Double(failing.count - others.count)]
-        for status in try statuses(of: others) {
-            counts[ProblemReason(statusWithError: status), default: 0] += 1
+        for run in try runs(of: others) {
+            counts[ProblemReason(status: run.status, errorType: run.error?.type), default: 0] += 1
         }
         return counts
     }
@@ -44,13 +44,13 @@ struct ProblemCounter {
         Set(try index.postings(in: range).map(\.actor))
     }
 
-    private func statuses(of actors: Set<ActorID>) throws(StoreError) -> [String] {
+    private func runs(of actors: Set<ActorID>) throws(StoreError) -> [RunFacts] {
         let sorted: [ActorID] = actors.sorted()
-        var statuses: [String] = []
+        var runs: [RunFacts] = []
         for start in stride(from: 0, to: sorted.count, by: Self.entriesPerRead) {
             let batch = Array(sorted[start...].prefix(Self.entriesPerRead))
-            statuses += try index.entries(of: batch, withAttributes: false).map(\.run.status)
+            runs += try index.entries(of: batch, withAttributes: false).map(\.run)
         }
-        return statuses
+        return runs
     }
 }

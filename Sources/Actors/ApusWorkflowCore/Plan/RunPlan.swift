@@ -20,7 +20,8 @@ package struct RunPlan: Sendable {
         /// Ends the run. A failure of its code has the plan of a cancellation with a rollback.
         case cancel(rollback: Bool)
         /// Retries the failed rollbacks that a replay can reach, and the operation that stopped the run.
-        case recover(by: String)
+        /// If `repeating` has the names or paths of operations in doubt, repeats only those instead.
+        case recover(by: String, repeating: [String] = [])
         /// Fails or completes the step with this name or path, or else the only one that is being retried.
         case settle(String?, fails: Bool)
         case restart(RepeatOptions)
@@ -48,6 +49,8 @@ package struct RunPlan: Sendable {
         case queueFull
         /// The command does not say which of these steps it means.
         case severalSteps([HistoryPath])
+        /// The command would repeat these operations in doubt, or treat them as failed.
+        case inDoubt([HistoryPath])
     }
 
     /// The reason why the command must not take effect, if there is one.
@@ -69,6 +72,10 @@ package struct RunPlan: Sendable {
     /// The steps, calls and sends that run again without having been reversed. A recovery lists only the
     /// steps whose outcome is unknown.
     package var repeatedEffects: [HistoryPath] = []
+    /// The operations in doubt that the command neither settles nor repeats.
+    package var doubts: [HistoryPath] = []
+    /// The operations in doubt that `recover` attempts again.
+    package var repeatedDoubts: [HistoryPath] = []
     /// The loops that repeat iterations which the history no longer has, and whose work is not reversed.
     package var repeatedLoops: [HistoryPath] = []
     /// The turns that run again, and keep their earlier changes.
@@ -78,7 +85,7 @@ package struct RunPlan: Sendable {
     package var expiredMessages: [TakenMessage] = []
     /// The changes that a rewind makes to the history.
     package var rewind: RunRewind?
-    /// The changes with which `recover` continues the workflow, or nil if it does not.
+    /// The changes with which `recover` or `complete` continues the workflow, or nil if it does not.
     package var recovery: RunRecovery?
     /// The step or the rollback that receives an operator's outcome. Both are nil if none matches.
     package var settledStep: HistoryPath?
@@ -87,6 +94,11 @@ package struct RunPlan: Sendable {
     package var isPostponed: Bool = false
     /// Whether a restart waits for the rollback of a failure or a cancellation, and for its hook.
     package var followsRollback: Bool = false
+
+    /// Refuses the command if it affects any of these operations in doubt.
+    mutating func refuse(affecting doubts: [HistoryEntry]) {
+        if !doubts.isEmpty { refusal = .inDoubt(doubts.map(\.path)) }
+    }
 
     package var awaitedIDs: Set<UInt64> { Set(awaited.map(\.id)) }
 

@@ -20,7 +20,7 @@ struct RunPlanner {
             var plan = end(rollback: false)
             plan.messages = fates.atDeletion()
             return plan
-        case .recover(let person): return recover(by: person)
+        case .recover(let person, let names): return repeatDoubts(named: names) ?? recover(by: person)
         case .settle(let name, let fails):
             return SettlementPlanner(run: run).plan(settling: name, fails: fails)
         case .restart(let options): return restart(options, .requested)
@@ -66,11 +66,12 @@ struct RunPlanner {
         plan.isPostponed = rollback && !(pending.isEmpty && plan.awaited.isEmpty)
         if rollback { plan.unreversedChildren = unreversedChildren(among: history.items.compactMap(\.entry)) }
         plan.messages = fates.atEndOfRun()
+        if rollback { plan.refuse(affecting: run.doubts) }
         return plan
     }
 
     private func end(rollback: Bool) -> RunPlan {
-        var plan = RunPlan()
+        var plan = RunPlan(doubts: run.doubts.map(\.path))
         for node in pending where mayHaveEffect(node) {
             let reference = rollbacks.reference(to: node)
             if rollback {
@@ -89,12 +90,27 @@ struct RunPlanner {
 
     // MARK: Recovering
 
+    /// Returns nil unless a name selects an operation in doubt, and the run's code can reach it.
+    private func repeatDoubts(named names: [String]) -> RunPlan? {
+        guard run.record.status != .stalled, run.record.parking == nil else { return nil }
+        var plan = RunPlan()
+        for path in run.doubts.map(\.path) {
+            if names.contains(where: ["*", path.description, path.name].contains) {
+                plan.repeatedDoubts.append(path)
+            } else {
+                plan.doubts.append(path)
+            }
+        }
+        return plan.repeatedDoubts.isEmpty ? nil : plan
+    }
+
     private func recover(by person: String) -> RunPlan {
         var plan = RunPlan(awaited: rollbacks.failed.filter(rollbacks.canReplay).map(rollbacks.reference))
         plan.owed = run.allOwed.map(\.rollback).filter { !rollbacks.canRetry($0) }
         if run.record.status == .stalled {
             let author: String = person.isEmpty ? "an operator" : person
-            let marker = FailureRecord(type: "Recovered", message: "\(author) reset the step's attempts")
+            let marker = FailureRecord(
+                type: FailureRecord.recovered, message: "\(author) reset the step's attempts")
             plan.recovery = history.resettingCrashes(at: run.time, type: RunCore.crashFailureType, by: marker)
         } else if run.record.status == .failed {
             let refusal: RunPlan.Refusal? = continueAfterFailure(&plan)
@@ -102,11 +118,14 @@ struct RunPlanner {
             if plan.awaited.isEmpty { plan.refusal = refusal }
         }
         plan.repeatedEffects = run.stepsWithUnknownOutcome(among: plan.recovery?.reopenedPaths ?? [])
+        plan.doubts = run.doubts.map(\.path)
+        let hasOtherWork: Bool = plan.recovery != nil || !plan.awaited.isEmpty || run.record.parking != nil
+        if !hasOtherWork { plan.refuse(affecting: run.doubts) }
         return plan
     }
 
     /// Adds the changes that continue a failed run, or returns why it cannot continue.
-    private func continueAfterFailure(_ plan: inout RunPlan) -> RunPlan.Refusal? {
+    func continueAfterFailure(_ plan: inout RunPlan) -> RunPlan.Refusal? {
         var recovery: RunRecovery
         do {
             recovery = try history.recovery(at: run.time, isFailure: run.isFailure, isQueued: run.isQueued)
@@ -188,6 +207,7 @@ struct RunPlanner {
             !work.isPerMessage
                 || work.messages.contains { returning.contains($0) || run.place($0) == .queued }
         }
+        plan.refuse(affecting: run.doubts)
         return plan
     }
 
@@ -239,6 +259,7 @@ struct RunPlanner {
             return work.rollback.operation.prefixes.contains(where: discarded.contains)
         }
         plan.owed.removeAll(where: rewind.recovery.withdrawnLists.contains)
+        plan.refuse(affecting: run.doubts.filter { deleted.contains($0.sequence) })
         return plan
     }
 
@@ -312,6 +333,7 @@ struct RunPlanner {
         let entries: [HistoryEntry] = history.entries(under: path)
         let preparation: [HistoryEntry] = entries.prefix { $0.operation.kind != .next }
         listRepeats(of: plan.messages(.returned).isEmpty ? preparation : entries, in: &plan)
+        plan.refuse(affecting: run.doubts.filter { $0.path.isUnder(path) })
         return plan
     }
 

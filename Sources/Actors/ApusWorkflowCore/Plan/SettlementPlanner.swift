@@ -9,7 +9,9 @@ struct SettlementPlanner {
         if let rollback = run.unsettledRollbacks.last(where: { $0.path.description == name }) {
             return plan(settling: rollback, fails: fails)
         }
-        let candidates: [HistoryEntry] = run.settleableSteps
+        if run.record.workflowStatus == .failed, !fails { return plan(completingFailedStep: name) }
+        let calls: [HistoryEntry] = run.doubts.filter { $0.operation.kind == .call }
+        let candidates: [HistoryEntry] = run.settleableSteps + calls
         let matching: [HistoryEntry] = Self.select(name, among: candidates)
         guard matching.count <= 1 else { return RunPlan(refusal: .severalSteps(matching.map(\.path))) }
         guard let entry = matching.first else { return RunPlan() }
@@ -29,6 +31,36 @@ struct SettlementPlanner {
         return plan
     }
 
+    /// Continues a failed run as `recover` does, but puts its failed step in doubt, where it can be
+    /// completed.
+    private func plan(completingFailedStep name: String?) -> RunPlan {
+        let failed: [HistoryEntry] = run.history.entries.filter { entry in
+            guard case .step(.failed, attempts: 1..., _, _) = entry.operation else { return false }
+            return true
+        }
+        if Self.select(name, among: failed).isEmpty { return RunPlan() }
+        var plan = RunPlan()
+        if let refusal = RunPlanner(run: run).continueAfterFailure(&plan) { return RunPlan(refusal: refusal) }
+        let reopenedPaths: Set<HistoryPath> = Set(plan.recovery?.reopenedPaths ?? [])
+        let reopened: [HistoryEntry] = failed.filter { reopenedPaths.contains($0.path) }
+        let matching: [HistoryEntry] = Self.select(name, among: reopened)
+        guard matching.count <= 1 else { return RunPlan(refusal: .severalSteps(matching.map(\.path))) }
+        guard let entry = matching.first else { return RunPlan() }
+        if hasRollback(entry) { return RunPlan(refusal: .recovery(.undone([entry.path]))) }
+        plan.settledStep = entry.path
+        // The command must not repeat another failed step that may have had its effect.
+        let others: [HistoryEntry] = reopened.filter {
+            $0.path != entry.path && $0.operation.isOutcomeUnknown && !hasRollback($0)
+        }
+        plan.doubts = others.map(\.path)
+        for step in [entry] + others { plan.recovery?.putInDoubt(step, at: run.time) }
+        return plan
+    }
+
+    private func hasRollback(_ step: HistoryEntry) -> Bool {
+        run.history.node(at: step.path).flatMap(run.history.rollback(of:)) != nil
+    }
+
     private func plan(settling rollback: RollbackReference, fails: Bool) -> RunPlan {
         var plan = RunPlan()
         plan.settledRollback = rollback
@@ -43,9 +75,24 @@ struct SettlementPlanner {
     private static func select(_ name: String?, among candidates: [HistoryEntry]) -> [HistoryEntry] {
         if let exact = candidates.first(where: { $0.path.description == name }) { return [exact] }
         return candidates.filter { entry in
-            guard case .step(_, _, let log, _) = entry.operation, log.lastError != nil else { return false }
-            return [nil, entry.path.name].contains(name)
+            var hasError: Bool = entry.operation.isInDoubt
+            if case .step(_, _, let log, _) = entry.operation, log.lastError != nil { hasError = true }
+            return hasError && [nil, entry.path.name].contains(name)
         }
+    }
+}
+
+extension RunRecovery {
+    /// Replaces the retry of a failed step with the state `inDoubt`.
+    fileprivate mutating func putInDoubt(_ failed: HistoryEntry, at time: UInt64) {
+        guard case .step(.failed(let failure, _), let attempts, var log, let startedAt) = failed.operation,
+            let index = changedEntries.firstIndex(where: { $0.sequence == failed.sequence })
+        else { return }
+        let reason = FailureRecord(
+            type: FailureRecord.inDoubt,
+            message: "`complete` has continued the run after this failure: \(failure.abridged.summary)")
+        log.append(AttemptRecord(startedAt: time, endedAt: time, failure: reason))
+        changedEntries[index].operation = .step(.inDoubt, attempts: attempts, log: log, startedAt: startedAt)
     }
 }
 

@@ -205,7 +205,7 @@ struct ActiveOperationList {
             let terms = ActiveOperation.Terms(queues: queues)
             return ActiveOperation(kind, at: history.path(of: node), .waiting, detail: .terms(terms))
         case .room: return ActiveOperation(.wait, at: history.path(of: node), .waiting)
-        case .sleep, .retry, .answer, .requestOutcome, .permit, .worker, .job, .event:
+        case .sleep, .retry, .answer, .requestOutcome, .permit, .worker, .job, .doubt, .event:
             // Outside a fork, the history alone shows a sleep or a call.
             let isRecordedInFork = !forks.isEmpty && history.recordedOperation(at: node) != nil
             guard step != nil || isRecordedInFork else { return nil }

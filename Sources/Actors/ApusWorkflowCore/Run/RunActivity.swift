@@ -71,6 +71,11 @@ struct RunActivity {
             diagnosis.step = history.path(of: focus.node).name
             diagnosis.error = focus.failure?.abridged
         }
+        // Only an operator ends a doubt, so it takes precedence over every other error.
+        if let ticket = waits.doubts.first, let doubt = activeBranch(ticket) {
+            diagnosis.step = history.path(of: doubt.node).name
+            diagnosis.error = waits[ticket]?.goal.problem?.abridged
+        }
         if activeBranches.count > 1 {
             listWaits(activeBranches, in: history)
             let count: Int = index.runningCount + waits.count - (forks.hasBackgroundStep ? 1 : 0)
@@ -87,7 +92,8 @@ struct RunActivity {
         switch wait.goal {
         case .sleep: return .sleeping
         case .retry: return .retrying
-        case .message, .answer, .requestOutcome, .room, .permit, .worker, .job, .event: return .waiting
+        case .message, .answer, .requestOutcome, .room, .permit, .worker, .job, .doubt, .event:
+            return .waiting
         }
     }
 
@@ -116,6 +122,7 @@ struct RunActivity {
         switch goal {
         case .sleep: return "a timer"
         case .event(let description): return description
+        case .doubt: return "a decision about \"\(history.path(of: activeBranch.node))\", which is in doubt"
         case .retry: return "the next attempt of step \"\(history.path(of: activeBranch.node))\""
         case .message(let queues, _):
             return "a message in " + queues.map { "\"\($0)\"" }.joined(separator: " or ")

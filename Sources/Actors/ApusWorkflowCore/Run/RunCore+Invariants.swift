@@ -38,7 +38,7 @@ private struct RunInvariants {
             switch wait.goal {
             case .retry, .worker: assert(steps[ticket]?.attemptState == .due, "a waiting step has no attempt")
             case .job: assert(steps[ticket]?.attemptState == .leased, "only a leased step waits for a job")
-            case .sleep, .message, .answer, .requestOutcome, .room, .permit, .event: break
+            case .sleep, .message, .answer, .requestOutcome, .room, .permit, .doubt, .event: break
             }
         }
     }

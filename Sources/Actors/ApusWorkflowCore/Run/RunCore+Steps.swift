@@ -16,6 +16,8 @@ extension RunCore {
         case postpone(HistoryEntry?)
         /// Wait for the step's limit and for node capacity, and then call `admit`.
         case queue(HistoryEntry?)
+        /// The step is in doubt. Register a wait for an operator under the step's ticket.
+        case doubt(HistoryEntry?)
         /// The step failed permanently. Call `end`.
         case fail(FailureRecord, timedOut: Bool)
         /// Quarantine the run with the given reason, because the process keeps crashing during this step.
@@ -80,6 +82,7 @@ extension RunCore {
     ) -> StepDecision? {
         steps[ticket]?.needsPermit = needsPermit
         guard let step = steps[ticket] else { return nil }
+        if step.isInDoubt { return .doubt(nil) }
         if step.retryAt > time.rawValue {
             _ = wait(for: .retry, at: step.scope, until: step.retryAt, as: ticket)
             return .wait(nil)
@@ -127,7 +130,7 @@ extension RunCore {
         if step.recordsStart {
             // Record the start first, so that a crash cannot hide an attempt that must not be repeated, must
             // be compensated, has an input or a generated value, or belongs to a renamed step.
-            step.startedAt = time.rawValue
+            if step.startedAt == StepProgress.notStarted { step.startedAt = time.rawValue }
             step.attemptState = .committing
             steps[ticket] = step
             let operation = step.operation(.started, attempts: step.attempts + 1)
@@ -154,6 +157,11 @@ extension RunCore {
         step.attempts += 1
         step.interruptions += 1
         step.hasUnrecordedCrash = true
+        if step.startedAt == StepProgress.notStarted {
+            // The attempt was too young to be recorded, and began after the preceding operation of its
+            // branch.
+            step.startedAt = history.replayTime(in: history.branch(of: step.scope))
+        }
         step.attemptStartedAt = time.rawValue
         step.recordFailure(Self.crashFailure(during: step.attempts), at: time)
         steps[ticket] = step
@@ -301,13 +309,20 @@ extension RunCore {
     /// Records a failed attempt, and decides whether and when to retry (W12, W15).
     ///
     /// `isFinal` marks a non-retryable error. `delay` overrides the policy's delay. `chance` returns a random
-    /// number in `0..<1` for the jitter. Returns nil if the step has already ended.
+    /// number in `0..<1` for the jitter. `isOutcomeUnknown` is nil if the format version cannot store it.
+    /// Returns nil if the step has already ended.
     package mutating func fail(
         _ ticket: Ticket, with failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
-        after delay: Duration? = nil, traceback: String? = nil, chance: () -> Double, at time: Timestamp
+        after delay: Duration? = nil, traceback: String? = nil, isOutcomeUnknown: Bool? = nil,
+        chance: () -> Double, at time: Timestamp
     ) -> StepDecision? {
         endAttempt(ticket)
+        let wasUnknown: Bool = steps[ticket]?.log.hasUnknownOutcome == true
         steps[ticket]?.recordFailure(failure, traceback: traceback, at: time)
+        if let isOutcomeUnknown {
+            steps[ticket]?.log.setUnknownOutcome(
+                wasUnknown || isOutcomeUnknown || failure.leavesOutcomeUnknown)
+        }
         guard let step = steps[ticket] else { return nil }
         let isRetryable = !isFinal && (!isTimeout || step.retry.retryOnTimeout)
         guard isRetryable, !step.isExhausted else {
@@ -370,7 +385,8 @@ extension RunCore {
     ) -> [HistoryEntry] {
         var entries: [HistoryEntry] = []
         for ticket in stepTickets(under: scope) {
-            guard let step = steps[ticket], let operation = interruption(of: step, at: time, isFinal: isFinal)
+            guard let step = steps[ticket],
+                let operation = step.interruption(in: history, at: time, isFinal: isFinal)
             else { continue }
             entries.append(recordOperation(operation, at: step.node, time: time))
         }
@@ -381,7 +397,7 @@ extension RunCore {
     package func entriesIfInterrupted(at time: Timestamp) -> [HistoryEntry] {
         var history = history
         for step in stepTickets(under: .root).compactMap({ steps[$0] }) {
-            guard let operation = interruption(of: step, at: time, isFinal: true) else { continue }
+            guard let operation = step.interruption(in: history, at: time, isFinal: true) else { continue }
             _ = history.record(operation, at: step.node, time: time.rawValue)
         }
         return history.entries
@@ -399,38 +415,6 @@ extension RunCore {
             removed += history.removeRollback(rollback)
         }
         return removed
-    }
-
-    /// Returns the operation to record for an interrupted step, or nil if its stored entry is still correct.
-    private func interruption(
-        of step: StepProgress, at time: Timestamp, isFinal: Bool
-    ) -> HistoryOperation? {
-        var step = step
-        switch step.attemptState {
-        case .due: return nil
-        case .leased:
-            // The job outlasts this execution. If its lease is revoked, the next replay records that.
-            return nil
-        case .running:
-            // The recorded start of a single attempt already makes the next execution fail the step.
-            if step.isSingleAttempt, !isFinal { return nil }
-            step.recordFailure(
-                FailureRecord(
-                    type: FailureRecord.interrupted,
-                    message: "the node abandoned attempt \(step.attempts); its outcome is unknown"),
-                at: time)
-            // A single attempt stays started, because `.retrying` would allow another one.
-            if step.isSingleAttempt { return step.operation(.started) }
-            step.interruptions += 1
-        case .postponed, .committing:
-            // If the attempt's start is recorded but its body never ran, reset the entry so that it can run
-            // later.
-            guard case .step(.started, _, _, _)? = history.recordedOperation(at: step.node) else {
-                return nil
-            }
-            step.startedAt = StepProgress.notStarted
-        }
-        return step.operation(.retrying(at: time.rawValue, interruptions: step.interruptions))
     }
 
     /// Whether code that is still replaying may reach a step that the last crash interrupted.

@@ -389,9 +389,16 @@ extension RunCore {
 
     /// Pauses the run. `why` is a human-readable note that names the requester.
     package mutating func pause(_ why: String, at time: Timestamp) {
+        // A run that has not replayed has only its stored diagnosis.
+        let stored: RunDiagnosis = record.diagnosis
         updateStatus()
+        let doubt: RunDiagnosis? = [record.diagnosis, stored].first(where: \.isOfDoubt)
         transition(
             to: .paused, at: time, detail: why, failure: rollbackCause ?? record.failure, keepsPosition: true)
+        if let doubt {
+            record.diagnosis.step = doubt.step
+            record.diagnosis.error = doubt.error
+        }
         changeSavedStatus(to: .paused, detail: why, at: time)
     }
 

@@ -20,6 +20,8 @@ package struct RunWait: Hashable, Sendable {
         case worker(step: String, task: String)
         /// The outcome of a remote step's attempt.
         case job
+        /// An operator's decision about an operation in doubt. `problem` has its reason, key and input.
+        case doubt(problem: String)
         /// Any other event. `description` completes the phrase "waiting for".
         case event(description: String)
     }
@@ -36,8 +38,11 @@ package struct RunWait: Hashable, Sendable {
 }
 
 extension RunWait.Goal {
-    /// The error to report for a wait that blocks a compensation, and that no timeout ends.
+    /// The error to report for a wait that may need an operator, because no timeout ends it.
     var problem: FailureRecord? {
+        if case .doubt(let problem) = self {
+            return FailureRecord(type: FailureRecord.inDoubt, message: problem)
+        }
         guard case .requestOutcome(let operation, let target, let queue) = self else { return nil }
         return FailureRecord(
             type: "UnansweredRequest",

@@ -29,6 +29,8 @@ package struct StepProgress: Hashable, Sendable {
     package internal(set) var attemptState: AttemptState = .due
     /// Whether a crash during the last attempt has yet to be recorded in the history.
     var hasUnrecordedCrash = false
+    /// Whether the step makes no attempt until an operator has decided.
+    package internal(set) var isInDoubt: Bool = false
     /// Whether the next attempt must wait for `RunCore.admit`.
     var needsPermit = false
     /// Whether the step was renamed. If so, its first attempt is recorded before it starts, so that the
@@ -93,6 +95,7 @@ package struct StepProgress: Hashable, Sendable {
             let failure = FailureRecord(type: FailureRecord.interrupted, message: message)
             recordFailure(failure, at: Timestamp(rawValue: lease.updatedAt))
             log.origin?.worker = nil
+        case .inDoubt: isInDoubt = true
         case .completed, .failed, .uncommitted, .commitPending: break
         }
     }
@@ -146,5 +149,37 @@ package struct StepProgress: Hashable, Sendable {
                 checkpointHash: log.checkpoint.map { XXH64.hash($0) })
         }
         log.append(attempt)
+    }
+}
+
+extension StepProgress {
+    /// Returns the operation to record for an interrupted step, or nil if its stored entry is still correct.
+    func interruption(in history: WorkflowCore, at time: Timestamp, isFinal: Bool) -> HistoryOperation? {
+        var step = self
+        switch step.attemptState {
+        case .due: return nil
+        case .leased:
+            // The job outlasts this execution. If its lease is revoked, the next replay records that.
+            return nil
+        case .running:
+            // The recorded start of a single attempt already makes the next execution fail the step.
+            if step.isSingleAttempt, !isFinal { return nil }
+            step.recordFailure(
+                FailureRecord(
+                    type: FailureRecord.interrupted,
+                    message: "the node abandoned attempt \(step.attempts); its outcome is unknown"),
+                at: time)
+            // A single attempt stays started, because `.retrying` would allow another one.
+            if step.isSingleAttempt { return step.operation(.started) }
+            step.interruptions += 1
+        case .postponed, .committing:
+            // If the attempt's start is recorded but its body never ran, reset the entry so that it can run
+            // later.
+            guard case .step(.started, _, _, _)? = history.recordedOperation(at: step.node) else {
+                return nil
+            }
+            if step.attempts == 0 { step.startedAt = StepProgress.notStarted }
+        }
+        return step.operation(.retrying(at: time.rawValue, interruptions: step.interruptions))
     }
 }

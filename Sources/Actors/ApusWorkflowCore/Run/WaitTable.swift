@@ -19,6 +19,8 @@ package struct WaitTable: Sendable {
     private(set) var others: SortedSet<Ticket> = SortedSet()
     /// The waits for a response from another run.
     private(set) var awaitingRuns: SortedSet<Ticket> = SortedSet()
+    /// The waits of operations in doubt.
+    private(set) var doubts: SortedSet<Ticket> = SortedSet()
     /// The number of waits that share their ticket with a step.
     private(set) var stepCount: Int = 0
     /// The queues that have at least one wait.
@@ -51,6 +53,7 @@ package struct WaitTable: Sendable {
             others.insert(ticket)
         }
         if case .answer(_, needsRun: true) = wait.goal { awaitingRuns.insert(ticket) }
+        if case .doubt = wait.goal { doubts.insert(ticket) }
         guard case .message(let names, _) = wait.goal else { return }
         for name in names {
             if !queues.contains(name) { queues.append(name) }
@@ -66,6 +69,7 @@ package struct WaitTable: Sendable {
         retries.remove(ticket)
         others.remove(ticket)
         awaitingRuns.remove(ticket)
+        doubts.remove(ticket)
         guard case .message(let names, _) = wait.goal else { return wait }
         for name in names {
             receivers[name]?.remove(ticket)

@@ -12,6 +12,8 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case mappedFirstEra
     /// The entry of a race stores whether it is a deadline or a `run(until:)`.
     case branchRoles
+    /// A step records whether an attempt had an unknown outcome, if its failures do not show that.
+    case unknownOutcomes
 
     /// The oldest format version that supports the feature.
     package var firstVersion: FormatVersion { .v11 }

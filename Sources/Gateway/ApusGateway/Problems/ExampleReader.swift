@@ -38,9 +38,9 @@ struct ExampleReader {
     }
 
     /// Adds the details that select the remedies for a run with an error.
-    func addRunDetails(to example: inout ProblemExample) async {
+    func addRunDetails(to example: inout ProblemExample, for reason: ProblemReason) async {
         let statuses: [RunStatus] = [.failed, .retrying, .rollingBack, .quarantined, .parked]
-        guard statuses.contains(example.status) else { return }
+        guard reason == .inDoubt || statuses.contains(example.status) else { return }
         if example.advice == nil { example.advice = await read(ReadAdvice(), of: example.address) }
         if example.status == .quarantined { example.subject = await dueSchedule(of: example.address) }
         for child in example.advice?.awaitedChildren ?? [] {

@@ -89,7 +89,7 @@ struct ProblemFinder {
             guard let kind = values[.kind], let status = values[.status], let oldest = group.oldest else {
                 throw .internalError
             }
-            let reason = ProblemReason(statusWithError: status)
+            let reason = ProblemReason(status: status, errorType: values[.errorType])
             guard count(group.count, as: reason) else { continue }
             var filter: ActorFilter = failing
             filter.kinds = [kind]
@@ -101,7 +101,7 @@ struct ProblemFinder {
             var example = ProblemExample(oldest.address, status: RunStatus(rawValue: status))
             example.message = oldest.message
             if problems[reason, default: []].count < Self.detailedProblemCount {
-                await ExampleReader(access: access, service: service).addRunDetails(to: &example)
+                await ExampleReader(access: access, service: service).addRunDetails(to: &example, for: reason)
             }
             var problem: Problem = Self.problem(reason, count: group.count, filter, example)
             problem.status = status

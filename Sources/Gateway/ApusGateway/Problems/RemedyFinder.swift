@@ -21,7 +21,7 @@ struct RemedyFinder {
             if let reason = ProblemReason(rawValue: problem.reason),
                 var example = await reader.example(of: reason, in: actor, at: address)
             {
-                if problem.isRunError { await reader.addRunDetails(to: &example) }
+                if problem.isRunError { await reader.addRunDetails(to: &example, for: reason) }
                 problem.message =
                     example.message?.prefix(bytes: ActorProblem.messageBytesMax) ?? problem.message
                 problem.remedies = example.remedies(for: reason)

@@ -78,10 +78,12 @@ extension Steering {
 
     private static let settlementDefinitions: [OperationDefinition] = [
         define(
-            "fail-step", "Fail a retrying step", #"{"step":"charge"}"#, repetition: .needsIdentity
+            "fail-step", "Fail a retrying step, or an operation in doubt", #"{"step":"charge"}"#,
+            repetition: .needsIdentity
         ) { .failStep(try $0.string("step")) },
         define(
-            "complete-step", "Complete a retrying step", #"{"step":"charge","result":1}"#,
+            "complete-step", "Complete a retrying or failed step, or an operation in doubt",
+            #"{"step":"charge","result":1}"#,
             repetition: .needsIdentity
         ) { try .completeStep($0.string("step"), result: $0.member("result")) },
         define(
@@ -118,6 +120,7 @@ extension Steering {
         var members: JSONMembers = [
             "abandon": options.contains(.abandon).nilIfFalse,
             "acceptInputs": options.contains(.acceptInputs).nilIfFalse,
+            "repeat": repeats.nonEmpty,
         ]
         if options.contains(.rollback) { members = members + ["rollback": Self.requiredOption] }
         if case .rewind = actorCommand { return ["preview": isPreview.nilIfFalse] + members }
@@ -133,6 +136,9 @@ extension Steering {
             if arguments.readNames?.contains(name) == true { continue }
             let isRequired: Bool = try arguments.member(name)?.string == Self.requiredOption
             if try isRequired || arguments.flag(name) == true { options.insert(option) }
+        }
+        if actorCommand == .recover {
+            repeats = try arguments.value("repeat", "an array of operation names") { $0.strings } ?? []
         }
         if reason.isEmpty { givenReason = try Self.reason(arguments) }
     }

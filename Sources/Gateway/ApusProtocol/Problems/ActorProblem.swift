@@ -30,7 +30,7 @@ package struct ActorProblem: WireDocument {
         guard run.closedBy == nil else { return nil }
         let status: String = run.status.rawValue
         if let error = run.error {
-            self.init(ProblemReason(statusWithError: status), message: error.message)
+            self.init(ProblemReason(status: status, errorType: error.type), message: error.message)
         } else if let step = run.step, ProblemReason.backoff.source == .wait(step: step),
             ProblemReason.waitingStatuses.contains(status)
         {

@@ -54,6 +54,7 @@ package struct ProblemExample: Sendable {
         switch reason {
         case .failed, .quarantined, .stalled, .retrying, .paused, .parked, .backoff, .noWorker, .rollingBack:
             return runRemedies
+        case .inDoubt: return doubtRemedies
         case .activeWithError:
             // The status describes one branch, so another can be waiting for its retry.
             let purpose: String = "If a step waits for its next attempt, fix the cause and retry it now"
@@ -122,6 +123,19 @@ package struct ProblemExample: Sendable {
         else { return [] }
         let purpose: String = "If message \(id) blocks a consumer, roll it back and make it a dead letter"
         return [remedy(purpose, "queues skip", ["--queue": queue, "--message": "\(id)"])]
+    }
+
+    private var doubtRemedies: [Remedy] {
+        guard let path = advice?.doubt else { return [remedy("Read the run's history", "runs show")] }
+        let resumption: [Remedy] =
+            status == .paused ? [remedy("Resume the run; the operation stays in doubt", "runs resume")] : []
+        return resumption + [
+            remedy(
+                "If the operation has taken effect, record its result", "runs complete",
+                ["--step": path, "--result": "@result.json"]),
+            remedy("If it has not, attempt it again", "runs recover", ["--repeat": path]),
+            remedy("Or, if it has not, fail it, which can fail the run", "runs fail", ["--step": path]),
+        ]
     }
 
     private var failureRemedies: [Remedy] {

@@ -5,13 +5,14 @@ import ApusBase
 /// `GET /v2/problems`, the descriptions of actors and the metric `apus_problems` derive from it, and through
 /// them the inspector, the `apus` tool and the alerts.
 package enum ProblemReason: String, CaseIterable, Sendable {
-    case failed, quarantined, stalled, owedRollback, failedSchedule, fullQueue, undelivered, failedAnswer
+    case inDoubt, failed, quarantined, stalled, owedRollback, failedSchedule, fullQueue, undelivered
+    case failedAnswer
     case noWorker, retrying, rollingBack, deadLetters, setAsideValues, paused, parked, activeWithError
     case backoff, approval
 
     /// The data that identifies a problem.
     package enum Source: Hashable, Sendable {
-        /// The run has an error. Its status selects the reason.
+        /// The run has an error. Its status or the error's type selects the reason.
         case runError
         case attention(AttentionReason)
         /// The run is at this operation, in one of `waitingStatuses`.
@@ -24,15 +25,20 @@ package enum ProblemReason: String, CaseIterable, Sendable {
 
     package static let waitingStatuses: Set<String> = ["sleeping", "waiting"]
 
+    /// The error type of a run that has an operation in doubt.
+    package static let doubtErrorType: String = "InDoubt"
+
     /// Classifies a run that has an error.
-    package init(statusWithError status: String) {
+    package init(status: String, errorType: String?) {
         let named: ProblemReason? = ProblemReason(rawValue: status)
-        self = named ?? .activeWithError
+        let isInDoubt: Bool = errorType == Self.doubtErrorType && named != .failed
+        self = isInDoubt ? .inDoubt : named ?? .activeWithError
     }
 
     package var source: Source {
         switch self {
-        case .failed, .quarantined, .stalled, .retrying, .rollingBack, .paused, .parked, .activeWithError:
+        case .inDoubt, .failed, .quarantined, .stalled, .retrying, .rollingBack, .paused, .parked,
+            .activeWithError:
             .runError
         case .owedRollback: .attention(.owedRollback)
         case .failedSchedule: .attention(.failedSchedule)
@@ -50,7 +56,8 @@ package enum ProblemReason: String, CaseIterable, Sendable {
 
     package var severity: Severity {
         switch self {
-        case .failed, .quarantined, .stalled, .owedRollback, .failedSchedule, .fullQueue, .undelivered,
+        case .inDoubt, .failed, .quarantined, .stalled, .owedRollback, .failedSchedule, .fullQueue,
+            .undelivered,
             .failedAnswer, .noWorker:
             .error
         case .retrying, .rollingBack, .deadLetters, .setAsideValues, .paused, .parked, .activeWithError,
@@ -69,6 +76,7 @@ package enum ProblemReason: String, CaseIterable, Sendable {
 
     private var wording: (title: String, noun: String, condition: String) {
         switch self {
+        case .inDoubt: ("In doubt", "run", "with an operation in doubt")
         case .failed: ("Failed", "run", "failed")
         case .quarantined: ("Quarantined", "run", "quarantined")
         case .stalled: ("Stalled", "run", "stalled")

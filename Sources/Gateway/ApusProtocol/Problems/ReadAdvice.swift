@@ -46,6 +46,8 @@ package struct ReadAdvice: ReadOperation {
         package var identity: String?
         /// Whether a deletion would lose messages, rollbacks or other unfinished work.
         package var hasUnfinishedWork: Bool = false
+        /// The path of the oldest operation in doubt.
+        package var doubt: String?
         /// The path of a rollback that waits for its next attempt.
         package var retryingRollback: String?
         /// The messages that `queues skip` can skip.

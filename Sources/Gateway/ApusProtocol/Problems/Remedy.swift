@@ -73,7 +73,8 @@ package struct Remedy: Codable, Hashable, Sendable {
     private static let unquotedBytes: Set<UInt8> = Set(
         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:@%".utf8)
 
-    private static func quoted(_ word: String) -> String {
+    /// Quotes an argument for a shell.
+    package static func quoted(_ word: String) -> String {
         if !word.isEmpty, word.utf8.allSatisfy(unquotedBytes.contains) { return word }
         let parts: [String] = word.unicodeScalars.map { scalar in
             switch scalar.properties.generalCategory {

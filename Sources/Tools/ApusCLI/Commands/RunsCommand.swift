@@ -62,9 +62,17 @@ struct RunsCommand: AsyncParsableCommand {
             help: "Use the recorded step inputs to end a stall for a changed input, or to retry rollbacks.")
         var acceptInputs: Bool = false
 
+        @Option(
+            name: .customLong("repeat"),
+            help: ArgumentHelp(
+                "Attempt the operation in doubt with this name or path again, even if it has taken effect.",
+                valueName: "name"))
+        var repeats: [String] = []
+
         func run() async throws {
-            let options: Steering.Options = acceptInputs ? .acceptInputs : []
-            try await unconfirmed.send(.recover, options: options, to: target)
+            var steering = Steering(.recover, options: acceptInputs ? .acceptInputs : [])
+            steering.repeats = repeats
+            try await unconfirmed.send(request: steering, to: target)
         }
     }
 

@@ -8,6 +8,7 @@ struct HistoryFilter: Sendable {
     /// The statuses as the table shows them. `ready` is a rollback that has not started.
     static let statusNames: [String] = [
         "running", "retrying", "sleeping", "waiting", "ready", "completed", "failed", "timedOut", "cancelled",
+        "inDoubt",
     ]
 
     private var text: String?

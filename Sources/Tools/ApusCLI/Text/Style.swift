@@ -40,7 +40,7 @@ package struct Style: Sendable {
     package static func color(ofStatus status: String) -> Color? {
         switch status {
         case "completed": .green
-        case "failed", "cancelled", "stalled", "quarantined", "timedOut": .red
+        case "failed", "cancelled", "stalled", "quarantined", "timedOut", "inDoubt": .red
         case "retrying", "rollingBack", "parked": .yellow
         case "running", "pending": .blue
         default: nil

@@ -202,6 +202,7 @@ struct RunCoreTests {
         case .fail(let failure, let timedOut):
             return "fail \(failure.type)" + (timedOut ? " out of time" : "")
         case .quarantine: return "quarantine"
+        case .doubt: return "doubt"
         }
     }
 
@@ -212,6 +213,7 @@ struct RunCoreTests {
         case .retrying(_, let cutOff):
             return "retrying after \(attempts)" + (cutOff > 0 ? ", \(cutOff) cut off" : "")
         case .leased: return "leased \(attempts)"
+        case .inDoubt: return "in doubt after \(attempts)"
         case .completed: return "completed after \(attempts)"
         case .failed, .uncommitted, .commitPending: return "failed after \(attempts)"
         }

@@ -251,7 +251,7 @@ struct CommittedState {
         switch state {
         case .completed, .failed, .uncommitted, .commitPending: fact.isDone = true
         case .retrying(let at, _): fact.retryAt = at
-        case .started, .leased: break
+        case .started, .leased, .inDoubt: break
         }
         steps[key] = fact
     }

@@ -71,6 +71,7 @@ struct MessageSkip {
         let numbers = Set(selected.map(\.message.number))
         let plan = stored.plan(
             .skip(numbers, iteration: iteration, abandons: steering.options.contains(.abandon)))
+        if let refusal = PlanText(plan).refusal(given: Rollbacks(in: stored.history)) { throw refusal }
         let steps = InterruptedSteps(in: stored.history.entries)
         let consequences: String =
             PlanText(plan).consequences(for: host.kind) + rollbackWarnings(for: plan) + release

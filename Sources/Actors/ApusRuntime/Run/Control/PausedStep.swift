@@ -20,6 +20,16 @@ struct PausedStep {
 
     /// Returns the step's declaration, or nil if the command must be repeated after a replay.
     func declaration() throws -> StepRequest? {
+        guard let lookup = try lookUp() else { return nil }
+        guard let request = lookup.request else {
+            throw ActorError.notRecoverable(
+                "the deployed code cannot replay the run up to \"\(entry.path)\"; see the node's log")
+        }
+        return request
+    }
+
+    /// Returns the outcome of the replay that looks for the step, or nil if that replay has not ended.
+    func lookUp() throws -> StepLookup? {
         let lookup: StepLookup? = run.state.steps.lookup
         guard shared.core.record.savedStatus == nil else {
             // A replay without rollbacks only looks for a step, and ends soon.
@@ -33,11 +43,7 @@ struct PausedStep {
             return nil
         }
         run.state.steps.lookup = nil
-        guard let request = lookup.request else {
-            throw ActorError.notRecoverable(
-                "the deployed code cannot replay the run up to \"\(entry.path)\"; see the node's log")
-        }
-        return request
+        return lookup
     }
 
     private func replay() {

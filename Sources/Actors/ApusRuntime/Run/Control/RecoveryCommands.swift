@@ -27,10 +27,17 @@ struct RecoveryCommands {
     /// - Parameters:
     ///   - actions: Lets the command warn of the calls that it repeats.
     ///   - resume: Records a change, ends any quarantine, and replays the run.
-    func recover(warningOf actions: RepeatedActions, resume: (RunChange) -> Void) throws -> RunCommandResult {
+    ///   - retryLater: Repeats the command after the replay has advanced.
+    func recover(
+        warningOf actions: RepeatedActions, resume: (RunChange) -> Void, retryLater: @escaping () -> Void
+    ) throws -> RunCommandResult {
         if status.hasEnded { try RunExecution(run: run).loadHistory() }
         let stored: StoredRun = try run.plans.storedRun()
-        var plan: RunPlan = stored.plan(.recover(by: request.steering.by))
+        var plan: RunPlan = stored.plan(
+            .recover(by: request.steering.by, repeating: request.steering.repeats))
+        if !plan.repeatedDoubts.isEmpty {
+            return try DoubtCommands(commands: commands, retryLater: retryLater).attemptAgain(plan)
+        }
         // A changed input ends a retry of owed rollbacks without a stall, so the option also applies to them.
         if acceptsInputs, plan.awaited.isEmpty { return endStallByInput(resume: resume) }
         if status.hasEnded, shared.core.record.forbidsRepetition(by: request.steering) {
@@ -43,7 +50,10 @@ struct RecoveryCommands {
                 if let result = try request.checkRepetition(repetition) { return result }
             }
         }
-        if let refusal = PlanText(plan).refusal(given: rollbacks) { throw refusal }
+        if let refusal = PlanText(plan).refusal(given: rollbacks) {
+            guard case .inDoubt? = plan.refusal, request.steering.isBulk else { throw refusal }
+            return .skipped(reason: "an operation is in doubt, and --repeat does not name it")
+        }
         if retriesOnlyDeferredRollbacks(plan) { return retryDeferredRollbacks(plan, actions) }
         let clauses: [String] = releaseClauses + describe(plan)
         guard !clauses.isEmpty else { return try finishWithoutReopening(plan) }
@@ -130,7 +140,7 @@ struct RecoveryCommands {
         return .recorded
     }
 
-    private func apply(_ recovery: RunRecovery) throws -> [TurnOperation] {
+    func apply(_ recovery: RunRecovery) throws -> [TurnOperation] {
         // Only a run that has ended has dead-lettered its messages and closed its streams.
         guard status.hasEnded else { return reset.apply(recovery) }
         let extended: RunRecovery = reset.recallingDeadLetters(for: recovery)

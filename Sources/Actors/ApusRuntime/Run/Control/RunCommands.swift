@@ -280,6 +280,12 @@ struct RunCommands {
         // A parent never repeats its command, so its child stalls instead of refusing it.
         let command = RunPlan.Command.restart(repeatOptions)
         let plan: RunPlan = try request.parent == nil ? reset.plan(command) : reset.uncheckedPlan(command)
+        // A stalled child could not settle an operation in doubt, so its parent receives that refusal.
+        if case .inDoubt? = plan.refusal,
+            let refusal = PlanText(plan).refusal(given: Rollbacks(in: shared.core.history))
+        {
+            throw refusal
+        }
         let entries = shared.core.entriesIfInterrupted(at: host.now)
         let interruptsSteps: Bool = !shared.core.record.hasWorkflowEnded && !plan.followsRollback
         let interrupted = InterruptedSteps(in: interruptsSteps ? entries : [])

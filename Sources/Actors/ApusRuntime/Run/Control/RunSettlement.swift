@@ -37,6 +37,7 @@ struct RunSettlement {
         }
         run.conditions.settle()
         run.destruction.settle()
+        DoubtGate(run.host, shared).settle()
         if shared.offers.hasArrival { run.offers.offer() }
         run.catchUp.continueIfReady()
         if run.host.isAwake { run.host.armTimer() }

@@ -15,6 +15,9 @@ struct StepSettlement {
         case paused(PausedStep)
         /// A rollback that is owed, or is pending without an executing step.
         case rollback(RollbackReference)
+        case call(HistoryPath)
+        /// The step at which a failed run has stopped.
+        case failed(HistoryEntry, WorkflowCore.Node)
         /// There is nothing to settle yet.
         case absent(RunCommandResult)
     }
@@ -27,6 +30,7 @@ struct StepSettlement {
     private var host: any RunHost { run.host }
     private var shared: SharedRunState { run.shared }
     private var rollbacks: RollbackSettlement { RollbackSettlement(commands: commands) }
+    private var doubts: DoubtCommands { DoubtCommands(commands: commands, retryLater: retryLater) }
 
     // MARK: Failing
 
@@ -36,6 +40,9 @@ struct StepSettlement {
         switch target {
         case .absent(let result): return result
         case .rollback(let reference): return try rollbacks.fail(reference, plan: plan)
+        case .call(let path): return try doubts.failCall(at: path)
+        // Only the plan of `complete` selects a failed step.
+        case .failed: throw ActorError.internalError
         case .executing(let step):
             let detail: String = describe(plan, failing: step.node, describeRunningAttempt(of: step))
             if steering.isPreview { return .previewed(detail: detail, totals) }
@@ -90,7 +97,11 @@ struct StepSettlement {
     // MARK: Completing
 
     func complete(_ name: String?, with json: Payload?) throws -> RunCommandResult {
-        switch try select(name, fails: false).target {
+        let (target, plan) = try select(name, fails: false)
+        return switch target {
+        case .call(let path): try doubts.completeCall(at: path, with: json)
+        case .failed(let entry, let node):
+            try doubts.reopen(PausedStep(commands: commands, entry: entry, node: node), for: json, plan)
         case .absent(let result): result
         case .rollback(let reference): try rollbacks.complete(reference, with: json)
         case .executing(let step): try complete(step, with: json)
@@ -119,7 +130,7 @@ struct StepSettlement {
             case .commitPending(_, let reason):
                 "\(subject) received the result, but its commit is pending: \(reason)" + effects
             case nil: "\(subject) received the result, but its commit failed, and is retried" + effects
-            case .completed, .started, .retrying, .leased: "\(subject) was completed" + effects
+            case .completed, .started, .retrying, .leased, .inDoubt: "\(subject) was completed" + effects
             }
         }
         recordCommand(endOf: step, detail: detail) {
@@ -153,7 +164,9 @@ struct StepSettlement {
         let plan: RunPlan = stored.plan(.settle(name, fails: fails))
         if let reference = plan.settledRollback { return (try target(of: reference), plan) }
         let status: StoredRunStatus = stored.record.workflowStatus
-        if status.hasEnded { return (noTarget("the run is \(status.name), not retrying", in: stored), plan) }
+        if status.hasEnded, plan.settledStep == nil, plan.refusal == nil {
+            return (noTarget("the run is \(status.name), not retrying", in: stored), plan)
+        }
         try commands.request.claimActor(true)
         guard status != .stalled else {
             throw ActorError.notRecoverable("the run is stalled; fix the cause, and `recover` it first")
@@ -168,7 +181,11 @@ struct StepSettlement {
 
     private func target(ofStep path: HistoryPath) throws -> Target {
         if let node = shared.core.history.node(at: path) {
-            if let step = executingStep(at: node) { return .executing(step) }
+            if let entry = shared.core.history.entry(at: node) {
+                if entry.operation.kind == .call { return .call(path) }
+                if shared.core.record.workflowStatus == .failed { return .failed(entry, node) }
+            }
+            if let step = doubts.executingStep(at: node) { return .executing(step) }
             if shared.core.record.workflowStatus == .paused, let entry = shared.core.history.entry(at: node) {
                 return .paused(PausedStep(commands: commands, entry: entry, node: node))
             }
@@ -184,7 +201,7 @@ struct StepSettlement {
         guard let node = stored.node(of: reference), stored.isPending(node), shared.core.record.isExecuting
         else { return .rollback(reference) }
         try commands.request.claimActor(true)
-        if let step = executingStep(at: node) { return .executing(step) }
+        if let step = doubts.executingStep(at: node) { return .executing(step) }
         return shared.core.hasReplayedAllBranches ? .rollback(reference) : .absent(repeatCommand())
     }
 
@@ -201,19 +218,16 @@ struct StepSettlement {
         return .recorded
     }
 
-    private func executingStep(at node: WorkflowCore.Node) -> StepExecution? {
-        let ticket = shared.core.stepTickets(under: .root).first { shared.core.steps[$0]?.node == node }
-        return ticket.flatMap { run.steps[$0] }
-    }
-
     // MARK: Ending
 
     private func stopAttempts(of step: StepExecution, with failure: FailureRecord?) {
         let wasRunning: Bool = step.isRunning
+        let wasInDoubt: Bool = shared.core.steps[step.ticket]?.isInDoubt == true
         run.steps.permits.release(step)
         step.abandonAttempt(reason: "cancelled")
         run.steps.emitter.end(step, .cancelled)
         run.steps.permits.abort(shared.core.overrule(step.ticket, with: failure, at: host.now))
+        if wasInDoubt { run.recorder.doubts.refreshStatus() }
         if wasRunning { host.executor.post { [host] in host.report(.attemptAbandoned(step)) } }
     }
 

@@ -256,6 +256,10 @@ struct ForkRunner {
             perform(shared.core.finishBranch(index, at: scope, of: node, as: .cancelled), of: fork)
             return
         }
+        let isHeld: Bool = DoubtGate(host, shared).hold(
+            scope, of: node, succeeds: (try? result.get()) != nil, among: { scopes(of: fork, ended: false) },
+            resume: { branchReturned(index, of: node, at: scope, result: result) })
+        if isHeld { return }
         if case .success(let value) = result, fork.resultBytes + value.bytes.count > RecordedValue.bytesMax,
             !fork.request.branches[index].failsIfOversized
         {

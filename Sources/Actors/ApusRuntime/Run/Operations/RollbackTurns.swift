@@ -53,6 +53,10 @@ struct RollbackTurns {
             awaitResponse(to: sent, at: operation)
         } else if let retryTime {
             awaitRetry(at: retryTime)
+        } else if case .call(_, _, .inDoubt(let reason))? = recorded {
+            // The action has made only some of its changes, which the turn cannot reverse.
+            _ = addAttempt(.started)
+            fail(with: FailureRecord(type: FailureRecord.interrupted, message: reason))
         } else if let result = recorded?.kind == .send ? [] : recorded?.recordedResult {
             runTurn(name) { now in try reversed.duringTurn { try rollback.body(result, now) } }
         } else {

@@ -9,6 +9,15 @@ import ApusWorkflowCore
 struct RunCalls {
     typealias Node = WorkflowCore.Node
 
+    /// A call that the code has reached.
+    private struct Declaration {
+        let name: String
+        let scope: Node
+        let node: Node
+        let outgoing: OutgoingCall
+        let timeout: Duration?
+    }
+
     let recorder: RunRecorder
     let waits: RunWaits
     let stopGate: StopGate
@@ -69,7 +78,8 @@ struct RunCalls {
         recorder.review?.call(name, in: scope, to: outgoing.target, hasTimeout: timeout != nil)
         compensations.register(outgoing.rollback, named: name, argument: outgoing.input, in: scope)
         let (node, recorded) = try recorder.visit(name, kind: .call, in: scope)
-        let needsRun = outgoing.needsRun
+        let declaration = Declaration(
+            name: name, scope: scope, node: node, outgoing: outgoing, timeout: timeout)
         switch recorded {
         case .call(_, _, .answered(let reply)): call.resume(.success(reply))
         case .call(_, _, .timedOut):
@@ -83,24 +93,64 @@ struct RunCalls {
             } else if deadline != recordedDeadline {
                 host.record([recorder.addEntry(.call(sent, deadline: deadline, .waiting), at: node)])
             }
-            awaitResponse(to: sent, needsRun: needsRun, until: deadline, at: node, resuming: call)
-        default:
-            let message = makeMessage(for: outgoing, at: node, in: scope)
-            post(message, at: node, resuming: call) { sent, operation in
-                var sent =
-                    outgoing.rollback == nil ? sent : recording(outgoing.action, outgoing.input, in: sent)
-                if let start = outgoing.childStart { sent.request = start.request }
-                if outgoing.awaitsRun { sent.request = awaitedRuns.requestToRecord }
-                let deadline = timeout.map { (host.now + $0).rawValue }
-                let entry = recorder.addEntry(.call(sent, deadline: deadline, .waiting), at: node)
-                let compensation: [TurnOperation] =
-                    outgoing.childStart?.rollsBack == true
-                    ? compensations.add(to: node)
-                    : compensations.add(outgoing.rollback, named: name, argument: outgoing.input, to: node)
-                host.record([operation, entry] + compensation)
-                awaitResponse(to: sent, needsRun: needsRun, until: deadline, at: node, resuming: call)
-            }
+            awaitResponse(to: sent, of: declaration, until: deadline, resuming: call)
+        case .call(_, _, .inDoubt): awaitDecision(about: declaration, isNew: false, resuming: call)
+        default: send(declaration, resuming: call)
         }
+    }
+
+    /// Sends a call and waits for its response.
+    private func send(_ declaration: Declaration, resuming call: OpenOperation<[UInt8]?>) {
+        let outgoing: OutgoingCall = declaration.outgoing
+        let node: Node = declaration.node
+        let message = makeMessage(for: outgoing, at: node, in: declaration.scope)
+        post(message, at: node, resuming: call) { sent, operation in
+            var sent =
+                outgoing.rollback == nil ? sent : recording(outgoing.action, outgoing.input, in: sent)
+            if let start = outgoing.childStart { sent.request = start.request }
+            if outgoing.awaitsRun { sent.request = awaitedRuns.requestToRecord }
+            let deadline = declaration.timeout.map { (host.now + $0).rawValue }
+            let entry = recorder.addEntry(.call(sent, deadline: deadline, .waiting), at: node)
+            let compensation: [TurnOperation] =
+                outgoing.childStart?.rollsBack == true
+                ? compensations.add(to: node)
+                : compensations.add(
+                    outgoing.rollback, named: declaration.name, argument: outgoing.input, to: node)
+            host.record([operation, entry] + compensation)
+            awaitResponse(to: sent, of: declaration, until: deadline, resuming: call)
+        }
+    }
+
+    /// Suspends the branch of a call in doubt until an operator settles or repeats the call.
+    private func awaitDecision(
+        about declaration: Declaration, isNew: Bool, resuming call: OpenOperation<[UInt8]?>
+    ) {
+        guard recorder.isOpen(declaration.scope),
+            case .call(let sent, _, .inDoubt(let reason))? = recorder.operation(at: declaration.node)
+        else {
+            call.failAtEpochEnd()
+            return
+        }
+        let outgoing: OutgoingCall = declaration.outgoing
+        let goal: RunWait.Goal = DoubtGate.goal(
+            reason: reason, identity: "action \"\(outgoing.action)\" of \(sent.target)", input: outgoing.input
+        )
+        let doubt = CallInDoubt(outputType: outgoing.outputType) { send(declaration, resuming: call) }
+        waits.add(
+            PendingWait(
+                goal: goal, node: declaration.node, trigger: .response { call.resume(.success($0)) },
+                doubt: doubt, call: call))
+        // The response was stored without the code, which alone knows the input.
+        if sent.request == nil {
+            let described: SentMessage = recording(outgoing.action, outgoing.input, in: sent)
+            let operation = HistoryOperation.call(described, deadline: nil, .inDoubt(reason: reason))
+            host.addToCommit([recorder.addEntry(operation, at: declaration.node)])
+        }
+        if isNew || sent.request == nil {
+            recorder.doubts.refreshStatus()
+            host.recordStagedChanges()
+        }
+        host.report(.waitBegan)
     }
 
     /// Adds the argument of a compensated operation, which its rollback can read.
@@ -157,9 +207,17 @@ struct RunCalls {
 
     /// Suspends the branch until the response arrives. At the deadline, records a timeout and returns nil.
     private func awaitResponse(
-        to sent: SentMessage, needsRun: Bool, until deadline: UInt64?, at node: Node,
+        to sent: SentMessage, of declaration: Declaration, until deadline: UInt64?,
         resuming call: OpenOperation<[UInt8]?>
     ) {
+        let node: Node = declaration.node
+        let receive: ([UInt8]) -> Void = { reply in
+            if ReplyRecord.interruption(in: reply) != nil {
+                awaitDecision(about: declaration, isNew: true, resuming: call)
+            } else {
+                call.resume(.success(reply))
+            }
+        }
         let timeOut = {
             let entry = recorder.addEntry(.call(sent, deadline: deadline, .timedOut), at: node)
             host.record([entry]) { call.resume(.success(nil)) }
@@ -170,8 +228,8 @@ struct RunCalls {
         }
         waits.begin(
             PendingWait(
-                goal: .answer(target: sent.target, needsRun: needsRun), node: node,
-                trigger: .response { call.resume(.success($0)) }, deadline: .at(deadline, expire: timeOut),
+                goal: .answer(target: sent.target, needsRun: declaration.outgoing.needsRun), node: node,
+                trigger: .response(receive), deadline: .at(deadline, expire: timeOut),
                 call: call))
     }
 
@@ -188,13 +246,39 @@ struct RunCalls {
         }
         let resume = waits.endWaitForResponse(at: call.node)
         host.touch()
-        let entry = recorder.addEntry(.call(sent, deadline: deadline, .answered(reply)), at: call.node)
+        let answered = HistoryOperation(
+            call: sent, at: recorder.path(of: call.node), deadline: deadline, response: reply)
+        if case .call(_, _, .inDoubt(let reason)) = answered {
+            recorder.doubts.log(call.node, because: reason)
+        }
+        let entry = recorder.addEntry(answered, at: call.node)
         // The record must not show the run as waiting, or nothing would wake it after a crash.
         compensations.callEnded(at: call.node)
         var operations: [TurnOperation] = [entry, extraOperation()]
         operations += cancellations.closeIfFailed(sent.target, given: reply, at: call.node)
         host.record(operations) { resume?(reply) }
         return true
+    }
+}
+
+extension HistoryOperation {
+    /// Creates the entry of a call that has received `response`. An interrupted action leaves a workflow's
+    /// call in doubt, because its changes remain.
+    init(call sent: SentMessage, at path: HistoryPath, deadline: UInt64?, response: [UInt8]) {
+        // The calls of a rollback have numbers instead of names.
+        if case .name? = path.components.last, let reason = ReplyRecord.interruption(in: response) {
+            self = .call(sent, deadline: nil, .inDoubt(reason: reason))
+        } else {
+            self = .call(sent, deadline: deadline, .answered(response))
+        }
+    }
+}
+
+extension ReplyRecord {
+    /// Returns the message of a reply which reports that an action was interrupted after a change.
+    fileprivate static func interruption(in reply: [UInt8]) -> String? {
+        guard isFailure(reply), case .failure(let error)? = try? decode(reply) else { return nil }
+        return error.group == "actor" && error.code == "action_interrupted" ? error.message : nil
     }
 }
 

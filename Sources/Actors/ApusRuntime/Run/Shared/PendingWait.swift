@@ -26,8 +26,16 @@ struct PendingWait {
     let node: WorkflowCore.Node
     var trigger: Trigger?
     var deadline: Deadline?
+    /// Set for a call in doubt, whose trigger receives the response that an operator supplies.
+    var doubt: CallInDoubt?
     /// The suspended call. It throws `RunClosed` if its branch or the execution is cancelled.
     let call: OpenCall
+}
+
+/// The parts of a call's declaration with which an operator settles or repeats it.
+struct CallInDoubt {
+    let outputType: (any (Codable & Sendable).Type)?
+    let sendAgain: () -> Void
 }
 
 extension PendingWait.Deadline {

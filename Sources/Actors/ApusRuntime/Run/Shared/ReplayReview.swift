@@ -82,7 +82,7 @@ struct ReplayReview {
             case .step(let state, let attempts, let log, _) = entry(name, in: scope)
         else { return }
         switch state {
-        case .started, .retrying, .leased: compareInputs(of: request, named: name, with: log)
+        case .started, .retrying, .leased, .inDoubt: compareInputs(of: request, named: name, with: log)
         case .completed, .failed, .uncommitted, .commitPending: break
         }
         let uncounted: UInt64
@@ -90,7 +90,7 @@ struct ReplayReview {
         case .retrying(_, let interruptions): uncounted = interruptions
         // A leased attempt counts only once it has an outcome.
         case .leased(_, let interruptions): uncounted = interruptions + 1
-        case .started, .completed, .failed, .uncommitted, .commitPending: return
+        case .started, .completed, .failed, .uncommitted, .commitPending, .inDoubt: return
         }
         let terms = ActiveOperation.Terms(retries: request.retry.retries)
         if request.retry.isExhausted(after: attempts - min(attempts, uncounted)) {

@@ -24,6 +24,7 @@ struct RunRecorder {
     var generatedValues: GeneratedValueCheck { GeneratedValueCheck(host: host, shared: shared, stall: stall) }
     var scopeEnds: ScopeEnds { ScopeEnds(host, shared) }
     var loops: LoopRollbacks { LoopRollbacks(host: host, shared: shared) }
+    var doubts: DoubtGate { DoubtGate(host, shared) }
     var rejections: RejectedOperations { RejectedOperations(host, shared) }
     /// The review of this replay by a deploy check. It is nil in normal execution.
     var review: ReplayReview? { host.replayCheck.map { ReplayReview(host: host, shared: shared, check: $0) } }
@@ -43,6 +44,7 @@ struct RunRecorder {
     func path(of name: String, in scope: Node) -> HistoryPath {
         shared.core.history.path(of: name, in: scope)
     }
+    func operation(at node: Node) -> HistoryOperation? { shared.core.history.recordedOperation(at: node) }
     func branch(of node: Node) -> Node { shared.core.history.branch(of: node) }
     func contains(_ name: String, in scope: Node) -> Bool {
         shared.core.history.node(named: name, in: scope) != nil
@@ -224,11 +226,13 @@ struct RunRecorder {
         at node: WorkflowCore.Node, failure: FailureRecord, timedOut: Bool = false, attempts: UInt64 = 1,
         failures: [AttemptRecord] = []
     ) -> StepFailure {
-        StepFailure(
+        var error = StepFailure(
             step: path(of: node).description, type: failure.type,
             message: failure.message, attempts: Int(clamping: attempts), timedOut: timedOut,
             history: failures.map { "\($0.failure.type): \($0.failure.message)" }, value: failure.value,
             causeDescription: failure.errorDescription, reportFinding: host.replayCheck?.report)
+        error.isOutcomeUnknown = operation(at: node)?.isOutcomeUnknown == true
+        return error
     }
 
     /// Returns the identity of the run and of its input so far. A new operation in `scope` derives its

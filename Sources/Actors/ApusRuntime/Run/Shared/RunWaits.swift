@@ -115,6 +115,11 @@ struct RunWaits {
         shared.core.history.waitingCall(partition: partition.rawValue, number: number)
     }
 
+    /// Returns nil unless this execution waits for a decision about the call at `node`.
+    func callInDoubt(at node: WorkflowCore.Node) -> CallInDoubt? {
+        shared.core.waitTicket(at: node).flatMap { shared.waits.activeWaits[$0]?.doubt }
+    }
+
     /// Ends the wait of the call at `node`, and returns the closure that resumes it. Returns nil if this
     /// execution is not waiting there.
     func endWaitForResponse(at node: WorkflowCore.Node) -> (([UInt8]) -> Void)? {

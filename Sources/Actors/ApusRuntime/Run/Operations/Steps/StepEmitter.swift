@@ -90,7 +90,7 @@ extension StepState {
     var keepsResult: Bool {
         switch self {
         case .completed, .commitPending: true
-        case .started, .retrying, .leased, .failed, .uncommitted: false
+        case .started, .retrying, .leased, .failed, .uncommitted, .inDoubt: false
         }
     }
 }

@@ -94,6 +94,22 @@ final class StepExecution: @unchecked Sendable {
         shared.core.setAttemptTimeout(ticket, to: limit, since: lastHeartbeat)
     }
 
+    /// Connects the attempt that is starting to this step, and adds the facts about the earlier attempts.
+    @inline(__always)
+    func equip(_ attempt: consuming StepAttempt) -> StepAttempt {
+        attempt.control = self
+        attempt.timeout = request.timeout
+        attempt.facts.isPlainStep = request.isPlain
+        attempt.facts.measuredAt = .now
+        let start = Timestamp(rawValue: shared.core.steps[ticket]?.startedAt ?? 0)
+        attempt.facts.stepStartedAt = start
+        if attempt.number > 1 {
+            attempt.facts.followsUnknownOutcome = shared.core.steps[ticket]?.log.hasUnknownOutcome == true
+            attempt.facts.age = host.now.since(start)
+        }
+        return attempt
+    }
+
     /// Returns the step's body inside the registry's middleware. Without middleware, it allocates nothing.
     @inline(__always)
     func effect(of attempt: borrowing StepAttempt) -> NextStepHandler.Effect {
@@ -176,7 +192,7 @@ final class StepExecution: @unchecked Sendable {
         case .failed(let failure, _), .uncommitted(_, let failure):
             host.logger.debug("\(subject) failed: \(failure.summary)")
         case .commitPending(_, let reason): host.logger.debug("\(subject) awaits its commit: \(reason)")
-        case .started, .retrying, .leased: break
+        case .started, .retrying, .leased, .inDoubt: break
         }
     }
 
@@ -302,6 +318,11 @@ extension StepExecution: AttemptControl {
     func delayHandover(upTo limit: Duration, attempt: Int) {
         host.executor.perform { if self.attempt == attempt { self.handoverDelay = limit } }
     }
+}
+
+extension StepRequest {
+    /// Whether the step has no rollback and is none, so that nothing undoes an unknown effect.
+    var isPlain: Bool { rollback == nil && !isRollback }
 }
 
 typealias StepContinuation = UnsafeContinuation<OperationResult, any Error>

@@ -24,9 +24,15 @@ struct StepFailures {
     private var emitter: StepEmitter { StepEmitter(context: context) }
 
     /// Fails an attempt, following the error's retry advice and the step's `retryIf`.
-    func attemptThrew(_ step: StepExecution, error: any Error) {
+    func attemptThrew(_ step: StepExecution, error: any Error, after requests: StepAttempt.Requests) {
         shared.core.endAttempt(step.ticket)
         let failure = host.turns.failureRecord(of: error)
+        let report = error as? any OutcomeReporting
+        let hasLostResult: Bool = error is UnstorableResult && requests.hasExecuted
+        if step.request.isPlain, report?.leavesStepInDoubt == true || hasLostResult {
+            StepDoubts(context: context).begin(step, because: failure.message)
+            return
+        }
         step.unstoredResult = (error as? UnstorableResult).map { .fresh($0.value) }
         let advice = (error as? any RetryAdvising).map { error in
             host.runUserCode(.value) { error.retryAdvice }
@@ -38,14 +44,18 @@ struct StepFailures {
             step.request.isRollback && (error as? ActorError)?.group == "user"
             && CompensationTable(host, shared).isOfReversibleStep(step.node)
         let isFinal = advice == .never || isRejection || step.rejectsRetry(error)
-        attemptFailed(step, with: failure, isFinal: isFinal, after: delay)
+        // Code that ends its step after a successful request has seen the response, and knows the outcome.
+        let isUnknown: Bool =
+            requests.hasUnknownOutcome || report?.leavesOutcomeUnknown == true
+            || (requests.hasExecuted && !isFinal)
+        attemptFailed(step, with: failure, isFinal: isFinal, after: delay, isOutcomeUnknown: isUnknown)
     }
 
     /// Releases a failed attempt's permit and output, and then retries or fails the step. `delay` replaces
     /// the policy's delay, and also pauses the step's limit.
     func attemptFailed(
         _ step: StepExecution, with failure: FailureRecord, isTimeout: Bool = false, isFinal: Bool = false,
-        after delay: Duration? = nil, traceback: String? = nil
+        after delay: Duration? = nil, traceback: String? = nil, isOutcomeUnknown: Bool = false
     ) {
         host.report(.attemptFailed)
         permits.release(step, pause: delay)
@@ -64,7 +74,9 @@ struct StepFailures {
         }
         let decision = shared.core.fail(
             step.ticket, with: failure, isTimeout: isTimeout, isFinal: isFinal, after: delay,
-            traceback: traceback, chance: host.random, at: host.now)
+            traceback: traceback,
+            isOutcomeUnknown: host.formatVersion.supports(.unknownOutcomes) ? isOutcomeUnknown : nil,
+            chance: host.random, at: host.now)
         if let decision { steps.perform(decision, of: step) }
     }
 

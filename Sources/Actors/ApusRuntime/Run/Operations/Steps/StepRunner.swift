@@ -65,6 +65,7 @@ struct StepRunner {
                 try inputs.check(input, of: request, named: name(of: request))
             }
             let (node, recorded) = try recorder.visit(name(of: request), kind: .step, in: request.scope)
+            if recorded != nil { noteDeclaration(request) }
             replayOrOpen(request, at: node, recorded: recorded, resuming: continuation)
         } catch {
             // The execution ends here, but a deploy check or a rollback still needs the step's declaration.
@@ -73,15 +74,6 @@ struct StepRunner {
             noteDeclaration(request)
             continuation.resume(throwing: error)
         }
-    }
-
-    /// Keeps the declaration of the step at which a replay stops, if a command is looking for it.
-    private func noteDeclaration(_ request: StepRequest) {
-        guard let lookup = context.state.lookup, recorder.isOpen(request.scope),
-            let node = shared.core.history.node(named: name(of: request), in: request.scope),
-            shared.core.history.sequence(of: node) == lookup.sequence
-        else { return }
-        lookup.request = request
     }
 
     /// Returns the name under which this run records a step, which may be the step's former name.
@@ -190,7 +182,7 @@ struct StepRunner {
                     recorder.error(
                         at: node, failure: failure, timedOut: false, attempts: attempts,
                         failures: log.failures))
-            case .started, .retrying, .leased, .completed, .commitPending: return nil
+            case .started, .retrying, .leased, .completed, .commitPending, .inDoubt: return nil
             }
         default: return nil
         }
@@ -244,6 +236,7 @@ struct StepRunner {
             if let entry { host.addToCommit([recorder.put(entry, at: step.node)]) }
             // Store the step as due, in case the node crashes before the handover completes.
             if entry != nil || !host.durability.wake.isNow { host.recordWake(isLeaving: false) {} }
+        case .doubt(let entry): StepDoubts(context: context).wait(step, storing: entry)
         case .fail(let failure, let timedOut): failures.fail(step, with: failure, timedOut: timedOut)
         case .quarantine(_, let entry) where isAnotherActorCrashing(than: step):
             // Another actor is ending the processes, so retry the step (D55).
@@ -308,12 +301,10 @@ struct StepRunner {
     /// Runs the step's body on this thread until it first suspends. Most bodies return without suspending.
     private func runBody(_ step: StepExecution, attempt number: UInt64) {
         guard isRunning(step, attempt: number) else { return }
-        var attempt = attempt(number, at: step.node)
-        attempt.control = step
-        attempt.timeout = step.request.timeout
+        step.effectStart = SystemClock.uptimeMicros
+        let attempt: StepAttempt = step.equip(attempt(number, at: step.node))
         let effect = step.effect(of: attempt)
         step.unsuspendedAttempt = number
-        step.effectStart = SystemClock.uptimeMicros
         let span = step.startSpan()
         step.span = span
         let executor = host.executor
@@ -327,7 +318,7 @@ struct StepRunner {
                     } catch {
                         result = .failure(error)
                     }
-                    step.runner.effectReturned(step, attempt: number, result: result)
+                    step.runner.effectReturned(step, attempt: number, result: result, attempt.requests)
                 }
             }
         }
@@ -393,25 +384,31 @@ struct StepRunner {
     /// Forwards an attempt's result from the thread that ran its body to the shard. If that is the shard's
     /// thread and no turn is running, handles the result immediately.
     private func effectReturned(
-        _ step: StepExecution, attempt number: UInt64, result: Result<RecordedValue, any Error>
+        _ step: StepExecution, attempt number: UInt64, result: Result<RecordedValue, any Error>,
+        _ requests: StepAttempt.Requests
     ) {
         let executor = host.executor
         let entry = executor.enterRuntime()
         guard entry.ownsExecutor, !host.isInTurn else {
             executor.leaveRuntime(entry)
-            executor.post { host.handleEvent { attemptEnded(step, attempt: number, result: result) } }
+            executor.post {
+                host.handleEvent { attemptEnded(step, attempt: number, result: result, requests) }
+            }
             return
         }
-        attemptEnded(step, attempt: number, result: result)
+        attemptEnded(step, attempt: number, result: result, requests)
         host.settleRun()
         executor.leaveRuntime(entry)
     }
 
     /// Handles the outcome of an attempt, unless it has already timed out or been cancelled.
     private func attemptEnded(
-        _ step: StepExecution, attempt number: UInt64, result: Result<RecordedValue, any Error>
+        _ step: StepExecution, attempt number: UInt64, result: Result<RecordedValue, any Error>,
+        _ requests: StepAttempt.Requests
     ) {
         guard isRunning(step, attempt: number) else { return }
+        var result: Result<RecordedValue, any Error> = result
+        if let refusal = requests.refusal { result = .failure(refusal) }
         if case .failure(let error) = result { step.span?.end(throwing: error) }
         step.endAttempt()
         host.touch()
@@ -428,7 +425,7 @@ struct StepRunner {
             let entry = end(step, as: .completed(value: value.bytes))
             if case .none = entry { return }
             host.record([], noting: entry, .step(step.call, value: value.value))
-        case .failure(let error): failures.attemptThrew(step, error: error)
+        case .failure(let error): failures.attemptThrew(step, error: error, after: requests)
         }
     }
 

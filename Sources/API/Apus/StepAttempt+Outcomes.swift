@@ -1,0 +1,63 @@
+import ApusBase
+
+/// An error that knows what its failed attempt may have done.
+package protocol OutcomeReporting: Error {
+    /// Whether the attempt may have taken effect.
+    var leavesOutcomeUnknown: Bool { get }
+    /// Whether a plain step can neither be repeated nor be called failed after this error.
+    var leavesStepInDoubt: Bool { get }
+}
+
+extension Unretryable: OutcomeReporting {
+    package var leavesOutcomeUnknown: Bool { leavesStepInDoubt }
+
+    /// Creates an error that leaves a plain step in doubt if `isInDoubt` is true.
+    package init(_ message: String, isInDoubt: Bool) {
+        self.init(message)
+        leavesStepInDoubt = isInDoubt
+    }
+}
+
+extension StepAttempt {
+    /// The step's situation at the start of the attempt.
+    package struct Facts: Sendable {
+        package var followsUnknownOutcome: Bool = false
+        package var stepStartedAt: Timestamp = Timestamp(rawValue: 0)
+        /// The time since the step began, and the moment at which it was measured.
+        package var age: Duration = .zero
+        package var measuredAt: ContinuousClock.Instant?
+        /// Whether the step has no rollback, and is none.
+        package var isPlainStep: Bool = false
+
+        package init() {}
+    }
+
+    /// The findings of the HTTP client. They survive code that catches or wraps the client's errors.
+    package struct Requests: Sendable {
+        /// Whether a request that can have an effect has ended without a conclusive response.
+        package var hasUnknownOutcome: Bool = false
+        /// Whether a service has executed a request with an idempotency key.
+        package var hasExecuted: Bool = false
+        /// The reason why a request was not sent again. It leaves the step in doubt, whatever the code does.
+        package var refusal: Unretryable?
+    }
+
+    /// Whether an earlier attempt of this step may have taken effect.
+    ///
+    /// It is true after a timeout, a crash or a move. With `ApusHTTP`, it is also true after a broken
+    /// connection, a 5xx status, and a successful request of an attempt that failed later. A client for
+    /// another protocol can use it to look for the effect before it repeats a request.
+    public var followsUnknownOutcome: Bool { facts.followsUnknownOutcome }
+
+    /// When the step's first attempt began, or when an operator last repeated the step while it was in doubt.
+    ///
+    /// Compare it with the time for which your service remembers an idempotency key. If a crash has
+    /// interrupted the first attempt, it can be as early as the end of the preceding operation.
+    public var stepStartedAt: Timestamp { facts.stepStartedAt }
+
+    /// The time since the step began.
+    package var stepAge: Duration {
+        guard let start = facts.measuredAt else { return facts.age }
+        return facts.age + start.duration(to: .now)
+    }
+}

@@ -1,0 +1,98 @@
+import ApusBase
+import ApusExecutor
+import ApusWorkflowCore
+import Logging
+
+/// Reports operations in doubt, and keeps a race, a deadline, a stop or `failFast` from cancelling them.
+///
+/// A cancellation would roll back the work around the operation, and hide its problem. The branch that would
+/// cause it is therefore held until the operation has ended and its own branch has reacted to the outcome.
+struct DoubtGate {
+    typealias Node = WorkflowCore.Node
+
+    /// A branch that has returned, and whose outcome its fork has not received yet.
+    ///
+    /// `@unchecked Sendable`: used only on the shard's thread.
+    struct HeldBranch: @unchecked Sendable {
+        let ticket: RunCore.Ticket
+        let doubts: [HistoryPath]
+        let runningBranches: () -> [Node]
+        let resume: () -> Void
+    }
+
+    /// Together with the key, these parts of a problem's message fit in a `RunDiagnosis`.
+    private static let reasonBytesMax: Int = 280
+    private static let inputBytesMax: Int = 160
+
+    let host: any RunHost
+    private let shared: SharedRunState
+
+    init(_ host: any RunHost, _ shared: SharedRunState) {
+        self.host = host
+        self.shared = shared
+    }
+
+    // MARK: Reporting
+
+    /// Returns the goal of an operation in doubt. `identity` lets an operator find its effect.
+    static func goal(reason: String, identity: String, input: [UInt8]?) -> RunWait.Goal {
+        func abridged(_ text: String, to bytes: Int) -> String {
+            text.utf8.count > bytes ? text.prefix(bytes: bytes) + "…" : text
+        }
+        var facts: String = identity
+        if let input {
+            facts += ", input " + abridged(String(decoding: input, as: UTF8.self), to: inputBytesMax)
+        }
+        return .doubt(problem: "\(abridged(reason, to: reasonBytesMax)) (\(facts))")
+    }
+
+    func log(_ operation: Node, because reason: String) {
+        let path: HistoryPath = shared.core.history.path(of: operation)
+        host.logger.warning("\"\(path)\" of \(host.address) is in doubt: \(reason)")
+    }
+
+    /// Adds the run's problem to the next record. Other records update it only if the wake time changes.
+    func refreshStatus() {
+        shared.core.updateStatus()
+        shared.core.isChanged = true
+    }
+
+    // MARK: Holding branches
+
+    /// Holds a branch whose outcome would cancel an operation in doubt, and calls `resume` later.
+    /// - Returns: false if the fork can receive the outcome now.
+    func hold(
+        _ branch: Node, of fork: Node, succeeds: Bool, among runningBranches: @escaping () -> [Node],
+        resume: @escaping () -> Void
+    ) -> Bool {
+        guard shared.core.forks[fork]?.cancelsOthers(ifBranchSucceeds: succeeds) == true else { return false }
+        let doubts: [HistoryPath] = Doubts(in: shared.core.history).all(under: fork).map(\.path)
+        guard let first = doubts.first else { return false }
+        let ticket: RunCore.Ticket = shared.core.wait(
+            for: .event(description: "the outcome of \"\(first)\""), at: branch, until: nil)
+        shared.heldBranches.append(
+            HeldBranch(ticket: ticket, doubts: doubts, runningBranches: runningBranches, resume: resume))
+        host.report(.waitBegan)
+        return true
+    }
+
+    /// Resumes the oldest held branch that no longer needs to wait.
+    func settle() {
+        guard !shared.heldBranches.isEmpty else { return }
+        let open: [HeldBranch] = shared.heldBranches.filter { shared.core.waits[$0.ticket] != nil }
+        shared.heldBranches = open
+        guard let held = open.first(where: mayResume) else { return }
+        _ = shared.core.endWait(held.ticket)
+        let scheduler = RunScheduler(host, shared)
+        let execution: ExecutionID = shared.core.execution
+        host.executor.post { scheduler.report(from: execution) { held.resume() } }
+    }
+
+    private func mayResume(_ held: HeldBranch) -> Bool {
+        // An operation that an operator has repeated is no longer in doubt, but has no outcome yet.
+        let isUnfinished: Bool = held.doubts.contains { path in
+            shared.core.history.node(at: path).flatMap(shared.core.history.recordedOperation)?.isOpen == true
+        }
+        return !isUnfinished && held.runningBranches().allSatisfy { shared.core.hasPendingOperation(in: $0) }
+    }
+}
