@@ -67,8 +67,8 @@ struct ResendTests {
         #expect(count == 1 && error == nil)
     }
 
-    @Test("Status 409 after a resend is retried, and another rejection names it", arguments: [409, 400])
-    func rejectionAfterResend(status: Int) async throws {
+    @Test("Status 409 after a lost response is retried, and a rejection is final", arguments: [409, 400])
+    func rejectionAfterLostResponse(status: Int) async throws {
         let payments = Mutex(0)
         let (count, error) = try await pay(retry: .upTo(3)) { request, response in
             guard request.target == "/pay" else { return try await response.send() }
@@ -85,7 +85,7 @@ struct ResendTests {
         if status == 409 {
             #expect(count == 3 && error == nil)
         } else {
-            #expect(count == 2 && error?.contains("may have had an effect") == true)
+            #expect(count == 2 && error?.contains("returned 400") == true)
         }
     }
 }

@@ -125,8 +125,10 @@ struct TransportTests {
         #expect(output == Array(expected.utf8) && decoder.isComplete)
     }
 
-    @Test("Only a repeatable request is resent when a reused connection ends", arguments: [false, true])
-    func resendsOnlyRepeatableRequests(isReset: Bool) async throws {
+    @Test(
+        "Only an idempotent method is resent when a reused connection ends", arguments: [false, true],
+        ["POST", "PATCH", "LOCK"])
+    func resendsOnlyIdempotentMethods(isReset: Bool, method: String) async throws {
         let used = Mutex<Set<Int>>([])
         let seen = try await withServer { request, response in
             let isFirst = used.withLock { $0.insert(request.connection).inserted }
@@ -134,13 +136,30 @@ struct TransportTests {
         } _: { server in
             let transport = HTTPTransport(environment: [:])
             _ = try await transport.perform(HTTPCall("GET", server.url + "/first"))
-            _ = try await transport.perform(
-                HTTPCall("POST", server.url + "/keyed", headers: ["Idempotency-Key": "k"]))
+            _ = try await transport.perform(HTTPCall("PUT", server.url + "/put"))
             await #expect(throws: HTTPCallError.brokenOff("closed by the peer")) {
-                try await transport.perform(HTTPCall("POST", server.url + "/plain"))
+                try await transport.perform(
+                    HTTPCall(method, server.url + "/keyed", headers: ["Idempotency-Key": "k"]))
             }
         }
-        #expect(seen.map(\.target) == ["/first", "/keyed", "/keyed", "/plain"])
+        #expect(seen.map(\.target) == ["/first", "/put", "/put", "/keyed"])
+    }
+
+    @Test("An unreachable redirect target does not make a sent call unreachable", arguments: [303, 307])
+    func redirectIsNeverUnreachable(status: Int) async throws {
+        var closed: String = ""
+        _ = try await withServer {
+            try await $1.send()
+        } _: {
+            closed = $0.url
+        }
+        _ = try await withServer { [closed] in
+            try await $1.send(status, headers: ["Location": closed + "/receipt"])
+        } _: { server in
+            let error = await #expect(throws: HTTPCallError.self) { try await HTTP.post(server.url + "/pay") }
+            #expect(error?.description.contains("a request was sent") == true)
+            #expect(error?.leavesOutcomeUnknown == true)
+        }
     }
 
     @Test("Characters that a URL cannot contain are escaped, and existing escapes are kept")

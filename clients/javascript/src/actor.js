@@ -201,7 +201,11 @@ export class Actor {
     return this.#steer("cancel", options)
   }
 
-  /** Lets a run that has failed or stalled go on, with fresh attempts. @param {SteeringOptions} [options] */
+  /**
+   * Continues a run that has failed or stalled, with new attempts.
+   * @param {SteeringOptions & { repeat?: string[] }} [options] `repeat`: the names or paths of operations in
+   *   doubt to attempt again
+   */
   recover(options) {
     return this.#steer("recover", options)
   }

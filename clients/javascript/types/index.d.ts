@@ -235,6 +235,8 @@ export interface BulkOptions extends Limits {
   rollback?: boolean
   abandon?: boolean
   acceptInputs?: boolean
+  /** The names or paths of the operations in doubt that `recover` attempts again. */
+  repeat?: string[]
   step?: string
   input?: unknown
   queue?: string
@@ -587,7 +589,7 @@ export interface Actor<Type = any> {
   /** Cancels the run and keeps the actor. With `rollback`, compensates the run's steps first. */
   cancel(options?: SteeringOptions & { rollback?: boolean }): Promise<SteeringOutcome>
   /** Resumes a failed or stalled run with a new retry budget. */
-  recover(options?: SteeringOptions & { acceptInputs?: boolean }): Promise<SteeringOutcome>
+  recover(options?: SteeringOptions & { acceptInputs?: boolean, repeat?: string[] }): Promise<SteeringOutcome>
   /** Rewinds the run to the step with this history path, and resumes from that step. */
   rewind(step: string, options?: RepeatOptions & { preview?: boolean }): Promise<SteeringOutcome>
   /** Restarts the run from the beginning, optionally with a new input. */

@@ -86,7 +86,7 @@ export interface WorkflowUse<Kind = any> {
   pause(options?: SteeringOptions): Promise<SteeringOutcome>
   resume(options?: SteeringOptions): Promise<SteeringOutcome>
   cancel(options?: SteeringOptions & { rollback?: boolean }): Promise<SteeringOutcome>
-  recover(options?: SteeringOptions): Promise<SteeringOutcome>
+  recover(options?: SteeringOptions & { repeat?: string[] }): Promise<SteeringOutcome>
 }
 
 export type ActorStateUse<Kind = any> =

@@ -126,6 +126,12 @@ export const commands = {
     perform: (actor, { step, result, ...values }) =>
       actor.call("apus:complete-step", { ...who(values), step, result }),
   },
+  repeat: {
+    title: "Attempt again",
+    says: "Repeats the operation in doubt. If it has already taken effect, the effect can happen twice.",
+    fields: ["reason", "by"], fits: [], isGrave: true,
+    perform: (actor, { step, ...values }) => actor.recover({ ...who(values), repeat: [step] }),
+  },
   completeRollback: {
     title: "Complete rollback",
     says: "Records that you have reversed the operation's external effects by hand. The rollback's turn or "

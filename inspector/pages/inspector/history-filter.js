@@ -7,8 +7,10 @@ import { isFailureOrigin, labelOf } from "./folding.js"
 /** @typedef {{ text: string, status: string }} HistoryFilter empty members select everything */
 
 /** The statuses that `apus runs show --status` accepts. */
-export const operationStatuses =
-  ["running", "retrying", "sleeping", "waiting", "ready", "completed", "failed", "timedOut", "cancelled"]
+export const operationStatuses = [
+  "running", "retrying", "sleeping", "waiting", "ready", "completed", "failed", "timedOut", "cancelled",
+  "inDoubt",
+]
 
 /** The searchable text of each entry, which never changes. @type {WeakMap<object, string>} */
 const texts = new WeakMap()
@@ -63,6 +65,6 @@ export function filterRows(root, { text, status }) {
  * @returns {Operation[]}
  */
 export const failuresIn = scope => scope.children.flatMap(child => [
-  ...isFailureOrigin(child) || child.status === "retrying" ? [child] : [],
+  ...isFailureOrigin(child) || ["retrying", "inDoubt"].includes(child.status) ? [child] : [],
   ...child.failures > 0 || child.isLive ? failuresIn(child) : [],
 ])

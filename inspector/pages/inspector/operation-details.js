@@ -68,14 +68,16 @@ export function details(operation, now, begin) {
  * @param {(command: string, values: Record<string, any>) => void} begin
  */
 function settlementButtons({ entry, kind, status, path }, begin) {
-  const isRetrying = isOpen(status) && entry?.attempts > 0
+  const isInDoubt = status === "inDoubt"
+  const isRetrying = isInDoubt || isOpen(status) && entry?.attempts > 0
   const isOwed = entry?.rollbackState === "owed"
   /** @param {string} command @param {string} title */
   const button = (command, title) => h("button", { onclick: () => begin(command, { step: path }) }, title)
   return (isRetrying || isOwed) && h("p.buttons",
     isRetrying && button("fail", "Fail step…"),
     kind === "rollback" ? button("completeRollback", "Complete rollback…")
-      : button("complete", "Complete step…"))
+      : button("complete", "Complete step…"),
+    isInDoubt && button("repeat", "Attempt again…"))
 }
 
 /** @param {string} name @param {string} text */
@@ -95,8 +97,8 @@ function failedAttempts({ failures = [], attempts = 0, status }, now) {
   /** @type {{ failure: any, first: number, last: number }[]} */
   const rows = []
   // The history keeps the last ones.
-  const failed = ["retrying", "failed", "timedOut"].includes(status) ? attempts : attempts - 1
-  const attempted = failures.filter(({ type }) => type !== "FailedByOperator")
+  const failed = ["retrying", "failed", "timedOut", "inDoubt"].includes(status) ? attempts : attempts - 1
+  const attempted = failures.filter(({ type }) => !["FailedByOperator", "Recovered"].includes(type))
   const before = Math.max(0, failed - attempted.length)
   attempted.forEach((failure, place) => {
     const last = rows[rows.length - 1]

@@ -23,7 +23,7 @@ const dialogs = {
   "runs cancel": ["cancel"],
   "runs complete": ["complete", { step: "step", reason: "reason" }],
   "runs fail": ["fail", { step: "step" }],
-  "runs recover": ["recover"],
+  "runs recover": ["recover", { repeat: "step" }],
   "runs resolve": ["resolve", { id: "id", reason: "reason" }],
   "runs restart": ["restart", { rollback: "rollback" }],
   "runs resume": ["resume"],
@@ -57,9 +57,12 @@ export function controlOf(remedy) {
   /** @type {Record<string, any>} */
   const values = {}
   for (const [option, value] of optionsIn(words)) {
+    // The dialog asks for the result, which the remedy reads from a file.
+    if (option === "result") continue
     if (!Object.hasOwn(fields, option)) return undefined
     values[fields[option]] = numbers.includes(option) ? exactNumber(String(value)) : value
   }
+  if (command === "recover" && values.step) return { command: "repeat", values }
   // A rollback has no result, so its dialog differs from that of a step.
   const isRollback = command === "complete" && values.step?.endsWith("/#0")
   return { command: isRollback ? "completeRollback" : command, values }

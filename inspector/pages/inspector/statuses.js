@@ -17,6 +17,8 @@ export const groups = {
 
 const groupOfStatus = new Map(
   Object.entries(groups).flatMap(([name, group]) => group.statuses.map(status => [status, name])))
+// Only an operation has this status, so no filter of runs includes it.
+groupOfStatus.set("inDoubt", "stuck")
 
 /** @param {string | undefined} status of a run or an operation */
 export const groupOf = status => groupOfStatus.get(status ?? "") ?? "none"
@@ -37,13 +39,13 @@ export function titleInCensus(group, counts) {
 export const iconOf = status => status === "timedOut" ? "◔" : groups[groupOf(status)]?.icon ?? "·"
 
 const labels = {
-  rollingBack: "rolling back", timedOut: "timed out", "": "status unknown",
+  rollingBack: "rolling back", timedOut: "timed out", inDoubt: "in doubt", "": "status unknown",
 }
 /** @param {string | undefined} status */
 export const wordOf = status => status === undefined ? "no run" : labels[status] ?? status
 
 /** Whether an operation is in progress. @param {string} status */
-export const isOpen = status => ["running", "retrying", "sleeping", "waiting"].includes(status)
+export const isOpen = status => ["running", "retrying", "sleeping", "waiting", "inDoubt"].includes(status)
 
 /** Whether a run has ended. @param {string | undefined} status */
 export const hasEnded = status => ["completed", "failed", "cancelled"].includes(status ?? "")

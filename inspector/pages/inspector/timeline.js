@@ -156,7 +156,7 @@ export class RunTimeline extends View {
     const latest = [...this.#rows].reverse()
     // The header names the first step that is retrying.
     const retrying = this.selected ? undefined
-      : this.#rows.find(({ operation }) => operation?.status === "retrying")
+      : this.#rows.find(({ operation }) => ["retrying", "inDoubt"].includes(operation?.status ?? ""))
     const row = retrying ?? latest.find(isWanted)
       ?? (this.tree?.end === undefined ? latest[0] : undefined)
     // What stands above the list may grow yet.

@@ -6,7 +6,7 @@ import ArgumentParser
 extension RunsCommand {
     struct Fail: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
-            abstract: "Fail a retrying step without further attempts.",
+            abstract: "Fail a retrying step or an operation in doubt, without further attempts.",
             discussion: """
                 The workflow receives a StepFailure, so rollbacks, redeliveries and dead letters follow as \
                 usual. An attempt may have taken effect, so use --preview to see whether the step is rolled \
@@ -23,7 +23,8 @@ extension RunsCommand {
             abstract: "Record that you have performed a step or a rollback by hand, and run its commit.",
             discussion: """
                 The step's body does not run again, but its commit and any later rollback do. A result of \
-                the wrong type is rejected before anything changes. A paused run stays paused. For a \
+                the wrong type is rejected before anything changes. A paused run stays paused. The \
+                command also settles an operation in doubt, and the failed step of a failed run. For a \
                 retrying or owed rollback, pass --step OPERATION/#0: only its `rollbackCommit:` then runs, \
                 or the whole rollback of a turn, so do not also correct the actor's state.
                 """)

@@ -245,6 +245,12 @@ struct ForkRunner {
     ) {
         guard recorder.isOpen(scope), let fork = state.activeForks[node] else { return }
         host.touch()
+        if recorder.doubts.holds(scope, of: node, succeeds: result.completesBranch) {
+            recorder.doubts.hold(
+                scope, of: node, among: { scopes(of: fork, ended: false) },
+                resume: { branchReturned(index, of: node, at: scope, result: result) })
+            return
+        }
         do {
             try recorder.leave(scope)
         } catch {
@@ -256,10 +262,6 @@ struct ForkRunner {
             perform(shared.core.finishBranch(index, at: scope, of: node, as: .cancelled), of: fork)
             return
         }
-        let isHeld: Bool = DoubtGate(host, shared).hold(
-            scope, of: node, succeeds: (try? result.get()) != nil, among: { scopes(of: fork, ended: false) },
-            resume: { branchReturned(index, of: node, at: scope, result: result) })
-        if isHeld { return }
         if case .success(let value) = result, fork.resultBytes + value.bytes.count > RecordedValue.bytesMax,
             !fork.request.branches[index].failsIfOversized
         {
@@ -437,6 +439,14 @@ struct ForkRunner {
             recorder.rejections.noteCancellation(at: fork.node)
             fork.call.failAtEpochEnd()
         }
+    }
+}
+
+extension Result<RecordedValue, any Error> {
+    /// Whether the fork counts the branch as completed. The error of a body ends its race like a value.
+    fileprivate var completesBranch: Bool {
+        guard case .failure(let error) = self else { return true }
+        return error is BodyFailure
     }
 }
 

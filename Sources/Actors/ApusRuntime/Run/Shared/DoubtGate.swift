@@ -59,21 +59,27 @@ struct DoubtGate {
 
     // MARK: Holding branches
 
-    /// Holds a branch whose outcome would cancel an operation in doubt, and calls `resume` later.
-    /// - Returns: false if the fork can receive the outcome now.
+    /// Whether the outcome of a branch would cancel an operation in doubt.
+    func holds(_ branch: Node, of fork: Node, succeeds: Bool) -> Bool {
+        shared.core.forks[fork]?.cancelsOthers(ifBranchSucceeds: succeeds) == true
+            && !shared.core.history.isReplayOnly(branch) && !doubts(under: fork).isEmpty
+    }
+
+    private func doubts(under fork: Node) -> [HistoryPath] {
+        Doubts(in: shared.core.history).all(under: fork).map(\.path)
+    }
+
+    /// Makes a branch wait, and calls `resume` when its fork can receive its outcome.
     func hold(
-        _ branch: Node, of fork: Node, succeeds: Bool, among runningBranches: @escaping () -> [Node],
+        _ branch: Node, of fork: Node, among runningBranches: @escaping () -> [Node],
         resume: @escaping () -> Void
-    ) -> Bool {
-        guard shared.core.forks[fork]?.cancelsOthers(ifBranchSucceeds: succeeds) == true else { return false }
-        let doubts: [HistoryPath] = Doubts(in: shared.core.history).all(under: fork).map(\.path)
-        guard let first = doubts.first else { return false }
+    ) {
+        let doubts: [HistoryPath] = doubts(under: fork)
         let ticket: RunCore.Ticket = shared.core.wait(
-            for: .event(description: "the outcome of \"\(first)\""), at: branch, until: nil)
+            for: .event(description: "the outcome of an operation in doubt"), at: branch, until: nil)
         shared.heldBranches.append(
             HeldBranch(ticket: ticket, doubts: doubts, runningBranches: runningBranches, resume: resume))
         host.report(.waitBegan)
-        return true
     }
 
     /// Resumes the oldest held branch that no longer needs to wait.

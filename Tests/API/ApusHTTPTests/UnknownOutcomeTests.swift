@@ -1,0 +1,155 @@
+import Apus
+import ApusClient
+import ApusHTTP
+import ApusProtocol
+import ApusStubServer
+import ApusTesting
+import Synchronization
+import Testing
+
+private struct Receipt: Codable, Sendable { var id: String }
+private struct BankError: Error {}
+
+/// Pays in one step, whose body and form the test supplies.
+private struct Transfer: DurableActor {
+    typealias Body = @Sendable (_ url: String) async throws -> Void
+
+    var url: String = ""
+    var isReversible: Bool = false
+    var body: Body = { _ in }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        let retry = RetryPolicy(retries: nil, initial: .hours(1), factor: 1, cap: .hours(1))
+        guard isReversible else {
+            try await workflow.step("pay", retry: retry) { [url, body] in try await body(url) }
+            return
+        }
+        try await workflow.reversible("pay", input: url, retry: retry) { [body] url, _ in
+            try await body(url)
+        } rollback: { _, _ in
+        }
+    }
+}
+
+private struct Transfers: Registry { var transfer = Transfer() }
+
+/// Responds to each request with the next status of a script, and then repeats the last status.
+private final class Bank: Sendable {
+    /// Stand for a lost connection, and for a 201 with unexpected JSON.
+    static let lost: Int = 0
+    static let reshaped: Int = 1
+
+    private let script: Mutex<[Int]>
+
+    init(_ statuses: [Int]) { script = Mutex(statuses) }
+
+    func respond(to response: StubResponse) async throws {
+        let status: Int = script.withLock { $0.count > 1 ? $0.removeFirst() : $0[0] }
+        switch status {
+        case Self.lost: try await response.disconnect()
+        case Self.reshaped: try await response.send(201, body: Array("{}".utf8))
+        default:
+            try await response.send(
+                status, headers: ["Location": "/receipt"], body: Array(#"{"id":"t"}"#.utf8))
+        }
+    }
+}
+
+@Suite("Requests whose outcome is unknown", .timeLimit(.minutes(3)))
+struct UnknownOutcomeTests {
+    private static let post: Transfer.Body = { _ = try await HTTP.post($0 + "/pay").json(Receipt.self) }
+
+    /// Returns the run's status after `hours`, or `inDoubt`, and the requests that the bank has received.
+    private func pay(
+        _ statuses: [Int], hours: Int = 5, isReversible: Bool = false, body: @escaping Transfer.Body = post,
+        then next: (TestNode<Transfers>) async throws -> Void = { _ in }
+    ) async throws -> (status: String, requests: [StubRequest]) {
+        let bank = Bank(statuses)
+        var status: String = ""
+        let requests = try await withServer {
+            try await bank.respond(to: $1)
+        } _: { server in
+            let transfer = Transfer(url: server.url, isReversible: isReversible, body: body)
+            let node = try await TestNode(Transfers(transfer: transfer), timeout: .seconds(120))
+            try await node.client.transfer("a").create()
+            try await node.advance(by: .hours(hours) + .minutes(1))
+            try await next(node)
+            try await node.settle()
+            let run = try #require(try await node.client.transfer("a").snapshot().run)
+            status = run.waitingFor?.hasSuffix("in doubt") == true ? "inDoubt" : "\(run.status)"
+            await node.stop()
+        }
+        return (status, requests)
+    }
+
+    @Test(
+        "An executed request with an unusable response is in doubt",
+        arguments: [[Bank.reshaped], [303, 404]])
+    func unusableResponseIsInDoubt(statuses: [Int]) async throws {
+        let (status, requests) = try await pay(statuses)
+        #expect(status == "inDoubt")
+        #expect(requests.count { $0.method == "POST" } == 1)
+    }
+
+    @Test("Code can catch an undecodable response")
+    func undecodableResponseCanBeCaught() async throws {
+        let (status, _) = try await pay([Bank.reshaped], body: { try? await Self.post($0) })
+        #expect(status == "completed")
+    }
+
+    @Test(
+        "A reversible step and a request without a key still fail", arguments: [[Bank.reshaped], [503, 401]])
+    func otherRequestsFail(statuses: [Int]) async throws {
+        #expect(try await pay(statuses, isReversible: true).status == "failed")
+        let withoutKey: Transfer.Body = { url in
+            var call = HTTPCall("POST", url + "/pay")
+            call.sendsIdempotencyKey = false
+            _ = try await HTTP.sendExpectingSuccess(call).json(Receipt.self)
+        }
+        #expect(try await pay(statuses, body: withoutKey).status == "failed")
+    }
+
+    @Test("An inconclusive status is retried only after an unknown outcome", arguments: [401, 403, 404])
+    func inconclusiveStatusIsRetried(rejection: Int) async throws {
+        #expect(try await pay([Bank.lost, rejection, rejection, 201]).status == "completed")
+        #expect(try await pay([429, rejection, 201]).status == "failed")
+    }
+
+    @Test("Status 409 never fails a step after an unknown outcome")
+    func lateConflictIsRetried() async throws {
+        let statuses: [Int] = [Bank.lost] + Array(repeating: 409, count: 12) + [201]
+        #expect(try await pay(statuses, hours: 14).status == "completed")
+    }
+
+    @Test("A key is not reused after 24 hours, whatever the code does with errors", arguments: [false, true])
+    func expiredKeyIsNotSent(wrapsErrors: Bool) async throws {
+        let wrapping: Transfer.Body = { url in
+            do { try await Self.post(url) } catch { throw BankError() }
+        }
+        let (status, requests) = try await pay(
+            [504, 429], hours: 30, body: wrapsErrors ? wrapping : Self.post)
+        #expect(status == "inDoubt")
+        #expect((24...25).contains(requests.count))
+    }
+
+    @Test("A request that was never executed is sent after 24 hours")
+    func certainFailuresAreRetried() async throws {
+        let statuses: [Int] = Array(repeating: 429, count: 27) + [201]
+        #expect(try await pay(statuses, hours: 30).status == "completed")
+    }
+
+    @Test("An operator can send a request again under its expired key")
+    func repetitionSendsAgain() async throws {
+        let (status, requests) = try await pay(
+            [504] + Array(repeating: 429, count: 24) + [201], hours: 30,
+            then: { node in
+                var steering = Steering(.recover)
+                steering.repeats = ["pay"]
+                try await node.client.transfer("a").steer(steering)
+                try await node.advance(by: .hours(2))
+            })
+        #expect(status == "completed")
+        #expect(Set(requests.map { $0.headers["idempotency-key"] }).count == 1)
+        #expect(requests.first?.headers["idempotency-key"] != nil)
+    }
+}
