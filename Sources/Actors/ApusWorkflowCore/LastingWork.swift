@@ -23,7 +23,7 @@ package struct LastingWork {
 
     private func mayHaveSucceeded(_ entry: HistoryEntry, at node: WorkflowCore.Node) -> Bool {
         switch entry.operation {
-        case .loop: history.hasPrunedIterations(node)
+        case .loop: ScopeOutcomes(in: history).hasPrunedIterations(node)
         case .step(.failed, _, _, _): entry.operation.isOutcomeUnknown
         default: entry.operation.mayHaveTakenEffect(isFailure: isFailure)
         }
@@ -47,14 +47,5 @@ extension HistoryOperation {
             return sent.request != .awaitRun
         default: return false
         }
-    }
-}
-
-extension WorkflowCore {
-    /// Whether the history no longer has all finished iterations of a loop.
-    func hasPrunedIterations(_ loop: Node) -> Bool {
-        guard case .loop(let current, _, let result)? = recordedOperation(at: loop) else { return false }
-        if result != nil, iterations(of: loop, before: .max).isEmpty { return true }
-        return UInt64(iterations(of: loop, before: current).count) < current
     }
 }

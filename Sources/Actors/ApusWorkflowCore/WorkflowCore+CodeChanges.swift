@@ -13,17 +13,8 @@ extension WorkflowCore {
             && node(named: name, in: scope).map { recordedOperation(at: $0)?.isOpen ?? true } == true
     }
 
-    /// Whether an earlier execution has continued after a scope, so that its failure only replays.
-    package func hasContinued(after scope: Node) -> Bool {
-        if hasEnded(scope) { return true }
-        let own: Node = branch(of: scope)
-        return ancestors(of: scope).contains {
-            branch(of: $0) == own && items[Int($0.index)].unvisitedChildCount > 0
-        }
-    }
-
     /// Returns whether the history records the end of a scope or of an enclosing scope.
-    private func hasEnded(_ scope: Node) -> Bool {
+    func hasEnded(_ scope: Node) -> Bool {
         var index = Int(scope.index)
         while index > 0 {
             let item = items[index]

@@ -101,20 +101,8 @@ extension WorkflowCore {
         return search.recovery
     }
 
-    /// Returns the last operation of a failed run, if it is a deadline that has passed, or a deadline or a
-    /// `run(until:)` whose body has the run's last failed operation.
-    package func finalFailedBody(isFailure: ([UInt8]) -> Bool) -> HistoryPath? {
-        guard let race = finalRace(isFailure: isFailure),
-            let winner = recordedOperation(at: race)?.branches.first(where: \.hasCompleted)
-        else { return nil }
-        let path: HistoryPath = path(of: race)
-        if winner.role == .timer { return path }
-        let hasFailure: Bool = lastFailedOperation(isFailure: isFailure)?.isUnder(path) == true
-        return winner.role == .failedBody && hasFailure ? path : nil
-    }
-
     /// Returns the race with a winner that is the last operation of a failed run, if nothing can be retried.
-    private func finalRace(isFailure: ([UInt8]) -> Bool) -> Node? {
+    func finalRace(isFailure: ([UInt8]) -> Bool) -> Node? {
         var search = RecoverySearch(time: 0, receiveCounts: [:])
         let canRetry: Bool? = try? reopen(lastIn: 0, &search, isFailure)
         return canRetry == false ? search.wonRace.map(node) : nil

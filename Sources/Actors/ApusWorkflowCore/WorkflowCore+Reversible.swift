@@ -15,29 +15,9 @@ extension WorkflowCore {
         return entry
     }
 
-    /// Returns the branches of an ending or ended fork that have begun, and give no result.
-    package func unusedBranches(
-        of fork: Node, endingAs operation: HistoryOperation
-    ) -> [(scope: Node, record: BranchRecord)] {
-        operation.branches.compactMap { record in
-            guard !record.hasResult, let scope = node(named: record.name, in: fork) else { return nil }
-            return (scope, record)
-        }
-    }
-
     /// Returns the sequence numbers of the marks of a fork's branches, which end with the fork's entry.
     func branchMarks(of fork: Int32) -> [UInt64] {
         items[Int(fork)].children.values.compactMap { noResultMark(of: node($0))?.sequence }
-    }
-}
-
-extension HistoryOperation {
-    /// The branches of a join or a race.
-    var branches: [BranchRecord] {
-        switch self {
-        case .join(let branches), .race(let branches): branches
-        default: []
-        }
     }
 }
 

@@ -57,16 +57,6 @@ extension WorkflowCore {
         return names
     }
 
-    /// Returns the compensations that a checkpoint discards: those of the run, or of the innermost concurrent
-    /// branch around it. The body of a deadline or of `run(until:)` is not concurrent with other work.
-    package func rollbacks(before checkpoint: Node) -> [Node] {
-        var extent: Node = branch(of: checkpoint)
-        while [.deadlineBody, .stoppableBody].contains(form(of: extent)), let fork = parent(of: extent) {
-            extent = branch(of: fork)
-        }
-        return rollbacks(under: extent)
-    }
-
     /// Removes a compensation.
     /// - Returns: the sequence numbers of the entries to delete.
     package mutating func removeRollback(_ node: Node) -> [UInt64] {
@@ -96,8 +86,6 @@ extension WorkflowCore {
     }
 
     /// Whether a scope contains a compensation that is pending or deferred.
-    package func hasUnfinishedRollbacks(under scope: Node) -> Bool { needsRollbackCode(scope.index) }
-
     func needsRollbackCode(_ scope: Int32) -> Bool {
         rollbacksByAncestor[scope] != nil || deferredRollbacks.exist(under: scope)
     }

@@ -49,7 +49,7 @@ package struct WorkflowCore: Sendable {
     /// False if no iteration is skipped, which spares most runs the checks of `SkippedIterations`.
     package private(set) var mayHaveSkipMarks: Bool = false
     /// False if the history has no `ScopeNote`, which spares most runs their lookups.
-    private(set) var mayHaveNotes: Bool = false
+    package private(set) var mayHaveNotes: Bool = false
     /// Whether a rollback had already failed when the history was restored.
     package private(set) var hasRestoredFailedRollback: Bool = false
     /// For each scope, the path of an interrupted step that was just skipped with `removed`. See

@@ -53,7 +53,7 @@ struct CompensatedMessageTests {
 
     /// The work that follows the order.
     enum Work: CaseIterable {
-        case nothing, refunded, withoutRollback, final, finalIteration, finalInChild, owed
+        case nothing, refunded, withoutRollback, final, finalIteration, finalPage, finalInChild, owed
     }
 
     /// Where the order is afterward. It has two attempts.
@@ -74,6 +74,12 @@ struct CompensatedMessageTests {
                 (iteration, _) -> LoopStep<Int> in
                 try await iteration.pay(provider)
                 return .done(0)
+            }
+        case .finalPage:
+            try await workflow.forEach("pages", startingAt: 0) { _, _ in
+                ItemPage<Int, Int>([1], next: nil)
+            } each: { branch, _ in
+                try await Self.perform(.final, provider, in: &branch)
             }
         case .finalInChild: try await workflow.payInChild()
         case .owed:
@@ -158,7 +164,7 @@ struct CompensatedMessageTests {
         switch work {
         case .nothing, .refunded: reversal.isFailure ? .retried : .returned
         case .withoutRollback: .retried
-        case .final, .finalIteration, .finalInChild, .owed: .deadLetter
+        case .final, .finalIteration, .finalPage, .finalInChild, .owed: .deadLetter
         }
     }
 
@@ -188,7 +194,7 @@ struct CompensatedMessageTests {
             for scope in TestTier.choose(quick: [rotated], system: Scope.allCases) {
                 let shop: SagaShop = try run(reversal, scope, work).shop
                 #expect(try fate(in: shop) == expectedFate(after: work, reversal), "\(scope), \(work)")
-                let isFinal: Bool = [.final, .finalIteration, .finalInChild].contains(work)
+                let isFinal: Bool = [.final, .finalIteration, .finalPage, .finalInChild].contains(work)
                 #expect(shop.provider.balance == (isFinal ? 100 : 0), "\(scope), \(work)")
             }
         }
@@ -273,6 +279,15 @@ struct CompensatedMessageTests {
         #expect(try fate(in: shop) == .consumed)
         try shop.send(.cancel(rollback: false))
         #expect(try fate(in: shop) == .deadLetter && shop.owed().count == 1)
+    }
+
+    @Test("W288: a dead letter whose rollback is owed is not redelivered", arguments: Scope.allCases)
+    func owingLetterStays(scope: Scope) throws {
+        let shop: SagaShop = try run(.attempt, scope, .owed).shop
+        let error = #expect(throws: ActorError.self) {
+            try shop.send(.redeliver(queue: "orders:failed", message: nil, to: nil, body: nil))
+        }
+        #expect(error?.is(.rollbackOwed) == true)
     }
 
     @Test("W288: a message that `consume` has handled stays consumed")

@@ -198,7 +198,7 @@ extension ReadAdvice: ActorReader {
     /// Returns the deadline that has ended a failed run. `recover` retries nothing in it.
     private static func failedDeadline(of run: StoredRun) -> HistoryPath? {
         guard run.record.status == .failed else { return nil }
-        return run.history.finalFailedBody(isFailure: run.isFailure)
+        return ScopeOutcomes(in: run.history).finalFailedBody(isFailure: run.isFailure)
     }
 
     /// Returns the operation to which a rewind must return to repeat a deadline's body.

@@ -187,8 +187,10 @@ struct MessageFates {
         }
         var numbers: Set<UInt64> = []
         // One of the scopes can contain another.
-        return history.nodes(with: .holdsMessages, under: .root).flatMap(messages.all).map(\.delivery)
-            .filter { numbers.insert($0.message.number).inserted }
+        let scopes: [Node] = ScopeNotes.nodes(with: .holdsMessages, under: .root, in: history)
+        return scopes.flatMap(messages.all).map(\.delivery).filter {
+            numbers.insert($0.message.number).inserted
+        }
     }
 
     private func heldAtRestart() -> [Delivery] {

@@ -80,6 +80,20 @@ package struct Rollbacks {
     /// Whether a rollback has failed, and the run retries it in the background.
     package func isDeferred(_ node: Node) -> Bool { history.deferredRollbacks.contains(node.index) }
 
+    /// Whether a scope contains a rollback that is pending or deferred.
+    package func areUnfinished(under scope: Node) -> Bool { history.needsRollbackCode(scope.index) }
+
+    /// Returns the rollbacks that a checkpoint discards: those of the run, or of the innermost concurrent
+    /// branch around it. The body of a deadline or of `run(until:)` is not concurrent with other work.
+    package func discarded(by checkpoint: Node) -> [Node] {
+        let bodies: [ScopeForm] = [.deadlineBody, .stoppableBody]
+        var extent: Node = history.branch(of: checkpoint)
+        while bodies.contains(history.form(of: extent)), let fork = history.parent(of: extent) {
+            extent = history.branch(of: fork)
+        }
+        return history.rollbacks(under: extent)
+    }
+
     package var hasDeferred: Bool { !history.deferredRollbacks.all.isEmpty }
 
     /// Whether a rollback stands for the rollbacks that a loop has pruned, so that no code can perform it.
@@ -217,6 +231,8 @@ package struct Rollbacks {
 
     /// Finds the messages for which the operation of each rollback ran.
     package func work(of nodes: [Node]) -> [OwedWork] {
+        let outcomes = ScopeOutcomes(in: history)
+        var passedByScope: [Node: [Node: [UInt64]]] = [:]
         var messagesByScope: [Node: [UInt64]] = [:]
         return nodes.map { node in
             var messages: [UInt64] = []
@@ -225,8 +241,12 @@ package struct Rollbacks {
                 defer { child = scope }
                 // Skip a fork, which can have thousands of branches, and takes no message itself.
                 if history.branch(of: child) == child { continue }
-                let taken: [UInt64] = messagesByScope[scope] ?? history.firstNumbers(takenIn: scope)
-                messagesByScope[scope] = taken
+                let own: [UInt64] = messagesByScope[scope] ?? history.firstNumbers(takenIn: scope)
+                let passed: [Node: [UInt64]] = passedByScope[scope] ?? outcomes.firstNumbers(passedTo: scope)
+                messagesByScope[scope] = own
+                passedByScope[scope] = passed
+                // The other branches of the fork around the operation have nothing to do with it.
+                let taken: [UInt64] = own + passed.filter { $0.key != child }.values.joined().sorted()
                 messages += taken
                 if !taken.isEmpty, history.loop(of: scope) != nil {
                     return OwedWork(reference(to: node), messages: messages, isPerMessage: true)

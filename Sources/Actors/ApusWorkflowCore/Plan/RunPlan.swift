@@ -202,6 +202,11 @@ package struct StoredRun {
         !ScopeMessages(run: self) { _ in true }.all(in: scope).isEmpty
     }
 
+    /// Whether a scope has work that no rollback can reverse anymore, and that must not be repeated.
+    package func hasFinalWork(in scope: WorkflowCore.Node) -> Bool {
+        ScopeMessages(run: self) { _ in true }.work(in: scope).isFinal
+    }
+
     /// Decides on the messages of a scope that has failed or was interrupted. Its rollbacks must have ended.
     package func messages(releasedBy scope: WorkflowCore.Node, hasFailed: Bool) -> [PlannedMessage] {
         MessageFates(run: self).atEnd(of: scope, hasFailed: hasFailed)

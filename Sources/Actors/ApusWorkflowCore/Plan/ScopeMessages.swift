@@ -32,6 +32,8 @@ struct ScopeMessages {
             .sorted { $0.delivery.message.number < $1.delivery.message.number }
     }
 
+    func work(in scope: Node) -> RemainingWork { examine(scope, isInPastIteration: false).work }
+
     private func examine(_ node: Node, isInPastIteration: Bool) -> Part {
         let operation: HistoryOperation? = history.recordedOperation(at: node)
         let isPast: Bool = isPastIteration(node)
@@ -140,7 +142,7 @@ struct ScopeMessages {
     private func applyEnd(of scope: Node, to part: inout Part) {
         if case .loop? = history.recordedOperation(at: scope) {
             if history.has(.finalIterations, at: scope) { part.work.isFinal = true }
-            if history.hasPrunedIterations(scope) {
+            if ScopeOutcomes(in: history).hasPrunedIterations(scope) {
                 part.work = part.work.beside(RemainingWork(firstLasting: part.start))
             }
         }

@@ -23,7 +23,7 @@ struct RunActivity {
 
         /// Whether this is the branch of `Workflow.run(_:until:)` that waits for the stop message.
         func awaitsStop(_ history: WorkflowCore) -> Bool {
-            history.path(of: node).components.suffix(2) == [.name("stop"), .name("wait")]
+            history.form(of: history.branch(of: node)) == .stopWait
         }
 
         var failure: FailureRecord? {

@@ -13,6 +13,7 @@ struct BranchEnds {
     private var recorder: RunRecorder { RunRecorder(host, shared) }
     private var scopeEnds: ScopeEnds { ScopeEnds(host, shared) }
     private var history: WorkflowCore { shared.core.history }
+    private var outcomes: ScopeOutcomes { ScopeOutcomes(in: history) }
 
     /// Ends a branch whose code has returned or thrown. The rollbacks of a failed branch, and with them its
     /// messages, wait for the end of the fork.
@@ -34,7 +35,9 @@ struct BranchEnds {
         if host.kind.queues.isEmpty || branches.isEmpty { return RunChange() }
         // A first attempt has no entry until the fork has interrupted it.
         let hasOpenSteps: Bool = !shared.core.stepTickets(under: fork).isEmpty
-        func waits(_ branch: Node) -> Bool { hasOpenSteps || history.hasUnfinishedRollbacks(under: branch) }
+        func waits(_ branch: Node) -> Bool {
+            hasOpenSteps || Rollbacks(in: history).areUnfinished(under: branch)
+        }
         let endings = branches.filter { !waits($0) }.map { ScopeEnds.Ending(scope: $0, error: nil) }
         let released: RunChange = try scopeEnds.release(endings)
         return released + RunChange(operations: branches.filter(waits).flatMap(scopeEnds.hold))
@@ -42,7 +45,7 @@ struct BranchEnds {
 
     /// Marks the unfinished work of a body that a message has stopped. Call this while its steps are open.
     func markStoppedWork(of fork: Node, endingAs outcome: HistoryOperation) -> [TurnOperation] {
-        history.unusedBranches(of: fork, endingAs: outcome).filter(isStopped).flatMap {
+        outcomes.unusedBranches(of: fork, endingAs: outcome).filter(isStopped).flatMap {
             CompensationTable(host, shared).markInterruptedWork(in: $0.scope)
         }
     }
@@ -50,7 +53,7 @@ struct BranchEnds {
     /// Records that all other branches without a result are compensated as a whole.
     func markUnusedBranches(of fork: Node, endingAs outcome: HistoryOperation) -> [TurnOperation] {
         var operations: [TurnOperation] = []
-        for branch in history.unusedBranches(of: fork, endingAs: outcome) where !isStopped(branch) {
+        for branch in outcomes.unusedBranches(of: fork, endingAs: outcome) where !isStopped(branch) {
             operations += scopeEnds.remove([.provisional, .unfinished], from: branch.scope)
             guard history.lastRollback(under: branch.scope) != nil else { continue }
             operations.append(TurnOperation(shared.core.markUnused(branch: branch.scope, at: host.now)))
@@ -58,7 +61,7 @@ struct BranchEnds {
         return operations
     }
 
-    private func isStopped(_ branch: (scope: Node, record: BranchRecord)) -> Bool {
+    private func isStopped(_ branch: ScopeOutcomes.Branch) -> Bool {
         history.form(of: branch.scope) == .stoppableBody && !branch.record.hasFailed
     }
 
@@ -66,7 +69,7 @@ struct BranchEnds {
     /// - Parameter errors: The errors that branches have thrown in this execution.
     func holdingBranches(of fork: Node, errors: [Node: any Error]) -> [ScopeEnds.Ending] {
         guard !host.kind.queues.isEmpty, let outcome = history.recordedOperation(at: fork) else { return [] }
-        return history.unusedBranches(of: fork, endingAs: outcome).compactMap { scope, record in
+        return outcomes.unusedBranches(of: fork, endingAs: outcome).compactMap { scope, record in
             // Release 0.11 has also held the messages of handlers, but without a note.
             let isHolding: Bool =
                 history.has(.holdsMessages, at: scope)

@@ -186,6 +186,7 @@ struct ForkRunner {
     }
 
     private func form(of branch: ForkRequest.Branch, in request: ForkRequest) -> ScopeForm {
+        if branch.role == .stop { return .stopWait }
         guard branch.role == .body else { return .branch }
         return request.isStoppable ? .stoppableBody : .deadlineBody
     }

@@ -158,6 +158,8 @@ struct ScopeRunner {
             warnOfPrunedCompensations(in: loop, retained: retained)
             recordPrunedCompensations(of: loop, before: current - retained)
         }
+        // Otherwise the retained iterations show whether the loop's work is final.
+        if retained == 0 { recorder.scopeEnds.noteFinalWork(of: loop, before: current) }
         let deletions = shared.core.prune(loop, before: current - retained).map(
             TurnOperation.deleteEntry)
         host.addToCommit(deletions)

@@ -80,7 +80,8 @@ struct CompensationTable {
         // Replace any earlier entry: compensations run in reverse entry order, so entries must be ordered by
         // when their operations ended.
         let deletions = remove(of: operation)
-        let notes = shared.core.noteReversibleScopes(around: operation).map(TurnOperation.init)
+        let notes = ScopeNotes.addToReversibleScopes(around: operation, in: &shared.core).map(
+            TurnOperation.init)
         let node = shared.core.addRollback(to: operation)
         return deletions + notes + [recorder.addEntry(.unstartedRollback, at: node)]
     }
@@ -215,8 +216,13 @@ struct CompensationTable {
             return
         }
         let entry = recorder.addEntry(.checkpoint, at: node)
-        let deletions =
-            isLocal ? removeAll(under: scope) : shared.core.history.rollbacks(before: node).flatMap(delete)
+        let deletions: [TurnOperation]
+        if isLocal {
+            deletions = removeAll(under: scope)
+        } else {
+            let discarded: [Node] = Rollbacks(in: shared.core.history).discarded(by: node)
+            deletions = discarded.flatMap(delete)
+        }
         host.record([entry] + deletions, then: call.succeed)
     }
 

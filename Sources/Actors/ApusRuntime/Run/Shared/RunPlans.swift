@@ -57,6 +57,8 @@ struct RunPlans {
 
     func holdsMessages(in scope: Node) -> Bool { withoutQueues(shared.core.history).holdsMessages(in: scope) }
 
+    func hasFinalWork(in scope: Node) -> Bool { withoutQueues(shared.core.history).hasFinalWork(in: scope) }
+
     func messages(releasedBy scope: Node, hasFailed: Bool) -> [PlannedMessage] {
         withQueues(shared.core.history).messages(releasedBy: scope, hasFailed: hasFailed)
     }

@@ -43,22 +43,22 @@ struct ScopeEnds {
     // MARK: Notes
 
     func add(_ note: ScopeNote, to node: Node) -> [TurnOperation] {
-        shared.core.add(note, to: node).map { [TurnOperation($0)] } ?? []
+        ScopeNotes.add(note, to: node, in: &shared.core).map { [TurnOperation($0)] } ?? []
     }
 
     func remove(_ notes: [ScopeNote], from node: Node) -> [TurnOperation] {
-        shared.core.remove(notes, from: node).map(TurnOperation.deleteEntry)
+        ScopeNotes.remove(notes, from: node, in: &shared.core).map(TurnOperation.deleteEntry)
     }
 
     /// Adopts the form of a scope that has not ended. Earlier code may have begun it in another form.
     func enter(_ scope: Node, as form: ScopeForm) {
-        shared.core.setForm(form, of: scope)
+        ScopeNotes.setForm(form, of: scope, in: &shared.core)
         // A replay also enters the finished branches of a join, which must not get a note again.
         guard form != .branch, history.lastRollback(under: scope) != nil, !history.isReplayOnly(scope) else {
             return
         }
         if form == .plain { stage(remove([.provisional], from: scope)) }
-        stage(shared.core.noteReversibleScopes(around: scope).map(TurnOperation.init))
+        stage(ScopeNotes.addToReversibleScopes(around: scope, in: &shared.core).map(TurnOperation.init))
     }
 
     /// Notes that an operation is no lasting work of the tool around it. A tool runs in an `attempt`.
@@ -70,6 +70,15 @@ struct ScopeEnds {
         stage(add(.repeatable, to: operation))
     }
 
+    /// Notes that the iterations which a loop is about to prune have final work, so that a message before the
+    /// loop does not repeat it.
+    func noteFinalWork(of loop: Node, before end: UInt64) {
+        guard !host.kind.queues.isEmpty, !history.has(.finalIterations, at: loop),
+            history.iterations(of: loop, before: end).contains(where: plans.hasFinalWork)
+        else { return }
+        stage(add(.finalIterations, to: loop))
+    }
+
     private func stage(_ operations: [TurnOperation]) {
         if !operations.isEmpty { host.addToCommit(operations) }
     }
@@ -78,6 +87,7 @@ struct ScopeEnds {
 
     /// Ends a scope that has given its result.
     func succeed(_ scope: Node) throws(RunClosed) {
+        guard history.mayHaveNotes else { return }
         try codeContinues(in: scope)
         stage(remove([.provisional, .unfinished, .holdsMessages], from: scope))
     }
@@ -88,7 +98,7 @@ struct ScopeEnds {
         // During a replay for a rollback, the plan of the command or of the enclosing fork decides.
         if host.kind.queues.isEmpty || history.isReplayOnly(scope) { return RunChange() }
         let isHolding: Bool = history.has(.holdsMessages, at: scope)
-        guard isHolding || !history.hasContinued(after: scope) else { return RunChange() }
+        guard isHolding || !ScopeOutcomes(in: history).hasContinued(after: scope) else { return RunChange() }
         let ending = Ending(scope: scope, error: error)
         guard history.lastRollback(under: scope) != nil else { return try release([ending]) }
         stage(hold(scope))
@@ -146,7 +156,7 @@ struct ScopeEnds {
         var operations: [TurnOperation] = []
         var notifications: [() -> Void] = []
         for (ending, messages) in zip(endings, planned) {
-            let notes: [UInt64] = shared.core.removeAll(.holdsMessages, under: ending.scope)
+            let notes: [UInt64] = ScopeNotes.removeAll(.holdsMessages, under: ending.scope, in: &shared.core)
             operations += notes.map(TurnOperation.deleteEntry)
             if messages.isEmpty { continue }
             let change: RunChange = taken.apply(messages, because: ending.error ?? Self.interruption)
