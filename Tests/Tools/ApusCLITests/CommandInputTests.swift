@@ -76,12 +76,15 @@ final class CommandInputTests: Sendable {
                 remedies.formUnion(ProblemReason.allCases.flatMap { example.remedies(for: $0) })
             }
         }
+        var doubt = ProblemExample(address, status: .paused)
+        doubt.advice = ReadAdvice.Output { $0.doubt = text }
+        remedies.formUnion(doubt.remedies(for: .inDoubt))
         let body: String = try "@" + file("1".utf8)
         for remedy in remedies.map({ $0.adding(options: ["--node", "127.0.0.1:1"]) }) {
             #expect(Phrases.oneLine(remedy.command) == remedy.command)
             #expect(try words(of: remedy.command) == remedy.arguments)
             let parsed = try parse(
-                remedy.arguments.map { $0 == "@corrected.json" ? body : $0 })
+                remedy.arguments.map { ["@corrected.json", "@result.json"].contains($0) ? body : $0 })
             guard let run = parsed as? SchedulesCommand.Run else { continue }
             #expect(run.schedule.name == text)
             #expect(try run.target.actors.singleAddress == address)

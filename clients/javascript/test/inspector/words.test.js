@@ -204,6 +204,10 @@ test("a remedy opens the dialog of its command, unless the dialog would ignore a
   assert.equal(control("queues", "show", "a/b", "--queue", "q").view, "queues")
   assert.equal(control("queues", "redeliver", "a/b", "--body", "@corrected.json"), undefined)
   assert.equal(control("runs", "complete", "a/b", "--step", "charge/#0").command, "completeRollback")
+  assert.deepEqual(control("runs", "complete", "a/b", "--step", "pay", "--result", "@result.json"),
+    { command: "complete", values: { step: "pay" } })
+  assert.deepEqual(control("runs", "recover", "a/b", "--repeat", "pay"),
+    { command: "repeat", values: { step: "pay" } })
   assert.equal(control("tasks"), undefined)
 })
 
