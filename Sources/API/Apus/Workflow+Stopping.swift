@@ -174,6 +174,7 @@ private struct StoredFailure: Codable {
     var history: [String]
     var errorType: String?
     var errorJSON: String?
+    var isOutcomeUnknown: Bool?
 
     init(_ failure: StepFailure) {
         step = failure.step
@@ -182,15 +183,18 @@ private struct StoredFailure: Codable {
         attempts = failure.attempts
         timedOut = failure.timedOut
         history = failure.history
+        isOutcomeUnknown = failure.isOutcomeUnknown ? true : nil
         errorType = failure.value?.type
         errorJSON = failure.value.map { String(decoding: $0.json, as: UTF8.self) }
     }
 
     func stepFailure(reportFinding: (@Sendable (DeployFinding) -> Void)?) -> StepFailure {
-        StepFailure(
+        var failure = StepFailure(
             step: step, type: type, message: message, attempts: attempts, timedOut: timedOut,
             history: history,
             value: errorJSON.map { ErrorValue(type: errorType ?? "", json: Array($0.utf8)) },
             reportFinding: reportFinding)
+        failure.isOutcomeUnknown = isOutcomeUnknown ?? timedOut
+        return failure
     }
 }

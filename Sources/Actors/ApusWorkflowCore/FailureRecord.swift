@@ -87,6 +87,7 @@ extension FailureRecord {
         switch type {
         case "HTTPCallError": !message.hasPrefix("cannot connect")
         case "HTTPStatusError": message.split(separator: " ").dropFirst(3).first?.first == "5"
+        case "MCPError": true
         default: leavesOutcomeUnknown
         }
     }

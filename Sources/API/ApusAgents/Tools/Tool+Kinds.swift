@@ -57,7 +57,7 @@ extension Tool {
         _ timeout: Duration?,
         _ effect: @escaping @Sendable (ToolCall) async throws -> ToolOutput
     ) -> Tool {
-        var function = ToolFunction<Definition>(definition, approval: needsApproval) { call in
+        let function = ToolFunction<Definition>(definition, approval: needsApproval) { call in
             guard !call.isTruncated, RawJSON(parsing: call.arguments)?.isObject == true else {
                 throw SchemaMismatch("the arguments are not a complete JSON object")
             }
@@ -65,7 +65,6 @@ extension Tool {
         } execute: { workflow, call, site in
             try await workflow.runToolStep(site, retry, timeout) { try await effect(call) }
         }
-        function.retry = retry
         return Tool(content: .function(function))
     }
 
@@ -144,7 +143,7 @@ extension Tool {
 
     static func typedTool<Input: Codable & Sendable>(
         _ name: String, _ description: String, _ approval: ApprovalRule<Input>,
-        operation: RemovedOperation = .step, isAgent: Bool = false, retry: RetryPolicy? = nil,
+        operation: RemovedOperation = .step, isAgent: Bool = false,
         execute:
             @escaping @Sendable (inout Workflow<Definition>, Input, ToolCallContext<Definition>) async throws
             ->
@@ -157,7 +156,6 @@ extension Tool {
             execute: execute)
         function.operation = operation
         function.isAgent = isAgent
-        function.retry = retry
         function.schemaProblem = schema.problem
         function.validate = { try schema.validate($0) }
         return Tool(content: .function(function))

@@ -10,7 +10,7 @@ extension Tool {
         retry: RetryPolicy = .upTo(3), timeout: Duration? = .seconds(30),
         _ body: @escaping @Sendable (Input, PromptOrigin) async throws -> Output
     ) -> Tool {
-        typedTool(name, description, needsApproval, retry: retry) { workflow, input, site in
+        typedTool(name, description, needsApproval) { workflow, input, site in
             try await workflow.runToolStep(site, retry, timeout) {
                 ToolOutput(try await body(input, site.origin ?? PromptOrigin()))
             }

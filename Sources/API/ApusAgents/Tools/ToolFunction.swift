@@ -17,8 +17,6 @@ struct ToolFunction<Definition: DurableActor>: Sendable {
     let needsApproval: (@Sendable (ToolCall) -> Bool)?
     /// The type of workflow operation that a call records in the history, under the name "tool".
     var operation: RemovedOperation = .step
-    /// The retry policy of a step tool.
-    var retry: RetryPolicy?
     /// Whether a call runs a sub-agent, which needs a share of the budget.
     var isAgent: Bool = false
     /// Explains why no complete JSON schema could be derived from the input type. It is nil if the schema is

@@ -3,18 +3,7 @@ import ApusProtocol
 import ApusWorkflowCore
 
 /// Decides whether a failed tool call may have had an effect, so that the model does not simply repeat it.
-///
-/// A recorded failure has neither the case of an `HTTPCallError` nor the status of an `HTTPStatusError`, so
-/// some calls without an effect count too.
 enum ToolOutcome {
-    /// The recorded types of the errors that can follow a successful request.
-    private static let inconclusiveTypes: Set<String> = [
-        "HTTPCallError", "MCPError", FailureRecord.timedOut, FailureRecord.interrupted,
-        FailureRecord.unstorableResult, FailureRecord.workerLost, FailureRecord.failedByOperator,
-        RunCore.crashFailureType,
-    ]
-    private static let statusType: String = "HTTPStatusError"
-
     /// Returns whether a failed workflow tool leaves work that may have succeeded and is not rolled back.
     ///
     /// The history does not distinguish a read from a write, so an error that the program has written for
@@ -24,17 +13,6 @@ enum ToolOutcome {
     ) async throws -> Bool {
         if isOwnError(error) { return false }
         return try await ScopeEffects.haveLastingWork(in: scope)
-    }
-
-    /// Returns whether the outcome of a step tool with the policy `retry`, or of a turn tool, is unknown.
-    static func isUnknown(after failure: StepFailure, retry: RetryPolicy?) -> Bool {
-        // A step tool is never retried after a rejection, so an earlier attempt may have succeeded.
-        if failure.attempts > 1 || failure.timedOut || inconclusiveTypes.contains(failure.type) {
-            return true
-        }
-        // Without retries, the number of attempts does not distinguish status 504 from status 404.
-        guard failure.type == statusType, retry?.isExhausted(after: 1) == true else { return false }
-        return failure.record.value?.decoded(as: ErrorSummary.self)?.rejectionReason == nil
     }
 
     /// Whether an error, or the error of each failed step or branch, is a `ToolError` or the program's own

@@ -180,8 +180,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             } catch let failure as StepFailure {
                 workflow.logToolFailure(failure, of: call)
                 let visible = ChatFailure(toolCallError: failure)
-                let isUnknown = ToolOutcome.isUnknown(after: failure, retry: functions[call.name]?.retry)
-                let output = ToolOutput(visible, mayHaveHadEffect: isUnknown)
+                let output = ToolOutput(visible, mayHaveHadEffect: failure.isOutcomeUnknown)
                 return try await fail(output, site, in: &workflow)
             }
         }
