@@ -7,6 +7,7 @@ import ApusProtocol
 ///
 /// Version 1, which the previous release still sends, lacks the request's origin, `stream`, and the `credit`
 /// and `search` calls.
+/// Version 3 appends a request's `callingActor`, and requires format version 11.
 package struct PeerCall: Sendable {
     package enum Body: Sendable {
         case request(ActorRequest)
@@ -23,7 +24,7 @@ package struct PeerCall: Sendable {
         case search(ActorSearch)
     }
 
-    package static let version: UInt8 = 2
+    package static let version: UInt8 = 3
     /// The maximum flow-control credit, in bytes. The limit is larger than any stream needs, and prevents
     /// overflow when credits are added.
     static let creditMax = 1 << 30
@@ -50,7 +51,9 @@ package struct PeerCall: Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(version: Self.version, capacity: 128)
+        var version: UInt8 = 2
+        if case .request(let request) = body, request.callingActor != nil { version = 3 }
+        var writer = ByteWriter(version: version, capacity: 128)
         writer.varint(id)
         if let destination {
             writer.byte(Self.destinationTag)
@@ -63,6 +66,7 @@ package struct PeerCall: Sendable {
             if !request.createsAbsentActor { request.context?.scopes.insert(Self.existingActorBit) }
             writer.optional(request.encodedOrigin) { $0.blob($1) }
             writer.optional(stream) { $0.streamStart($1) }
+            if let caller = request.callingActor { writer.address(caller) }
         case .abandon: writer.byte(2)
         case .list(let kind, let after, let limit):
             writer.byte(3)
@@ -107,6 +111,7 @@ package struct PeerCall: Sendable {
                 if request.context == nil { request.actorTrace = origin?.trace }
                 stream = try reader.optional { reader throws(WireError) in try reader.streamStart() }
             }
+            if version > 2 { request.callingActor = try reader.address() }
             body = .request(request)
         case 2: body = .abandon
         case 3:

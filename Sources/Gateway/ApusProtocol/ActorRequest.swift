@@ -93,6 +93,9 @@ package struct ActorRequest: Sendable {
     package var context: RequestContext?
     /// The trace of a request that an actor sent. A client's trace is part of `context`.
     package var actorTrace: TraceContext?
+    /// The actor whose asynchronous action makes this call. The reply waits until that actor has received the
+    /// target's earlier messages.
+    package var callingActor: ActorAddress?
     package var trace: TraceContext? { context?.trace ?? actorTrace }
     /// The encoded `RequestOrigin`, which is stored with a queued message or sent with a forwarded request.
     package var encodedOrigin: [UInt8]? { RequestOrigin(client: context, trace: trace).encoded() }

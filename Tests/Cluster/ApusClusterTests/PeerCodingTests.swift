@@ -165,10 +165,24 @@ struct PeerCodingTests {
         }
     }
 
+    @Test("Only a request with a calling actor has version three")
+    func callingActorNeedsVersionThree() throws {
+        let address: ActorAddress = try #require(ActorAddress(path: "a/b"))
+        var request = ActorRequest(target: address, operation: .describe)
+        let plain: [UInt8] = PeerCall(id: 1, body: .request(request)).encoded()
+        request.callingActor = address
+        let bytes: [UInt8] = PeerCall(id: 1, body: .request(request)).encoded()
+        var caller = ByteWriter()
+        caller.address(address)
+        #expect(plain.first == 2)
+        #expect(bytes == [3] + plain.dropFirst() + caller.bytes)
+        #expect(try PeerCall.decode(bytes).encoded() == bytes)
+    }
+
     @Test("A newer version is rejected with an error that includes the version number")
     func newerVersionIsRejected() {
-        #expect(throws: WireError.version(what: "call between nodes", found: 3, newest: 2)) {
-            try PeerCall.decode([3, 0, 2])
+        #expect(throws: WireError.version(what: "call between nodes", found: 4, newest: 3)) {
+            try PeerCall.decode([4, 0, 2])
         }
         #expect(throws: WireError.version(what: "response between nodes", found: 3, newest: 2)) {
             try PeerResponse.decode([3, 0, 1, 6])

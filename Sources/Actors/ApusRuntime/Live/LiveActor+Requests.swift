@@ -1,6 +1,7 @@
 import Apus
 import ApusActorCore
 import ApusActorData
+import ApusBase
 import ApusProtocol
 import Logging
 
@@ -135,7 +136,7 @@ extension LiveActor {
         touch()
         do {
             let site: TurnSite = message.destroysTarget ? .hook("onDestroy") : .action(action)
-            let (reply, turn) = try turns.perform(
+            var (reply, turn) = try turns.perform(
                 site, in: message.trace, mayExceedOutboxLimit: message.isOneWay
             ) {
                 [now] () throws -> (ActorReply, TurnEffects?) in
@@ -144,8 +145,10 @@ extension LiveActor {
                     action, input, origin: .stored, at: now, outputBytesMax: ActorMessage.payloadBytesMax,
                     self)
             }
+            // Post the turn's messages first, so that the response follows them (W62).
+            let posted: [TurnOperation] = addToOutbox(exchange(&turn.posts, with: []))
             let operations =
-                [partition.inbox.markApplied(place)]
+                posted + [partition.inbox.markApplied(place)]
                 + partition.outbox.postResponse(message, at: place, .success(reply))
             if turn.isQuery {
                 partition.record(operations)

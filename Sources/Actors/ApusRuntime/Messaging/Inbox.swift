@@ -68,7 +68,8 @@ final class Inbox {
         var isHeld = false
         if case .perform(let start) = core.decision(for: batch) {
             for index in start..<batch.messages.count where !isHeld {
-                guard batch.flow == .answer || partition.outbox.hasRoomForResponse(to: batch.source) else {
+                let isResponse: Bool = batch.messages[index].isResponse
+                guard isResponse || partition.outbox.hasRoomForResponse(to: batch.source) else {
                     isHeld = true
                     continue
                 }
@@ -84,7 +85,7 @@ final class Inbox {
                         return done(.unavailable)
                     }
                     shard.counters.messagesReceived += 1
-                    if batch.flow != .answer {
+                    if !isResponse {
                         partition.countRequest(to: partition.actors.slot(at: batch.messages[index].target))
                     }
                 case .held: isHeld = true

@@ -31,6 +31,8 @@ final class Outbox {
     /// The callbacks of `whenAcknowledged`.
     private var acknowledgementWaiters:
         [(numbers: [PartitionID: UInt64], flow: MessageFlow, then: () -> Void)] = []
+    /// The replies of `holdReply` for each destination, with the message numbers that they await.
+    private var heldReplies: [PartitionID: [(number: UInt64, send: (_ isDelivered: Bool) -> Void)]] = [:]
     /// When to force the deletion of acknowledged messages, in microseconds of the monotonic clock.
     private var trimAt: UInt64?
     /// The actors that have sent messages despite a full outbox, grouped by destination partition. Each actor
@@ -57,6 +59,7 @@ final class Outbox {
     func end() {
         core = OutboxCore()
         acknowledgementWaiters = []
+        abandonReplies()
     }
 
     private func updateBudget() {
@@ -107,6 +110,9 @@ final class Outbox {
         message.hasUnregisteredTarget =
             !message.isResponse && !message.target.isLimit && shard.kinds[message.target.kind.name] == nil
         let destination = shard.ring.partition(of: message.target)
+        message.followsMessages =
+            message.isAnswer && core.lastPendingNumber(on: message.route, to: destination) != nil
+            && shard.store.formatVersion.supports(.orderedResponses)
         let (number, operation) = core.post(
             message, to: destination, at: partition.position.next, era: era,
             fitsInMemory: shard.courier.budget.hasRoom(for: message.byteCount))
@@ -141,6 +147,41 @@ final class Outbox {
         let answer = ActorMessage(
             sender: message.target, target: message.sender, actorID: message.actorID, content: content)
         return [post(answer).operation]
+    }
+
+    /// Holds the reply to an asynchronous action's call until the caller has received the callee's earlier
+    /// messages (W62). `send` is called once, with false if the epoch ends first.
+    func holdReply(
+        from callee: ActorAddress, to caller: ActorAddress, send: @escaping (_ isDelivered: Bool) -> Void
+    ) {
+        let destination: PartitionID = shard.ring.partition(of: caller)
+        let route = MessageRoute(from: callee, to: caller)
+        guard let number = core.lastPendingNumber(on: route, to: destination) else {
+            send(true)
+            return
+        }
+        if shard.isStopping {
+            send(false)
+        } else {
+            heldReplies[destination, default: []].append((number, send))
+        }
+    }
+
+    private func releaseReplies(to destination: PartitionID) {
+        for reply in heldReplies.removeValue(forKey: destination) ?? [] {
+            if core.isAcknowledged(reply.number, by: destination, flow: .request) {
+                reply.send(true)
+            } else {
+                heldReplies[destination, default: []].append(reply)
+            }
+        }
+    }
+
+    /// Ends the held replies, so that their callers ask the partition's next owner.
+    func abandonReplies() {
+        for (_, replies) in exchange(&heldReplies, with: [:]).sorted(by: { $0.key < $1.key }) {
+            for reply in replies { reply.send(false) }
+        }
     }
 
     /// Removes the messages of a record that was rejected.
@@ -268,6 +309,7 @@ final class Outbox {
         }
         if !overflows.isEmpty, core.hasRoom(for: 1, 0, to: destination) { overflows[destination] = nil }
         notifyWaiters()
+        releaseReplies(to: destination)
         if core.untrimmedCount >= Self.trimThreshold {
             partition.record([])
         } else if core.untrimmedCount > 0, trimAt == nil {

@@ -100,12 +100,11 @@ final class StoredCalls {
                 guard address ?? message.target == message.target else { continue }
                 let place = try InboxPosition(id: item.id, in: partition)
                 repeated.insert(item.id)
-                // A withdrawal must not overtake its wait.
-                let keepsOrder = message.isSend || message.awaitsRun
-                if keepsOrder { postedMessageCount += 1 }
+                // No later message, response or withdrawal may overtake the call.
+                postedMessageCount += 1
                 // Run each call in a separate job, because user code may trap.
                 shard.post {
-                    if keepsOrder { place.partition.calls.postedMessageCount -= 1 }
+                    place.partition.calls.postedMessageCount -= 1
                     place.partition.calls.perform(message, place)
                 }
             }
@@ -368,13 +367,6 @@ extension ActorRequest.Operation {
 
 extension ActorMessage {
     var isSend: Bool { if case .send = content { true } else { false } }
-
-    fileprivate var awaitsRun: Bool {
-        switch content {
-        case .awaitRun, .withdrawWait: true
-        default: false
-        }
-    }
 
     fileprivate var startsRun: Bool {
         switch content {

@@ -46,6 +46,9 @@ final class GracefulStop {
             slot.queue.failUnstarted(.stoppingBeforeStart)
             for work in exchange(&slot.queue.afterUnload, with: []) { work() }
         }
-        for partition in shard.partitions.values { partition.loader.end() }
+        for partition in shard.partitions.values {
+            partition.loader.end()
+            partition.outbox.abandonReplies()
+        }
     }
 }

@@ -61,6 +61,11 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     /// The input of a stored call or a firing comes from an actor.
     var inputOrigin: InputOrigin { isStoredCall || scheduledAt != nil ? .stored : .client }
 
+    /// Whether this is a stored call that the later messages and responses of its sender must not overtake.
+    var keepsOrder: Bool {
+        if case .request = request.operation { isStoredCall } else { isOneWay }
+    }
+
     /// Whether the caller may use the request. The shard is known only between `begin(in:)` and the reply.
     private var isOnShard: Bool { ownedPartition?.shard.isOnShard ?? true }
 
@@ -88,9 +93,19 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
 
     /// Sends the reply. Later calls have no effect.
     func reply(_ result: Result<ActorReply, ActorError>) {
-        let replyHandler = replyHandler
+        guard let replyHandler else {
+            abandon()
+            return
+        }
+        let partition: OwnedPartition? = ownedPartition
         abandon()
-        replyHandler?(result)
+        guard let caller = request.callingActor, let partition else {
+            replyHandler(result)
+            return
+        }
+        partition.outbox.holdReply(from: request.target, to: caller) { isDelivered in
+            replyHandler(isDelivered ? result : .failure(.moved))
+        }
     }
 
     /// Sends a part of a streamed reply, unless the request has finished.

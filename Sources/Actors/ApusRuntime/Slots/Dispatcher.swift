@@ -36,10 +36,10 @@ final class Dispatcher {
     /// Whether a message would overtake an earlier call of its sender that is about to start.
     func hasCall(before message: ActorMessage) -> Bool {
         guard let slot = partition.actors.slot(at: message.target) else { return false }
-        if isBusy, slot.queue.hasReadyOneWayCall(from: message.sender) { return true }
+        if isBusy, slot.queue.hasReadyOrderedCall(from: message.sender) { return true }
         // `Inbox` itself waits for the end of a turn or an unload.
         guard let actor = slot.actor, actor.lifecycle.isActive, actor.turnSite == nil else { return false }
-        return slot.queue.hasBlockedOneWayCall(from: message.sender)
+        return slot.queue.hasBlockedOrderedCall(from: message.sender)
     }
 
     /// Retries the requests that were queued because the actor was busy.

@@ -90,12 +90,12 @@ final class WaitQueue {
         return readyRequests.popFirst()
     }
 
-    func hasReadyOneWayCall(from sender: ActorAddress) -> Bool {
-        readyRequests.contains { $0.isOneWay && $0.sender == sender }
+    func hasReadyOrderedCall(from sender: ActorAddress) -> Bool {
+        readyRequests.contains { $0.keepsOrder && $0.sender == sender }
     }
 
-    func hasBlockedOneWayCall(from sender: ActorAddress) -> Bool {
-        blockedRequests.contains { $0.isOneWay && $0.sender == sender }
+    func hasBlockedOrderedCall(from sender: ActorAddress) -> Bool {
+        blockedRequests.contains { $0.keepsOrder && $0.sender == sender }
     }
 
     func failUnstarted(_ error: ActorError) {

@@ -221,6 +221,9 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
                 target: outgoing.target, operation: .action(outgoing.action, input: Payload(outgoing.input)),
                 timeLeftMillis: deadline > now ? (deadline - now) / 1_000 : 0)
             request.actorTrace = action.trace
+            if actor.shard.store.formatVersion.supports(.orderedResponses) {
+                request.callingActor = actor.address
+            }
             let executor = actor.shard.executor
             actor.shard.sendRequest(request) { result in
                 executor.perform { self.callEnded(call, to: outgoing, with: result) }

@@ -14,6 +14,12 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case branchRoles
     /// A step records whether an attempt had an unknown outcome, if its failures do not show that.
     case unknownOutcomes
+    /// A response between actors follows its sender's earlier messages.
+    case orderedResponses
+    /// A dead letter records that its sender has received an error.
+    case answeredDeadLetters
+    /// A firing stores the seed of its idempotency key.
+    case firingKeySeeds
 
     /// The oldest format version that supports the feature.
     package var firstVersion: FormatVersion { .v11 }

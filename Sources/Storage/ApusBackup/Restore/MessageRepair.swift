@@ -284,15 +284,17 @@ package struct MessageRepair {
             try TurnOperation.itemNumber(Array(call.id.suffix(MemoryLayout<UInt64>.size)))
         }
 
-        let flow = MessageFlow.answer.rawValue
-        let received = count(.received, flow: .answer, at: caller, peer: callee)
-        let undelivered = try store.items(
-            of: .partition, space: .outbox,
-            from: Self.outboxID(flow: flow, peer: caller, number: received + 1),
-            through: Self.outboxID(flow: flow, peer: caller, number: .max))
-        for item in undelivered {
-            if case .answer(let number, _) = try ActorMessage.decode(item.body).content {
-                numbers.append(number)
+        // A response that follows earlier messages is in the request stream.
+        for flow in [MessageFlow.answer, .request] {
+            let received = count(.received, flow: flow, at: caller, peer: callee)
+            let undelivered = try store.items(
+                of: .partition, space: .outbox,
+                from: Self.outboxID(flow: flow.rawValue, peer: caller, number: received + 1),
+                through: Self.outboxID(flow: flow.rawValue, peer: caller, number: .max))
+            for item in undelivered {
+                if case .answer(let number, _) = try ActorMessage.decode(item.body).content {
+                    numbers.append(number)
+                }
             }
         }
         return Set(numbers)

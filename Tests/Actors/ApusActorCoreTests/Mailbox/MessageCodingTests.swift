@@ -53,8 +53,8 @@ struct MessageCodingTests {
             }
             #expect(throws: WireError.self) { try ActorMessage.decode(whole + [0]) }
         }
-        #expect(throws: WireError.version(what: "actor message", found: 6, newest: 5)) {
-            try ActorMessage.decode([6])
+        #expect(throws: WireError.version(what: "actor message", found: 7, newest: 6)) {
+            try ActorMessage.decode([7])
         }
         #expect(throws: WireError.unknown(what: "message content", value: 6)) {
             try ActorMessage.decode(Self.headerBytes + [6])
@@ -91,6 +91,16 @@ struct MessageCodingTests {
             #expect(Self.message(content).encoded() == stored, "\(content)")
             #expect(try ActorMessage.decode(stored).content == content)
         }
+    }
+
+    @Test("An answer that follows messages has version six, and is in the request flow")
+    func followingAnswerHasVersionSix() throws {
+        var answer: ActorMessage = Self.message(.answer(to: 300, reply: [5]))
+        answer.followsMessages = true
+        #expect(answer.encoded() == [6] + Self.headerBytes + [3, 0xAC, 2, 1, 5])
+        #expect(try ActorMessage.decode(answer.encoded()).flow == .request)
+        let call: ActorMessage = Self.message(.call(action: "a", input: []))
+        #expect(throws: WireError.self) { try ActorMessage.decode([6] + call.encoded()) }
     }
 
     @Test("A traced message has version two")

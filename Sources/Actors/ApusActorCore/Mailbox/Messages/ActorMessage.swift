@@ -5,9 +5,9 @@ import ApusWorkflowCore
 /// A message from one actor to another, or the response to such a message (W60).
 package struct ActorMessage: Hashable, Sendable {
     /// The newest encoding version. Version 2 appends the trace context, and version 3 the work hash. Version
-    /// 4 has the layout of version 3, and marks a one-way call. Version 5 marks `hasUnregisteredTarget`. A
-    /// message is written in the oldest version that can represent it.
-    package static let version: UInt8 = 5
+    /// 4 has the layout of version 3, and marks a one-way call. Version 5 marks `hasUnregisteredTarget`, and
+    /// version 6 `followsMessages`. A message is written in the oldest version that can represent it.
+    package static let version: UInt8 = 6
     /// The maximum size of a body, input or output.
     package static let payloadBytesMax = 1 << 20
 
@@ -60,6 +60,9 @@ package struct ActorMessage: Hashable, Sendable {
     /// Whether the target's kind is unregistered on the sending node. If so, delivery does not wait for a
     /// deployment to add that kind. The flag is encoded as an extra leading byte with the value 5.
     package var hasUnregisteredTarget: Bool = false
+    /// Whether this answer travels in the request flow, behind its sender's earlier messages to the same
+    /// target (W62). The flag is encoded as an extra leading byte with the value 6.
+    package var followsMessages: Bool = false
 
     package init(sender: ActorAddress, target: ActorAddress, actorID: ActorID, content: Content) {
         self.sender = sender
@@ -83,12 +86,17 @@ package struct ActorMessage: Hashable, Sendable {
         }
     }
 
+    /// Whether this is the response to a call.
+    package var isAnswer: Bool { if case .answer = content { true } else { false } }
+
+    package var route: MessageRoute { MessageRoute(from: sender, to: target) }
+
     /// Whether this call destroys its target.
     package var destroysTarget: Bool { if case .destroy = content { true } else { false } }
 
     package var flow: MessageFlow {
         if case .limit(_, usesLimitFlow: true) = content, target.isLimit { return .limit }
-        return isResponse ? .answer : .request
+        return isResponse && !followsMessages ? .answer : .request
     }
 
     /// The approximate size in storage.
@@ -111,7 +119,11 @@ package struct ActorMessage: Hashable, Sendable {
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: byteCount)
-        if hasUnregisteredTarget { writer.byte(5) }
+        if followsMessages {
+            writer.byte(6)
+        } else if hasUnregisteredTarget {
+            writer.byte(5)
+        }
         writer.byte(isOneWay ? 4 : workHash != nil ? 3 : encodedTrace != nil ? 2 : 1)
         writer.address(sender)
         writer.address(target)
@@ -151,7 +163,7 @@ package struct ActorMessage: Hashable, Sendable {
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ActorMessage {
         var reader = ByteReader(bytes)
         let first = try reader.byte()
-        let version = first == 5 ? try reader.byte() : first
+        let version = first == 5 || first == 6 ? try reader.byte() : first
         guard 1...4 ~= version else {
             throw .version(what: "actor message", found: UInt64(version), newest: UInt64(Self.version))
         }
@@ -180,6 +192,10 @@ package struct ActorMessage: Hashable, Sendable {
         }
         var message = ActorMessage(sender: sender, target: target, actorID: actorID, content: content)
         (message.isOneWay, message.hasUnregisteredTarget) = (version == 4, first == 5)
+        message.followsMessages = first == 6
+        guard message.isAnswer || !message.followsMessages else {
+            throw .invalid("only an answer can follow messages")
+        }
         if version > 2 {
             message.workHash = try reader.fixed(UInt64.self)
             message.encodedTrace = try reader.optional { reader throws(WireError) in try reader.blob() }

@@ -1,11 +1,11 @@
 import ApusBase
 
-/// The category of a message stream between two partitions. Responses use their own stream to avoid deadlock:
-/// a response must not wait behind a message whose queue stays full until that response arrives.
+/// The category of a message stream between two partitions. Responses have their own stream to avoid deadlock:
+/// a request waits while its response would have no room, so responses must always be able to leave.
 package enum MessageFlow: UInt8, CaseIterable, Comparable, Sendable {
-    /// Sent messages and calls.
+    /// Sent messages, calls, and the answers that must not overtake them.
     case request = 1
-    /// Responses and returned messages.
+    /// All other answers, and returned messages.
     case answer = 2
     /// `LimitMessage` requests. They use their own stream so that a full actor queue cannot delay them.
     case limit = 3

@@ -8,6 +8,10 @@ import ApusBase
 /// most one batch in flight, which is resent until it is acknowledged. A later record deletes the
 /// acknowledged messages.
 ///
+/// The messages and answers of one `MessageRoute` keep their order (W62). An answer joins the request stream
+/// while that has earlier messages of its route, and is sent only after the route's earlier answers have been
+/// acknowledged. The answer stream never waits for another stream, so these waits form no cycle.
+///
 /// A message that does not fit in the `OutboxBudget` is dropped from memory, and later read in a page.
 package struct OutboxCore: Sendable {
     package struct Stream: Hashable, Comparable, Sendable {
@@ -148,6 +152,27 @@ package struct OutboxCore: Sendable {
         return state.lastAcknowledged >= number
     }
 
+    /// Returns a number in the request stream whose acknowledgement covers all messages on a route, or nil if
+    /// none is pending.
+    package func lastPendingNumber(on route: MessageRoute, to destination: PartitionID) -> UInt64? {
+        streams[Stream(destination: destination, flow: .request)]?.lastPendingNumber(on: route)
+    }
+
+    /// Returns how many messages the next batch of a stream may have. It ends before an answer that would
+    /// overtake one in the answer stream.
+    private func sendableCount(of stream: Stream) -> Int {
+        guard let state = streams[stream] else { return 0 }
+        let numbers: Range<UInt64> = state.batchNumbers
+        guard !state.followingAnswers.isEmpty,
+            let answers = streams[Stream(destination: stream.destination, flow: .answer)]
+        else { return numbers.count }
+        for (number, route) in state.followingAnswers {
+            guard numbers.contains(number) else { break }
+            if answers.lastPendingNumber(on: route) != nil { return Int(number - numbers.lowerBound) }
+        }
+        return numbers.count
+    }
+
     /// Adds a message that will be stored in the record at `position`.
     /// - Parameter fitsInMemory: If false, the message and the earlier ones of its stream are paged.
     /// - Returns: its number in its stream, and the operation to add to that record.
@@ -184,13 +209,14 @@ package struct OutboxCore: Sendable {
             guard let due = streams[stream].map({ $0.attempt?.deadline ?? $0.retryAt }), due <= now else {
                 continue
             }
+            let countMax: Int = sendableCount(of: stream)
             let messages = update(stream) { state in
                 // Resend a batch that has timed out. The destination ignores any messages that it has
                 // already applied.
                 if state.attempt != nil { state.failureCount = max(state.failureCount, 1) }
                 state.attempt = nil
                 state.retryAt = 0
-                return state.recentBatch(committed: committed)
+                return state.recentBatch(committed: committed, countMax: countMax)
             }
             guard !messages.isEmpty else { continue }
             shipments.append(beginAttempt(messages, of: stream, from: source, pageBytes: 0, now: now))
@@ -220,13 +246,15 @@ package struct OutboxCore: Sendable {
     /// The streams whose next batch is due, and must be read from the state store.
     package var streamsNeedingPages: [Stream] {
         guard pagedCount > 0 else { return [] }
-        return pendingStreams.filter { streams[$0]?.needsPage == true }.sorted()
+        return pendingStreams.filter { streams[$0]?.needsPage == true && sendableCount(of: $0) > 0 }.sorted()
     }
 
     /// Returns the next page of a stream, or nil if the stream does not need one now.
     package func page(of stream: Stream, bytesMax: Int) -> Page? {
         guard let state = streams[stream], state.needsPage else { return nil }
-        let numbers = state.batchNumbers.prefix(state.pageCount(bytesMax: bytesMax))
+        let count: Int = min(state.pageCount(bytesMax: bytesMax), sendableCount(of: stream))
+        guard count > 0 else { return nil }
+        let numbers = state.batchNumbers.prefix(count)
         return Page(
             stream: stream, firstID: Self.id(stream, numbers.lowerBound),
             lastID: Self.id(stream, numbers.upperBound - 1), position: state.lastRecord.position)

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusProtocol
 
 /// The unacknowledged messages of one stream of an `OutboxCore`, and the state of their delivery.
 ///
@@ -35,6 +36,10 @@ struct OutboxStream: Sendable {
     /// The messages after the paged ones, in order.
     private var recent: [Entry] = []
     private var recentBytes: Int = 0
+    /// The number of the last message on each route. A withdrawal can leave a number that is too high.
+    private var lastNumbersByRoute: [MessageRoute: UInt64] = [:]
+    /// The answers that travel behind earlier messages, in order.
+    private(set) var followingAnswers: [(number: UInt64, route: MessageRoute)] = []
     /// The position of the last record that added messages, and their number.
     private(set) var lastRecord: (position: LogPosition, count: Int) = (.zero, 0)
 
@@ -57,6 +62,12 @@ struct OutboxStream: Sendable {
         return usage
     }
 
+    /// Returns a number whose acknowledgement covers all messages on a route, or nil if none is pending.
+    func lastPendingNumber(on route: MessageRoute) -> UInt64? {
+        guard !isEmpty, let number = lastNumbersByRoute[route], number > lastAcknowledged else { return nil }
+        return min(number, lastNumber)
+    }
+
     mutating func append(_ message: ActorMessage, number: UInt64, at position: LogPosition) {
         assert(lastRecord.position <= position, "a stream's messages are in log order")
         assert(MessageEra.isSuccessor(number, of: lastNumber), "a stream has no gaps")
@@ -65,6 +76,11 @@ struct OutboxStream: Sendable {
         lastRecord = (position, lastRecord.position == position ? lastRecord.count + 1 : 1)
         recent.append(Entry(message: message, position: position))
         recentBytes += message.byteCount
+        // Returned messages and those of limits have no order relative to answers.
+        guard message.flow == .request || message.isAnswer && !message.sender.isLimit else { return }
+        let route: MessageRoute = message.route
+        lastNumbersByRoute[route] = number
+        if message.followsMessages { followingAnswers.append((number, route)) }
     }
 
     /// Drops the recent messages from memory.
@@ -87,6 +103,7 @@ struct OutboxStream: Sendable {
             }
         }
         lastRecord.count = 0
+        followingAnswers.removeAll { [lastNumber] in $0.number > lastNumber }
     }
 
     /// Removes the messages up to a number, which can be that of a message in a lost record.
@@ -109,7 +126,15 @@ struct OutboxStream: Sendable {
             pagedSizes = []
             recent = []
             numbers = []
+            lastNumbersByRoute = [:]
+            followingAnswers = []
             lastAcknowledged = number
+        } else if arrived > 0 {
+            followingAnswers.removeAll { $0.number <= number }
+            // Prune rarely, so that the cost for each message is constant.
+            if lastNumbersByRoute.count > 2 * count {
+                lastNumbersByRoute = lastNumbersByRoute.filter { $0.value > number }
+            }
         }
         if arrived > 0 { failureCount = 0 }
     }
@@ -122,11 +147,11 @@ struct OutboxStream: Sendable {
     }
 
     /// Returns the next batch if it is in memory and committed.
-    func recentBatch(committed: LogPosition) -> [ActorMessage] {
+    func recentBatch(committed: LogPosition, countMax: Int) -> [ActorMessage] {
         guard pagedSizes.isEmpty else { return [] }
         var messages: [ActorMessage] = []
         var bytes = 0
-        for entry in recent.prefix(batchNumbers.count) {
+        for entry in recent.prefix(countMax) {
             guard entry.position <= committed, bytes < MessageBatch.targetByteCount else { break }
             messages.append(entry.message)
             bytes += entry.message.byteCount
