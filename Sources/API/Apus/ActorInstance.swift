@@ -81,6 +81,8 @@ package protocol ActorKindDefinition: Sendable {
     var retainedEventCounts: [String: Int] { get }
     /// Fails with `actor.validation_error` if the input does not decode.
     func validate(input: [UInt8], origin: InputOrigin) throws(ActorError)
+    /// Whether two inputs of the actor are the same value. It runs the user's decoder.
+    func isSameInput(_ input: [UInt8], as stored: [UInt8]) -> Bool
     /// Fails with `actor.validation_error` if the action's input does not decode.
     func validate(input: [UInt8], of action: String, origin: InputOrigin) throws(ActorError)
     func makeInstance(
@@ -254,6 +256,10 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
 
     func validate(input: [UInt8], origin: InputOrigin) throws(ActorError) {
         _ = try PayloadCoding.decodeInput(Definition.Input.self, from: input, origin: origin)
+    }
+
+    func isSameInput(_ input: [UInt8], as stored: [UInt8]) -> Bool {
+        (try? TypedJSON(input, as: Definition.Input.self).matches(stored)) == true
     }
 
     func validate(input: [UInt8], of action: String, origin: InputOrigin) throws(ActorError) {

@@ -116,11 +116,11 @@ package enum ScopeEffects {
         try await workflow.driver.hasLastingWork(in: workflow.scope)
     }
 
-    /// Reports that the library will discard the pending rollbacks of the scope.
-    package static func reportDiscardedRollbacks<Definition>(
+    /// Makes the pending rollbacks of the scope owed, because their code no longer exists.
+    package static func abandonRollbacks<Definition>(
         in workflow: borrowing Workflow<Definition>, because reason: String
     ) async throws {
-        try await workflow.driver.reportDiscardedRollbacks(in: workflow.scope, because: reason)
+        try await workflow.driver.abandonRollbacks(in: workflow.scope, because: reason)
     }
 }
 

@@ -92,8 +92,8 @@ package protocol RunDriver: AnyObject, Sendable {
     @concurrent func markRepeatable(_ name: String, in scope: WorkflowCore.Node) async throws
     /// Whether a scope has work that may have succeeded, and that its compensation does not reverse.
     @concurrent func hasLastingWork(in scope: WorkflowCore.Node) async throws -> Bool
-    /// Reports to the log or the deploy check that the pending rollbacks of a scope will be discarded.
-    @concurrent func reportDiscardedRollbacks(
+    /// Makes the pending rollbacks of a scope owed, or reports them to the deploy check.
+    @concurrent func abandonRollbacks(
         in scope: WorkflowCore.Node, because reason: String) async throws
     /// Enters an `attempt` scope, whose failure can be returned as a value (W44).
     @concurrent func enterScope(

@@ -17,7 +17,7 @@ extension Turn {
     /// Schedules an action to run once after a delay, and replaces any schedule with the same name.
     ///
     /// If an asynchronous action that was scheduled under this name is still running at the due time, the
-    /// schedule is skipped. If that action has set the schedule itself, the schedule waits for it instead.
+    /// schedule waits for it. Only a schedule that `onWake` declares is skipped instead.
     /// - Returns: The schedule's name, for `cancelSchedule`.
     @discardableResult
     public mutating func schedule<Output>(
@@ -43,7 +43,7 @@ extension Turn {
             return "\(actionName.prefix(bytes: 64))@\(now.rawValue)-\(scheduleNumber)-\(suffix)"
         }
         let chosen = name ?? generateName()
-        return addSchedule(call, chosen, missed, .skip) { .once(at: time) }
+        return addSchedule(call, chosen, missed, .queue) { .once(at: time) }
     }
 
     /// Schedules an action to run once at a date, or immediately if that date has passed.
@@ -61,7 +61,7 @@ extension Turn {
     /// - Parameters:
     ///   - interval: The time between firings, and before the first firing.
     ///   - name: The schedule's name, which replaces any schedule with that name. The default is the action's
-    ///     name.
+    ///     name. Outside `onWake`, an unnamed schedule fails the turn if it would replace another input.
     ///   - missed: The policy for times that were missed during downtime.
     ///   - overlap: The policy for a time at which the previous asynchronous action is still running.
     ///   - action: The action and its input.
@@ -84,7 +84,7 @@ extension Turn {
     ///   - expression: The minute, hour, day of the month, month and day of the week.
     ///   - timeZone: The IANA name of the time zone.
     ///   - name: The schedule's name, which replaces any schedule with that name. The default is the action's
-    ///     name.
+    ///     name. Outside `onWake`, an unnamed schedule fails the turn if it would replace another input.
     ///   - missed: The policy for times that were missed during downtime.
     ///   - overlap: The policy for a time at which the previous asynchronous action is still running.
     ///   - action: The action and its input.
@@ -129,12 +129,12 @@ extension Turn {
         {
             effects.schedules.append(.cancel(current))
         }
-        return addSchedule(call, chosen, missed, overlap, rule)
+        return addSchedule(call, chosen, missed, overlap, isUnnamed: name == nil, rule)
     }
 
     private mutating func addSchedule<Output>(
         _ call: ActionCall<Output>, _ name: String, _ missed: MissedTimes, _ overlap: OverlappingTimes,
-        _ rule: () throws -> ScheduleRule
+        isUnnamed: Bool = false, _ rule: () throws -> ScheduleRule
     ) -> String {
         do {
             guard 1...Schedule.nameBytesMax ~= name.utf8.count else {
@@ -159,7 +159,8 @@ extension Turn {
             let schedule = Schedule(
                 name: stored, action: try call.name.get(), input: try call.input.get(), rule: rule,
                 missed: missed, overlap: overlap, next: next)
-            effects.schedules.append(.set(schedule, byFiringDueAt: scheduledAt))
+            let input: TypedJSON? = isUnnamed ? TypedJSON(schedule.input, as: call.inputType) : nil
+            effects.schedules.append(.set(schedule, replacingOnly: input))
         } catch let fault as ScheduleRule.Fault {
             deferredError = ActorError(.scheduleInvalid, fault.description)
         } catch { deferredError = error }
@@ -169,11 +170,20 @@ extension Turn {
 
 /// A turn's change to its actor's schedules.
 package enum ScheduleChange: Sendable {
-    /// `byFiringDueAt` is the turn's `scheduledAt`.
-    case set(Schedule, byFiringDueAt: Timestamp? = nil)
+    /// An unnamed schedule may replace only a schedule with its action and the input `replacingOnly`.
+    case set(Schedule, replacingOnly: TypedJSON? = nil)
     case cancel(String)
 
-    var name: String {
+    /// The change as `onWake` makes it. That hook declares the current schedules, so it may replace any
+    /// input. After a crash, it asks for the work of an unfinished one-time firing again, which must not
+    /// run twice.
+    var declaredOnWake: Self {
+        guard case .set(var schedule, _) = self else { return self }
+        if schedule.isOneTime { schedule.overlap = .skip }
+        return .set(schedule)
+    }
+
+    package var name: String {
         switch self {
         case .set(let schedule, _): schedule.name
         case .cancel(let name): name

@@ -95,7 +95,9 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     }
 
     package func wake(now: Timestamp) throws -> TurnEffects {
-        try runTurn(now: now) { turn in try kind.definition.onWake(&turn) }.effects
+        var effects: TurnEffects = try runTurn(now: now) { turn in try kind.definition.onWake(&turn) }.effects
+        effects.schedules = effects.schedules.map(\.declaredOnWake)
+        return effects
     }
 
     package func sleep(now: Timestamp) throws -> TurnEffects {

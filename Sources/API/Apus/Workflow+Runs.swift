@@ -15,8 +15,9 @@ public enum EndOfParent: Sendable {
 extension Workflow {
     /// Creates another actor and starts its run, exactly once.
     ///
-    /// The call does nothing if that actor exists, with one exception: if a rewind or a restart of this run
-    /// repeats the operation that created the child, the child restarts with the given input.
+    /// The call does nothing if that actor exists and `input` is omitted or equal to its input. If a rewind
+    /// or a restart of this run repeats the operation that created the child, the child restarts with the
+    /// given input.
     ///
     /// ```swift
     /// try await workflow.start("ship", \Shop.shipment, "order-1", input: address, endOfParent: .cancels)
@@ -26,6 +27,7 @@ extension Workflow {
     /// With `rollback`, the child is part of this run's saga. Compensating this operation cancels the child
     /// and rolls it back, even if it has completed. If that fails or is no longer possible, this run owes the
     /// rollback. Such a start also restarts a child of this actor that has been rolled back.
+    /// - Throws: `actor.duplicate_key` if the actor exists with another input, or with none.
     public mutating func start<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...,
         input: Other.Input? = nil,

@@ -14,7 +14,7 @@ extension ActorError.Code {
     /// An input, a message or a parameter has the wrong type or value.
     public static let validationFailed = Self(
         "actor.validation_error", 400, "Correct the value named in `metadata.field`.")
-    /// You asked to create an actor that already exists.
+    /// You asked to create an actor that already exists, or a run started it with another input.
     public static let duplicateKey = Self(
         "actor.duplicate_key", 409, "Use the existing actor, or choose another key.")
     /// The actor was destroyed before the request completed.

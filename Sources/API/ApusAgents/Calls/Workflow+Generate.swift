@@ -24,6 +24,8 @@ extension Workflow {
     ///     .step("getWeather", "Get the weather") { (city: String) in try await weather(in: city) }
     /// ]).output
     /// ```
+    ///
+    /// A response that was cut short or refused fails the call. To accept partial text, use `callModel`.
     /// - Throws: ``ModelCallFailed``, ``BudgetExceeded`` or ``InvalidTools``.
     public mutating func generate(
         _ name: String, model: any ChatModel, system: String? = nil, messages: [ChatMessage],
@@ -67,6 +69,8 @@ struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
     let options: ModelOptions
     /// The origin of the prompt that a sub-agent works on.
     var origin: PromptOrigin?
+    /// Whether the caller checks the finish reason of a text itself.
+    var acceptsPartialText: Bool = false
     let decode: @Sendable (ModelResponse) throws -> Output
 
     func run(
@@ -87,7 +91,6 @@ struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
         var request = request
         request.tools = toolbox.definitions
         var round = 0
-        let isTyped = request.outputSchema != nil
         while true {
             let response: ModelResponse = try await workflow.callModel(
                 round == 0 ? name : "\(name)-\(round)", model, request, options, scope: scope,
@@ -95,10 +98,8 @@ struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
             ) { response in
                 if response.isPaused == true { return response }
                 let hasCalls = !response.message.toolCalls.isEmpty
-                // Incomplete plain text is not an error; the caller receives it with its finish reason.
-                if let failure = response.failure,
-                    hasCalls ? response.finishReason != .length : isTyped || response.message.text.isEmpty
-                {
+                let rejectsText: Bool = !acceptsPartialText || response.message.text.isEmpty
+                if let failure = response.failure, hasCalls ? response.finishReason != .length : rejectsText {
                     throw failure
                 }
                 if !hasCalls { _ = try decode(response) }

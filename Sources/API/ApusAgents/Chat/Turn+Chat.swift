@@ -33,10 +33,8 @@ extension Turn where Definition: ChatAgent {
         try AgentSchema.chat.create(in: db)
         let transcript = Transcript(db: db)
         if let id = prompt.id, !reusesID, prompt.replacing == nil, try transcript.isDeleted(id: id) {
-            // The deleted content cannot be compared, and a client may reuse its IDs for new prompts.
-            audit(
-                "reuse the deleted prompt ID \(id.debugDescription); a late duplicate runs its tools again",
-                by: origin.caller?.name)
+            // The deleted content cannot be compared, so this may be a late duplicate whose tools have run.
+            throw ActorError("prompt_id_reused", "a deleted prompt had the ID \"\(id)\"; use a new ID")
         }
         let message = try message(of: prompt)
         if let withdrawn = try prompt.id.flatMap(transcript.exchange(id:)),

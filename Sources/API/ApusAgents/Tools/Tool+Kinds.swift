@@ -129,7 +129,8 @@ extension Tool {
             (workflow, input: SubAgentInput, site) in
             try await workflow.runToolBranch(name, site) { scope -> String in
                 let loop = ToolLoop(
-                    model: model, tools: tools, budget: budget, options: options, origin: site.origin
+                    model: model, tools: tools, budget: budget, options: options, origin: site.origin,
+                    acceptsPartialText: true
                 ) { $0.message.answerText }
                 let request = ModelRequest(system: system, messages: [.user(input.task)])
                 let answer = try await loop.run("agent", request, in: &scope)

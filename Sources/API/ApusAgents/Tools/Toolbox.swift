@@ -227,14 +227,14 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         try await workflow.skip(recorded.filter { !$0.key.hasPrefix("tool-changed") })
         if recorded["call"] != nil {
             // A deploy check stops at the next operation, and does not reach the checkpoint.
-            try await ScopeEffects.reportDiscardedRollbacks(
+            try await ScopeEffects.abandonRollbacks(
                 in: workflow, because: "the tool \"\(site.call.name)\" was changed or removed")
         }
         try await workflow.turn("tool-changed") { turn in
             _ = try site.store(&turn, .toolChanged)
             if let key = site.key { try turn.releaseGrants(of: key) }
         }
-        // Discard the call's compensations, because their code no longer exists.
+        // Recorded runs have this entry, with which earlier releases discarded the rollbacks.
         if recorded["call"] != nil { try await ScopeEffects.checkpoint("tool-changed-final", in: workflow) }
         return nil
     }

@@ -62,9 +62,15 @@ public final class MCPClient: Sendable {
         for _ in 0..<Self.pagesMax {
             let page = try await perform(MCPRequest(method: "tools/list", parameters: [("cursor", cursor)]))
             guard let listed = page["tools"]?.elements else { throw MCPError("tools/list returned no list") }
-            tools += try listed.map(MCPTool.init(listed:))
-            cursor = page["nextCursor"]
-            if cursor == nil || cursor == "" { return tools }
+            let found: [MCPTool] = try listed.map(MCPTool.init(listed:))
+            let next: RawJSON? = page["nextCursor"]
+            // An empty cursor is valid, but a server before revision 2026-07-28 may end its list with one, and
+            // then responds to it with the first page.
+            let startsOver: Bool = found.isEmpty ? next == "" : found.first?.name == tools.first?.name
+            if cursor == "", startsOver { return tools }
+            tools += found
+            guard next != nil else { return tools }
+            cursor = next
         }
         throw MCPError("the list of tools has more than \(Self.pagesMax) pages")
     }

@@ -1,3 +1,4 @@
+import Apus
 import ApusHTTP
 import ApusModels
 import Synchronization
@@ -28,10 +29,19 @@ final class MCPConnection: Sendable {
             } catch  where known.isRejected(by: error) {
                 // The server rejected the session without executing the request, for example after a restart.
                 // Negotiate a new session and resend.
-                session.withLock { if $0 == known { $0 = nil } }
+                forget(known)
+            } catch let error as MCPError where error.status == 400 && known.id != nil {
+                // Some servers report a lost session with this status. It does not prove that a tool has not
+                // run, so only the next request uses a new session.
+                forget(known)
+                if request.method == "tools/call" { throw error }
             }
         }
         return try await send(request, in: try await negotiate()).result
+    }
+
+    private func forget(_ rejected: MCPSession) {
+        session.withLock { if $0 == rejected { $0 = nil } }
     }
 
     private func negotiate() async throws -> MCPSession {
@@ -62,6 +72,9 @@ final class MCPConnection: Sendable {
             let server = try await send(MCPRequest(method: "server/discover"), in: .stateless).result
             return server["supportedVersions"]?.elements?.contains(.string(MCPSession.stateless.version))
                 ?? false
+        } catch let error as HTTPStatusError where error.isTemporary {
+            // An outage proves nothing about the server's revision.
+            throw error
         } catch  where error is MCPError || error is HTTPStatusError {
             // Assume that the server is too old for `server/discover`. If the error has another cause,
             // `initialize` will report it.
@@ -135,4 +148,8 @@ final class MCPConnection: Sendable {
         guard let result = reply["result"] else { throw MCPError("the response has no result") }
         return (result, sessionID)
     }
+}
+
+extension HTTPStatusError {
+    fileprivate var isTemporary: Bool { if case .never = retryAdvice { false } else { true } }
 }

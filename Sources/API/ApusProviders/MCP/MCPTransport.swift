@@ -16,9 +16,7 @@ struct MCPSession: Equatable {
         if let error = error as? HTTPStatusError { return id != nil && [401, 410].contains(error.status) }
         guard let error = error as? MCPError else { return false }
         let isSessionUnknown = self != .stateless && id != nil && error.status == 404
-        // Some servers report a lost session only in the text of a 400 response.
-        let blamesSession = error.status == 400 && error.message.lowercased().contains("session")
-        return error.code == -32_022 || isSessionUnknown || blamesSession
+        return error.code == -32_022 || isSessionUnknown
     }
 }
 

@@ -4,8 +4,8 @@ import ApusBase
 package struct QueuedMessage: Hashable, Sendable {
     /// The newest encoding version. Version 2 adds the delay, priority and delivery count, version 3 the key
     /// hash, version 4 the sender's request context, version 5 the original number, and version 6 the
-    /// failure. A message is written in the oldest version that can represent it.
-    package static let version: UInt8 = 6
+    /// failure. Version 7 has the same layout, and marks an answered request. A message is written in the oldest version that can represent it.
+    package static let version: UInt8 = 7
     /// The size of the range of message numbers reserved for each log position. Deriving numbers from the log
     /// position keeps them unique, even if the actor is destroyed and created again.
     package static let numbersPerRecord = 1 << 10
@@ -48,6 +48,9 @@ package struct QueuedMessage: Hashable, Sendable {
     /// The approximate size in memory. It does not change while the message is queued.
     package var byteCount: Int { 256 + body.count + (failure?.byteCount ?? 0) }
 
+    /// Whether this is the dead letter of a request whose sender has received an error.
+    package var isFailedRequest: Bool { failure?.isAnswered == true }
+
     /// Identifies the message across moves to and from a dead-letter queue.
     package var firstNumber: UInt64 { originalNumber ?? number }
 
@@ -80,7 +83,10 @@ package struct QueuedMessage: Hashable, Sendable {
     private var hasDefaultDelivery: Bool { visibleAt == 0 && priority == 0 && deliveryCount == 1 }
 
     private var oldestVersion: UInt8 {
-        if originalNumber != nil { return boxedFailure == nil ? 5 : 6 }
+        if originalNumber != nil {
+            guard let failure else { return 5 }
+            return failure.isAnswered ? 7 : 6
+        }
         if sender != nil { return 4 }
         if keyHash != 0 { return 3 }
         return hasDefaultDelivery ? 1 : 2
@@ -133,6 +139,7 @@ package struct QueuedMessage: Hashable, Sendable {
             message.originalNumber = try reader.varint()
         }
         if version > 5 { message.failure = try DeliveryFailure(from: &reader) }
+        if version > 6 { message.failure?.isAnswered = true }
         try reader.finish()
         return message
     }

@@ -113,8 +113,8 @@ package struct Schedule: Hashable, Sendable {
 /// One execution of a schedule.
 package struct Firing: Hashable, Sendable {
     /// The newest encoding version. Version 2 has the same fields as version 1, and is written when
-    /// `keyIncludesWorkID` is true.
-    package static let version: UInt8 = 2
+    /// `keyIncludesWorkID` is true. Version 4 appends `keySeed`. Version 3 identifies a `ScheduleStatus`.
+    package static let version: UInt8 = 4
     /// The maximum size of a stored output. Larger outputs are dropped.
     package static let outputBytesMax = 1 << 10
     private static let textBytesMax = 1 << 10
@@ -143,6 +143,9 @@ package struct Firing: Hashable, Sendable {
     /// Whether the idempotency key includes `workID`. It is false for firings that started before format
     /// version 3, so that their keys do not change.
     package var keyIncludesWorkID = false
+    /// The only bytes from which the idempotency key is derived, besides the actor's address and the action.
+    /// Nil for a firing that started before format version 11, whose key also depends on its number.
+    package var keySeed: [UInt8]?
 
     var invocation: ScheduleTable.Invocation { .init(action: action, input: input) }
 
@@ -157,11 +160,22 @@ package struct Firing: Hashable, Sendable {
         return writer.bytes
     }
 
+    /// Derives `keySeed` from the schedule and the due time, which a restore does not change.
+    /// - Parameter earlier: The recent firings. While a test freezes the clock, some can have the same time.
+    mutating func seedKey(after earlier: [Firing]) {
+        var writer = ByteWriter(capacity: 48)
+        writer.string(schedule)
+        writer.varint(dueTime.rawValue)
+        writer.varint(earlier.count { $0.dueTime == dueTime && $0.schedule == schedule })
+        keySeed = writer.bytes
+    }
+
     mutating func end(_ outcome: Outcome, at time: Timestamp) {
         self.outcome = outcome
         endedAt = time
         input = []
         keyIncludesWorkID = false
+        keySeed = nil
         switch outcome {
         case .completed(let output?) where output.count > Self.outputBytesMax:
             self.outcome = .completed(output: nil)
@@ -172,7 +186,9 @@ package struct Firing: Hashable, Sendable {
     }
 
     func encoded() -> [UInt8] {
-        var writer = ByteWriter(version: keyIncludesWorkID ? 2 : 1, capacity: input.count + 64)
+        var version: UInt8 = keyIncludesWorkID ? 2 : 1
+        if keySeed != nil { version = 4 }
+        var writer = ByteWriter(version: version, capacity: input.count + 64)
         writer.varint(number)
         writer.string(schedule)
         writer.string(action)
@@ -190,12 +206,16 @@ package struct Firing: Hashable, Sendable {
             writer.string(text)
         case .skipped: writer.byte(4)
         }
+        if let keySeed { writer.blob(keySeed) }
         return writer.bytes
     }
 
     static func decode(_ bytes: [UInt8]) throws(WireError) -> Firing {
         var reader = ByteReader(bytes)
         let version = try reader.checkVersion(of: "schedule firing", newest: Self.version)
+        guard version != ScheduleStatus.version else {
+            throw .invalid("a firing has the version of a status")
+        }
         let number = try reader.varint().validatedCounter("a firing's number")
         var firing = Firing(
             number: number, schedule: try reader.string(), action: try reader.string(),
@@ -214,6 +234,7 @@ package struct Firing: Hashable, Sendable {
         case 4: firing.outcome = .skipped
         case let tag: throw .unknown(what: "firing outcome", value: UInt64(tag))
         }
+        if version > 3 { firing.keySeed = try reader.blob() }
         try reader.finish()
         return firing
     }

@@ -26,6 +26,8 @@ package struct ScheduleTable: Sendable {
     private var firingList: FiringList = FiringList()
     package private(set) var statuses: ScheduleStatuses = ScheduleStatuses()
     private var warnings: [ScheduleWarning] = []
+    /// Whether the format version lets a new firing store its `keySeed`.
+    package var storesKeySeeds: Bool = false
 
     /// The invocations that the deployed code cannot run, each with a message that explains why.
     private var blockedInvocations: [Invocation: String] = [:]
@@ -81,18 +83,6 @@ package struct ScheduleTable: Sendable {
         return [.put(id: Self.id(schedule.name), schedule.encoded())]
     }
 
-    /// Like `set`, for a turn of the firing that was due at `origin`.
-    ///
-    /// If a firing sets a one-time schedule with its own name, that successor waits for the firing. To skip
-    /// it would end the series.
-    package mutating func set(_ schedule: Schedule, byFiringDueAt origin: Timestamp?) -> [Change] {
-        let isSuccessor: Bool =
-            schedule.isOneTime && runnableFirings(of: schedule.name).contains { $0.dueTime == origin }
-        var adjusted: Schedule = schedule
-        if isSuccessor { adjusted.overlap = .queue }
-        return set(adjusted)
-    }
-
     /// Removes a schedule and returns the changes to store, which are empty if the schedule does not exist.
     package mutating func cancel(_ name: String) -> [Change] {
         let id = Self.id(name)
@@ -118,13 +108,17 @@ package struct ScheduleTable: Sendable {
         for old in earlier.values.sorted(by: { $0.isDue(before: $1) }) {
             guard var declared = schedules[Self.id(old.name)], declared != old else { continue }
             let keepsBacklog: Bool = old.missedPolicy == .all && declared.missedPolicy == .all
+            // A one-time schedule that replaces waiting work must not be skipped.
+            var replacesWaitingWork: Bool = old.isOneTime && old.overlap == .queue && declared.isOneTime
             if declared.action == old.action, declared.hasSameRule(as: old) {
                 declared.rule = old.rule
                 declared.nextDueTime = old.nextDueTime
             } else if old.nextDueTime <= now, keepsBacklog || !statuses.isPaused(old.name) {
                 store(old)
                 changes += queueDueFirings(of: old.name, at: now)
+                replacesWaitingWork = false
             }
+            if replacesWaitingWork { declared.overlap = .queue }
             store(declared)
             changes.append(.put(id: Self.id(old.name), declared.encoded()))
         }
@@ -219,7 +213,7 @@ package struct ScheduleTable: Sendable {
     ///
     /// A recurring time that was due before the running attempt began was missed, and did not overlap that
     /// attempt. Later times wait behind it, because the schedule does not advance meanwhile. A one-time
-    /// schedule may ask for the work of the unfinished firing again, as `onWake` does after a crash.
+    /// schedule has the policy `skip` only if `onWake` has declared it.
     private func waitsForPreviousFiring(_ schedule: Schedule) -> Bool {
         switch schedule.overlap {
         case .allow: return false
@@ -278,7 +272,6 @@ package struct ScheduleTable: Sendable {
         }
         let firing: Firing = makeFiring(of: schedule, dueAt: time, at: now)
         if schedule.overlap == .skip, isRunning(schedule.name), !waitsForPreviousFiring(schedule) {
-            if schedule.isOneTime { warnings.append(.skippedOneTime(schedule: schedule.name)) }
             return .pass(changes + end(firing, .skipped, at: now))
         }
         if schedule.overlap == .skip, schedule.missedPolicy == .all, growsBacklog(firing) {
@@ -296,9 +289,11 @@ package struct ScheduleTable: Sendable {
     }
 
     private func makeFiring(of schedule: Schedule, dueAt time: Timestamp, at now: Timestamp) -> Firing {
-        Firing(
+        var firing = Firing(
             number: firingList.nextNumber, schedule: schedule.name, action: schedule.action,
             input: schedule.input, dueTime: time, startedAt: now, keyIncludesWorkID: true)
+        if storesKeySeeds { firing.seedKey(after: firings) }
+        return firing
     }
 
     private mutating func advance(_ schedule: Schedule, to next: Timestamp?) -> [Change] {

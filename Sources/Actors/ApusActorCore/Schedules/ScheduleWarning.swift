@@ -6,8 +6,6 @@ package enum ScheduleWarning: Hashable, Sendable {
     case droppedTimes(schedule: String, from: Timestamp)
     /// The outcome of a one-time schedule has replaced the failure of other work with the same name.
     case replacedFailure(schedule: String, dueTime: Timestamp)
-    /// A one-time schedule was due while a firing with its name was unfinished.
-    case skippedOneTime(schedule: String)
     /// The action of a schedule that is catching up takes longer than its interval.
     case growingBacklog(schedule: String)
 }

@@ -55,6 +55,9 @@ struct RecordAdmission {
         case .set(.run, let value): return format(value, newestReleased: 17)
         case .put(.history, _, let value): return format(value, newestReleased: 20)
         case .put(.actionTurn, _, let value): return format(value, newestReleased: 2)
+        case .put(.schedule, _, let value): return format(value, newestReleased: 3)
+        case .put(.message, _, let value): return format(value, newestReleased: 6)
+        case .put(.outbox, _, let value): return format(value, newestReleased: 5)
         case .ofPartition(let inner): return Self.format(of: inner)
         default: return nil
         }

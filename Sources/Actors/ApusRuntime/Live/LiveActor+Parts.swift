@@ -144,6 +144,8 @@ extension LiveActor: QueueHost {
         armTimer()
     }
 
+    func hasWaiters(of message: UInt64) -> Bool { !slot.queue.senders(of: message).isEmpty }
+
     func notifyWaiters(of message: UInt64, _ result: Result<ActorReply, ActorError>) {
         for sender in slot.queue.takeSenders(of: message) { sender.request.reply(result) }
         touch()

@@ -13,6 +13,7 @@ extension LiveActor {
         if mustWait { return slot.queue.putBack(request) }
         touch()
         if request.request.operation.renewsRetention { parts.retention.markUsed(self) }
+        if ResentRequests(actor: self).continueEarlierMessage(of: request) { return }
         if replyIfDuplicate(request) { return }
         do { try DiskAdmission(shard: shard).check(request, to: kind) } catch {
             return request.reply(.failure(error))
@@ -83,8 +84,20 @@ extension LiveActor {
             return replyToRead(
                 request, with: .failure(ActorError(.duplicateKey, "actor \(address) already exists")))
         }
+        if !isCreator, startsWithOtherInput(request) {
+            return replyToRead(request, with: .failure(.startedWithOtherInput(address)))
+        }
         let document = KindAdmission(shard: shard).describe(self, forCreation: request.request.operation)
         replyToRead(request, with: .success(.created(isCreator, Payload(encoding: document))))
+    }
+
+    /// Whether a run's `start` has an input that this actor was not created with.
+    private func startsWithOtherInput(_ request: ShardRequest) -> Bool {
+        guard request.isStoredCall, !request.isOneWay,
+            case .getOrCreate(let wanted?) = request.request.operation, wanted.bytes != input
+        else { return false }
+        guard let input, !isQuarantined else { return true }
+        return !runUserCode(.value) { kind.isSameInput(wanted.bytes, as: input) }
     }
 
     /// Handles a duplicate request. Returns false if the request is new.
@@ -161,6 +174,14 @@ extension LiveActor {
             if error.awaitedVersion != nil || error.isTypeMismatch { throw error }
             place.partition.inbox.reject(message, place, error)
         }
+    }
+}
+
+extension ActorError {
+    fileprivate static func startedWithOtherInput(_ address: ActorAddress) -> ActorError {
+        ActorError(
+            .duplicateKey,
+            "actor \(address) already exists with another input; start this work under a new key")
     }
 }
 

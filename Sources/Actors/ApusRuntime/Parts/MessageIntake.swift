@@ -76,9 +76,10 @@ struct MessageIntake {
             delay: .milliseconds(Int64(clamping: options.delayMillis)), options: options,
             sender: request.request.encodedOrigin)
         let identity = request.request.identityInActor
+        let work: RequestIdentityID? = request.resendableWork.map(RequestIdentityID.key)
         guard
             let message = queues.enqueue(
-                outgoing, requester: waits ? identity?.encoded : nil, identity: identity, host)
+                outgoing, requester: waits ? identity?.encoded : nil, identity: work ?? identity, host)
         else {
             let full = ActorError.queueFull(queue, capacity: rules.capacity)
             // Store the error for a session request, because a delayed duplicate must fail too (A13). Do not
@@ -88,8 +89,12 @@ struct MessageIntake {
         }
         host.didAcceptInput(of: request)
         let accepted = ActorReply.accepted(message.number)
-        let memory = queues.deduplication.storeOutcome(
+        var memory = queues.deduplication.storeOutcome(
             request.request, waits ? .message(message.number) : .result(.success(accepted)), host)
+        if work != nil {
+            let key: RequestIdentityID = ResentRequests.entryKey(forKeyHash: message.keyHash)
+            memory += queues.deduplication.storeOutcome(key, .message(message.number), host)
+        }
         let published = blobHolder.map { queues.blobs.release(heldBy: $0, publishing: true, host) } ?? []
         store(message, published + memory, host) { if !waits { request.reply(.success(accepted)) } }
         if waits { host.wait(for: message.number, timeout, request) }

@@ -27,7 +27,7 @@ extension QueuePart {
             }
             operations += deadLetter(letters, in: queue, because: cause, host)
         }
-        operations += messages.flatMap { storeReply($0.requester, .failure(error), host) }
+        operations += messages.flatMap { storeReply(to: $0, .failure(error), host) }
         return (
             operations,
             { for (number, error) in failures { host.notifyWaiters(of: number, .failure(error)) } }
@@ -44,7 +44,7 @@ extension QueuePart {
     }
 
     private func deadLetter(
-        _ messages: [TakenMessage], in queue: String, because cause: DeliveryFailure, _ host: any TurnHost
+        _ messages: [TakenMessage], in queue: String, because cause: DeliveryFailure, _ host: any QueueHost
     ) -> [TurnOperation] {
         logDeadLetters(count: messages.count, in: queue, host)
         // Ignore all limits, because the messages were already acknowledged. A run that can wait for room
@@ -57,6 +57,8 @@ extension QueuePart {
                 sender: message.sender)
             var failure: DeliveryFailure = cause
             failure.deliveryCount = message.deliveryCount
+            let isRequest: Bool = message.requester != nil || host.hasWaiters(of: message.number)
+            failure.isAnswered = isRequest && host.admission.version.supports(.answeredDeadLetters)
             return enqueue(letter, origin: message.firstNumber, failure: failure, host).map { .put($0) }
         }
     }

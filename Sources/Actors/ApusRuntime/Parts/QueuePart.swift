@@ -26,11 +26,13 @@ protocol QueueHost: TurnHost {
     var waiterCount: Int { get }
     /// Defers the response to `request` until the message is completed or the timeout expires.
     func wait(for message: UInt64, _ timeoutMillis: UInt64?, _ request: ShardRequest)
+    func hasWaiters(of message: UInt64) -> Bool
     func notifyWaiters(of message: UInt64, _ result: Result<ActorReply, ActorError>)
 }
 
 extension QueueHost {
     func offerLateEvent(_ message: QueuedMessage) {}
+    func hasWaiters(of message: UInt64) -> Bool { false }
 }
 
 /// The queues of an actor. Its own turns add messages here, and all other senders use `MessageIntake`.
@@ -376,16 +378,23 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     func delete(
         _ message: QueuedMessage, with error: ActorError, _ host: any PartHost
     ) -> [TurnOperation] {
-        [.deleteMessage(message.number)] + storeReply(message.requester, .failure(error), host)
+        [.deleteMessage(message.number)] + storeReply(to: TakenMessage(message), .failure(error), host)
     }
 
     /// Returns the operations that store a message's reply, so that a retried request receives the same
     /// reply.
     func storeReply(
-        _ requester: [UInt8]?, _ result: Result<ActorReply, ActorError>, _ host: any PartHost
+        to message: TakenMessage, _ result: Result<ActorReply, ActorError>, _ host: any PartHost
     ) -> [TurnOperation] {
-        guard let requester, let identity = try? RequestIdentityID.decode(requester) else { return [] }
-        return deduplication.storeOutcome(identity, .result(result), host)
+        guard let identity = message.requester.flatMap({ try? RequestIdentityID.decode($0) }) else {
+            return []
+        }
+        let reply: [TurnOperation] = deduplication.storeOutcome(identity, .result(result), host)
+        guard identity.numbers(after: RequestIdentityID.callKeyPrefix) != nil else { return reply }
+        // After a failure, a resent request needs the number to find the message.
+        let outcome: ActorReply = (try? result.get()) ?? .accepted(message.number)
+        let key: RequestIdentityID = ResentRequests.entryKey(forKeyHash: message.keyHash)
+        return reply + deduplication.storeOutcome(key, .result(.success(outcome)), host)
     }
 
     /// Puts a received message back in its queue under its original number, for redelivery after

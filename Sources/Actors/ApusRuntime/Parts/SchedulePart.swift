@@ -64,7 +64,11 @@ final class SchedulePart: ActorPart {
 
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
         var names: Set<[UInt8]> = []
-        for case .set(let schedule, _) in effects.schedules {
+        var changedNames: Set<String> = []
+        for change in effects.schedules {
+            let isFirstChange: Bool = changedNames.insert(change.name).inserted
+            guard case .set(let schedule, let input) = change else { continue }
+            if let input, isFirstChange { try checkReplacement(byUnnamed: schedule, input, host) }
             try ActorError.checkSize(
                 schedule.input.count, "the input of a scheduled action", limit: Self.inputBytesMax)
             do {
@@ -77,6 +81,23 @@ final class SchedulePart: ActorPart {
             try checkTimeZone(of: schedule, host)
             if table[schedule.name] == nil { names.insert(Array(schedule.name.utf8)) }
         }
+    }
+
+    /// Rejects an unnamed schedule that would discard other work under its default name.
+    private func checkReplacement(
+        byUnnamed schedule: Schedule, _ input: TypedJSON, _ host: any TurnHost
+    ) throws(ActorError) {
+        guard let old = table[schedule.name] else { return }
+        if old.action == host.kind.storedNames.action(schedule.action) {
+            if old.input == input.json { return }
+            if host.runUserCode(.value, { try? input.matches(old.input) }) == true { return }
+        }
+        throw ActorError(
+            .scheduleUnnamed,
+            """
+            schedule "\(schedule.name)" already has another action or input; give each schedule a name with \
+            schedule(…, named: …), or pass that name to replace it
+            """)
     }
 
     /// Validates a schedule's time zone, unless the schedule is already stored with the same rule.
@@ -102,8 +123,8 @@ final class SchedulePart: ActorPart {
         lastDeclaredNames = []
         for change in effects.schedules {
             switch change {
-            case .set(let schedule, let origin):
-                turn.operations += table.set(schedule, byFiringDueAt: origin).operations
+            case .set(let schedule, _):
+                turn.operations += table.set(schedule).operations
                 lastDeclaredNames.insert(Array(schedule.name.utf8))
             case .cancel(let name):
                 turn.operations += (table.cancel(name) + table.endBlockedFirings(of: name)).operations
@@ -131,13 +152,6 @@ final class SchedulePart: ActorPart {
                     the failed firing of schedule "\(name)" of \(host.address) that was due at \
                     \(time.rawValue.instant.text ?? "") is no longer listed as a problem, because a firing \
                     with another action or input has ended; give separate work separate schedule names
-                    """)
-            case .skippedOneTime(let name):
-                guard isFirst(warning) else { continue }
-                host.logger.warning(
-                    """
-                    one-time schedule "\(name)" of \(host.address) was skipped, because a firing with its \
-                    name is unfinished; give separate work separate schedule names
                     """)
             case .growingBacklog(let name):
                 guard isFirst(warning) else { continue }
@@ -178,6 +192,7 @@ final class SchedulePart: ActorPart {
         let earlier = table.schedules
         guard var turn = perform() else { return nil }
         guard turn.hasSchedules else { return turn }
+        adoptFormat(of: host)
         let changes = table.preserveDueTimes(of: earlier, at: host.now)
         turn.operations += changes.operations
         logWarnings(host)
@@ -235,6 +250,7 @@ final class SchedulePart: ActorPart {
             postponedUntil = host.now + .seconds(1)
             return
         }
+        adoptFormat(of: host)
         guard let due = table.processNextDue(at: time) else { return }
         host.touch()
         logWarnings(host)
@@ -250,6 +266,11 @@ final class SchedulePart: ActorPart {
                 perform(firing, changes.operations, host)
             }
         }
+    }
+
+    private func adoptFormat(of host: any PartHost) {
+        guard !table.storesKeySeeds else { return }
+        table.storesKeySeeds = host.admission.version.supports(.firingKeySeeds)
     }
 
     /// Runs a synchronous scheduled action and writes its outcome in one record. The operations that advance
@@ -285,7 +306,7 @@ final class SchedulePart: ActorPart {
         let request = ActorRequest(
             target: host.address, operation: .action(firing.action, input: Payload(firing.input)),
             identity: .key(key))
-        let work = firing.workID.map { $0 + key.utf8 }
+        let work = firing.keySeed ?? firing.workID.map { $0 + key.utf8 }
         let perform = host.prepareOwnRequest(request, scheduledAt: firing.dueTime, workID: work) {
             self.handleResult(firing, $0, host)
         }

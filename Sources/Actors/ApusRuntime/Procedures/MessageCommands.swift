@@ -48,7 +48,7 @@ struct MessageCommands {
         if options.contains(.preview) { return .previewed(detail: detail, plan.totals) }
         queues.remove(message)
         let operations =
-            [.deleteMessage(number)] + queues.storeReply(message.requester, .failure(error), actor)
+            [.deleteMessage(number)] + queues.storeReply(to: TakenMessage(message), .failure(error), actor)
         let change = RunChange(operations: operations) { actor.notifyWaiters(of: number, .failure(error)) }
         actor.record(change + recordCommand(detail))
         return .recorded
@@ -104,6 +104,7 @@ struct MessageCommands {
         // In a former dead-letter queue, only the failure distinguishes a dead letter from other messages.
         let isFormer: Bool = actor.kind.deadLetters.sources(of: queue).isEmpty
         let isLetter: (QueuedMessage) -> Bool = { !isFormer || $0.failure != nil }
+        let isMovable: (QueuedMessage) -> Bool = { isLetter($0) && !$0.isFailedRequest }
         let letters: [QueuedMessage]
         var total = 1
         if let number {
@@ -111,15 +112,20 @@ struct MessageCommands {
             guard letters.allSatisfy(isLetter) else {
                 return .unchanged(detail: "message \(number) in queue \"\(queue)\" is not a dead letter")
             }
-        } else if isFormer {
-            letters = try oldestLetters(in: queue, of: run, where: isLetter)
-            guard !letters.isEmpty else {
+            if letters.contains(where: \.isFailedRequest) { throw Self.failedRequest(number, in: queue) }
+        } else {
+            letters = try oldestLetters(in: queue, of: run, where: isMovable)
+            if letters.isEmpty, let request = try firstFailedRequest(in: queue) {
+                throw Self.failedRequest(request, in: queue)
+            }
+            if letters.isEmpty, isFormer {
                 return .unchanged(detail: "queue \"\(queue)\" has no dead letters")
             }
-            total = try contents.count(in: queue, where: isLetter)
-        } else {
-            letters = try oldestLetters(in: queue, of: run, where: isLetter)
-            total = try contents.summaries().first { $0.name == queue }?.count ?? 0
+            let isMixed: Bool = isFormer || actor.kind.queues[target]?.isCompletable == true
+            total =
+                try isMixed
+                ? contents.count(in: queue, where: isMovable)
+                : contents.summaries().first { $0.name == queue }?.count ?? 0
         }
         guard !letters.isEmpty else {
             return .unchanged(
@@ -143,8 +149,7 @@ struct MessageCommands {
         let moved: [QueuedMessage] = letters.filter { numbers.contains($0.number) }
         let subject: String = moved.count == 1 ? "message \(moved[0].number)" : "\(moved.count) messages"
         let correction: String = body == nil ? "" : " with a corrected body"
-        var warning: String = UncertainSteps.warning(forRedelivering: moved)
-        if actor.kind.queuesWithReplies.contains(target) { warning += Remedy.failedRequestWarning }
+        let warning: String = UncertainSteps.warning(forRedelivering: moved)
         let detail: String =
             "\(subject) \(verb(for: moved.count)) moved from queue \"\(queue)\" to queue \"\(target)\""
             + correction + Self.remainder(total - plan.messages.count) + text.queueConsequences + warning
@@ -158,6 +163,20 @@ struct MessageCommands {
         actor.record(RunChange(operations: operations) + recordCommand(detail))
         actor.messagesArrived()
         return .recorded
+    }
+
+    private func firstFailedRequest(in queue: String) throws -> UInt64? {
+        try contents.messages(in: queue, limit: 1, bytesMax: 1, where: \.isFailedRequest).first?.number
+    }
+
+    private static func failedRequest(_ number: UInt64, in queue: String) -> ActorError {
+        ActorError(
+            .notRecoverable,
+            """
+            message \(number) in queue "\(queue)" is a request whose sender has received an error, so it \
+            cannot be redelivered; send it again from its sender, with `apus runs recover` if that is a failed \
+            run, or delete it with `apus queues cancel`
+            """)
     }
 
     /// Returns how many of the letters fit in one record, whichever of them are moved.

@@ -108,7 +108,10 @@ extension ReadAdvice: ActorReader {
         PlannedQueues(of: kind, at: actor.now) { contents.mailbox }.attach(to: &run)
         let actions = RepeatedActions(kinds: actor.partition.shard.kinds)
         var advice: Output = try contents.reading { Self.advice(for: run, of: kind, actions) }
-        advice.failedRequestQueues = kind.queuesWithReplies.map(kind.deadLetters.queue(for:)).nonEmpty
+        let letterQueues: [String] = kind.queuesWithReplies.map(kind.deadLetters.queue(for:))
+        advice.queuesWithFailedRequest = try letterQueues.filter {
+            try contents.messages(in: $0, limit: 1, bytesMax: 1).contains(where: \.isFailedRequest)
+        }.nonEmpty
         if record.status == .failed, !kind.queuesWithReplies.isEmpty {
             let commands: [RunPlan.Command] = [.recover(by: ""), .restart(RepeatOptions(rollsBack: true))]
             let keepsFailedRequests: Bool = try contents.reading {
@@ -249,7 +252,6 @@ extension ReadAdvice: ActorReader {
         let recovery: RunPlan = run.plan(.recover(by: ""))
         advice.canRetryRollback = !recovery.awaited.isEmpty
         advice.repeatsActionTurns = actions.areRepeated(by: recovery, in: run.history).nilIfFalse
-        advice.resendsRequest = actions.includeRequest(in: recovery, of: run).nilIfFalse
         advice.mayBeReplaced = run.record.mayBeReplaced.nilIfFalse
         if run.record.closer != .parent {
             addRepetitions(of: run, kind, given: recovery, to: &advice)

@@ -8,7 +8,7 @@ import ApusWorkflowCore
 /// Finds the failed calls whose repetition can make their target do the same work twice.
 ///
 /// `recover` and `resend` send a new message. The turns of an asynchronous action are recorded only for the
-/// old message, and the target of a request keeps the old message, in its queue or as a dead letter.
+/// old message.
 struct RepeatedActions {
     let kinds: [String: any ActorKindDefinition]
 
@@ -33,23 +33,10 @@ struct RepeatedActions {
             return mayBeAsynchronous(sent.request?.name, of: target)
         }
     }
-
-    /// Whether the plan of `recover` repeats a call that may be a request to a queue.
-    func includeRequest(in plan: RunPlan, of run: StoredRun) -> Bool {
-        let history: WorkflowCore = run.history
-        return (plan.recovery?.reopenedPaths ?? []).compactMap(history.node(at:)).contains { node in
-            guard case .call(let sent, _, .answered(let reply))? = history.recordedOperation(at: node),
-                let target = ActorAddress(path: sent.target), let kind = kinds[target.kind.name]
-            else { return false }
-            if let call = sent.recordedCall { return if case .request = call { true } else { false } }
-            let awaitsChild: Bool = ReplyRecord.isRunFailure(reply) && run.hasStarted(child: sent.target)
-            return !awaitsChild && !kind.queuesWithReplies.isEmpty
-        }
-    }
 }
 
 extension ActorKindDefinition {
-    /// The names of the queues that accept requests. A dead letter does not record whether it was one.
+    /// The names of the queues that accept requests.
     var queuesWithReplies: [String] { queues.filter { $0.value.isCompletable }.keys.sorted() }
 
     /// Whether a plan that continues or restarts a failed run processes requests that have already failed.

@@ -84,7 +84,6 @@ package struct ProblemExample: Sendable {
             text += Remedy.unknownOutcomeWarning(for: steps, keepsKey: true)
         }
         if advice?.repeatsActionTurns == true { text += Remedy.repeatedTurnsWarning }
-        if advice?.resendsRequest == true { text += Remedy.resentRequestWarning }
         return remedy(text, "runs recover", [:], at: address)
     }
 
@@ -241,9 +240,15 @@ package struct ProblemExample: Sendable {
                 "Or permanently delete all waiting messages, which does not unblock the run", "queues purge",
                 ["--queue": queue])
             return runRemedies + skips(blocking: queue) + [purge]
+        case .deadLetter(let id, let queue) where advice?.queuesWithFailedRequest?.contains(queue) == true:
+            return [
+                remedy(
+                    "Read the failed requests, fix the cause, and then recover or repeat their senders",
+                    "queues show", ["--queue": queue]),
+                remedy("Or delete the first", "queues cancel", ["--queue": queue, "--message": "\(id)"]),
+            ]
         case .deadLetter(let id, let queue):
-            let mayBeRequest: Bool = advice?.failedRequestQueues?.contains(queue) == true
-            let warning: String = Remedy.redeliveryWarning + (mayBeRequest ? Remedy.failedRequestWarning : "")
+            let warning: String = Remedy.redeliveryWarning
             return [
                 remedy("Read the dead letters", "queues show", ["--queue": queue]),
                 remedy(

@@ -13,14 +13,12 @@ package struct ReadAdvice: ReadOperation {
         package var canRetryRollback: Bool = false
         /// Whether `recover` repeats a call that may be for an asynchronous action.
         package var repeatsActionTurns: Bool?
-        /// Whether `recover` repeats a call that may be a request to a queue.
-        package var resendsRequest: Bool?
         /// The quoted paths of the steps with an unknown outcome that `recover` repeats.
         package var uncertainRecoverySteps: String?
         /// Whether the failed run would process requests whose senders may have received an error.
         package var keepsFailedRequests: Bool?
-        /// The dead-letter queues of the queues with replies.
-        package var failedRequestQueues: [String]?
+        /// The dead-letter queues whose first message is a request that `redeliver` refuses.
+        package var queuesWithFailedRequest: [String]?
         /// Whether the run is a failed child whose parent may have continued with a fallback.
         package var mayBeReplaced: Bool?
         /// Whether `restart --rollback` is accepted.

@@ -6,18 +6,11 @@ package struct Remedy: Codable, Hashable, Sendable {
     /// The clause for `queues resend`, whose messages are not retries of the undelivered ones.
     package static let resentActionWarning: String =
         repeatedTurnsWarning + ", and its external calls with a new idempotency key"
-    /// The clause for a command that sends a failed request again.
-    package static let resentRequestWarning: String = """
-        ; a failed request to a queue is sent again, and is executed twice if its target also processes the \
-        first message, as after `queues redeliver` or its own recovery; unless the request has a \
-        deduplication key, check that the first message is unprocessed, delete it with `queues cancel`, \
-        continue the target if it has failed, and recover this run last
-        """
     /// The clause for a command that lets the target of a failed request process it.
     package static let failedRequestWarning: String = """
         ; a request whose sender has received an error takes effect even if that sender has rolled back, and \
-        is executed twice if you also recover, rewind or restart the sender; if a run sent it without a \
-        deduplication key, delete it beforehand with `queues cancel`, and follow the advice for that run
+        a rewind or a restart of the sender is a new request; to prevent that, delete it beforehand with \
+        `queues cancel`
         """
     /// The clause for a command that continues or repeats a failed child run.
     package static let replacedChildWarning: String =

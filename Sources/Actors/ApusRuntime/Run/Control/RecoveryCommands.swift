@@ -59,7 +59,7 @@ struct RecoveryCommands {
         guard !clauses.isEmpty else { return try finishWithoutReopening(plan) }
         let detail: String =
             clauses.joined(separator: "; ") + UncertainSteps(of: stored).warning(for: plan)
-            + consequences(of: plan, actions) + requestWarnings(for: plan, of: stored, actions)
+            + consequences(of: plan, actions) + requestWarning(for: plan)
         // Like a restart, a retry must not interrupt a step that has only one attempt.
         let check = { if !plan.awaited.isEmpty { try commands.requireInterruptibleSteps() } }
         if isPreview { return commands.preview(detail, of: plan, check: check) }
@@ -177,11 +177,10 @@ struct RecoveryCommands {
             + (continuesChild ? Remedy.replacedChildWarning : "")
     }
 
-    private func requestWarnings(for plan: RunPlan, of run: StoredRun, _ actions: RepeatedActions) -> String {
+    private func requestWarning(for plan: RunPlan) -> String {
         guard status == .failed, plan.recovery != nil else { return "" }
-        let resends: Bool = actions.includeRequest(in: plan, of: run)
         let processes: Bool = host.kind.processesFailedRequests(after: plan, from: host.queues.mailbox)
-        return (processes ? Remedy.failedRequestWarning : "") + (resends ? Remedy.resentRequestWarning : "")
+        return processes ? Remedy.failedRequestWarning : ""
     }
 
     private var will: String { isPreview ? "would" : "will" }

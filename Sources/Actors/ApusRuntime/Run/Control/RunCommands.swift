@@ -237,7 +237,7 @@ struct RunCommands {
             }
         }
         try claimActor(needsCode: true)
-        let reply = host.queues.storeReply(message.requester, .failure(error), host)
+        let reply = host.queues.storeReply(to: message, .failure(error), host)
         replay(
             "message \(number) in queue \"\(queue)\" was cancelled",
             with: reset.apply(RunRecovery(replacing: entry)) + reply,

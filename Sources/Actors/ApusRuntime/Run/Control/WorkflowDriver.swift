@@ -242,10 +242,10 @@ final class WorkflowDriver: RunDriver {
         }
     }
 
-    @concurrent func reportDiscardedRollbacks(in scope: Node, because reason: String) async throws {
+    @concurrent func abandonRollbacks(in scope: Node, because reason: String) async throws {
         try await run.scheduler.performImmediately { [self] in
             try run.recorder.requireOpen(scope)
-            run.compensations.reportDiscarded(under: scope, because: reason)
+            run.compensations.abandon(under: scope, because: reason)
         }
     }
 

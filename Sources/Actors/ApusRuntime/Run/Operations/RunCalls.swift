@@ -178,9 +178,8 @@ struct RunCalls {
     /// Builds the message of a new call.
     private func makeMessage(for outgoing: OutgoingCall, at node: Node, in scope: Node) -> ActorMessage {
         var message = host.message(outgoing.content, to: outgoing.target, in: recorder.traces.trace(at: node))
-        let callsAction = !outgoing.needsRun && outgoing.childStart == nil
-        if callsAction {
-            // The hash lets the receiver recognize the work if a restored run repeats the call.
+        if !outgoing.awaitsRun, outgoing.childStart == nil {
+            // The hash lets the receiver recognize the work if a restored or recovered run repeats the call.
             message.workHash = StableNames.seed(
                 run: recorder.executionName(in: scope), path: recorder.path(of: node),
                 count: XXH64.hash(outgoing.input))

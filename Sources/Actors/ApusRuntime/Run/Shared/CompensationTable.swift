@@ -226,21 +226,22 @@ struct CompensationTable {
         host.record([entry] + deletions, then: call.succeed)
     }
 
-    /// Reports the pending compensations of a scope, which a library is about to discard with a checkpoint.
-    func reportDiscarded(under scope: Node, because reason: String) {
+    /// Makes the pending rollbacks of a scope owed, because a library no longer has their code.
+    func abandon(under scope: Node, because reason: String) {
         let history: WorkflowCore = shared.core.history
-        // A replay that only registers compensations does not record the checkpoint.
+        // A replay that only registers compensations changes nothing.
         guard shared.core.rollbackCause == nil else { return }
-        for node in history.rollbacks(under: scope) {
+        let nodes: [Node] = history.rollbacks(under: scope)
+        guard let check = host.replayCheck else {
+            if history.isReplayOnly(scope) { return }
+            RollbackLedger(host, shared).abandon(nodes.map(Rollbacks(in: history).reference), because: reason)
+            return
+        }
+        for node in nodes {
             guard let path = history.parent(of: node).map({ history.path(of: $0) }) else { continue }
-            let consequence: String = "is discarded, because \(reason); reverse its effect by hand"
-            if let check = host.replayCheck {
-                shared.compensations.discarded.insert(node)
-                let text: String = "the rollback of \"\(path.name)\" \(consequence)"
-                check.report(DeployFinding(text, .undecided(path.name)))
-            } else {
-                host.logger.warning("\(host.address): the rollback of \"\(path)\" \(consequence)")
-            }
+            shared.compensations.discarded.insert(node)
+            let text: String = "the rollback of \"\(path.name)\" becomes owed, because \(reason)"
+            check.report(DeployFinding(text, .undecided(path.name)))
         }
     }
 

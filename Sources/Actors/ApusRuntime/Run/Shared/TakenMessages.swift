@@ -76,7 +76,7 @@ struct TakenMessages {
         let message = taken.message
         let result = ActorReply.completed(Payload(reply))
         let entry = recorder.addEntry(.completion(message: message.number), at: place.node)
-        let storedReply = queues.storeReply(message.requester, .success(result), host)
+        let storedReply = queues.storeReply(to: message, .success(result), host)
         // A reply of `consume` confirms the work to the sender, so that work is final.
         let handler = handlers.answeredHandler(of: taken.node)
         let deletions = handler.map(CompensationTable(host, shared).removeAll(under:)) ?? []
@@ -101,7 +101,7 @@ struct TakenMessages {
         where host.kind.queues[message.queue]?.isCompletable == true {
             let entry = settle(at: node, index: index, as: .completion(message: message.number))
             guard let entry else { continue }
-            operations += [entry] + queues.storeReply(message.requester, .failure(error), host)
+            operations += [entry] + queues.storeReply(to: message, .failure(error), host)
             numbers.append(message.number)
         }
         guard !numbers.isEmpty else { return nil }
