@@ -111,7 +111,7 @@ extension ActorError.Code {
     /// The name, interval, cron expression or time zone is invalid, or the schedule would never fire.
     public static let scheduleInvalid = Self(
         "schedule.invalid", 400, "Correct the value named in the message.")
-    /// One turn scheduled the same action twice without names.
+    /// A schedule without a name would replace another one of its action.
     public static let scheduleUnnamed = Self(
         "schedule.unnamed", 400, "Pass a different `named:` for each schedule.")
     /// The actor has reached its limit of schedules.

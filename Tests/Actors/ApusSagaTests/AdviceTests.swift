@@ -213,7 +213,6 @@ struct AdviceTests {
         let command = Steering.Command.redeliver(queue: "asks:failed")
         let outcome: String =
             #"moved from queue "asks:failed" to queue "asks"; repeat the command for the other 1"#
-            + Remedy.failedRequestWarning
         #expect(try billing.send(command, .preview) == "2 messages would be \(outcome)")
         #expect(try billing.send(command) == "2 messages were \(outcome)")
         let error = #expect(throws: ActorError.self) { try billing.send(command, .preview) }

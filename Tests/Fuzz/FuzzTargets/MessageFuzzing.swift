@@ -1,5 +1,6 @@
 import ApusActorCore
 import ApusBase
+import ApusProtocol
 
 extension FuzzTarget {
     /// Checks that a decoded inter-actor message is unchanged after encoding and decoding again.
@@ -95,6 +96,8 @@ extension FuzzTarget {
                 queue: "é", body: [],
                 MessageDelivery(delayMicros: 1 << 40, priority: 9, deduplicationKey: "k")),
             .call(action: "add", input: [0x31]), .answer(to: 1 << 40, reply: [1, 4]),
+            .request(queue: "q", body: [0x31], MessageOptions(delayMillis: 5, deduplicationKey: "a/b")),
+            .awaitRun(timeoutMillis: 9), .withdrawWait(call: 7), .finishResend(endNumber: 3),
             .returned(queue: "q", body: [1], error: [2]),
             .returned(queue: "q", body: [1], error: [2], MessageDelivery(priority: 1)),
         ]

@@ -36,6 +36,16 @@ import Testing
         #expect(totals.jobs > totals.runs * 5)
     }
 
+    @Test(
+        "W62: no response overtakes a message, and tellers with full queues that call each other all finish")
+    func responsesFollowMessages() async {
+        let first = WholePlan.firstAuditSeed + SeedBudget.firstSeed
+        let seeds = first..<first + max(1, Self.seedCount / 4)
+        let (totals, failures) = await SeedBudget.run(seeds) { SimulationSettings.whole(seed: $0) }
+        for failure in failures.prefix(3) { Issue.record("\(failure)") }
+        #expect(totals.acknowledgedCount > totals.runs * 20)
+    }
+
     /// The seed determines the whole run, including user code. Nothing runs on other threads or depends on
     /// dictionary order.
     @Test("The same seed produces the same run")

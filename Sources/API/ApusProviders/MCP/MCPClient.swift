@@ -64,8 +64,8 @@ public final class MCPClient: Sendable {
             guard let listed = page["tools"]?.elements else { throw MCPError("tools/list returned no list") }
             let found: [MCPTool] = try listed.map(MCPTool.init(listed:))
             let next: RawJSON? = page["nextCursor"]
-            // An empty cursor is valid, but a server before revision 2026-07-28 may end its list with one, and
-            // then responds to it with the first page.
+            // An empty cursor is valid, but a server before revision 2026-07-28 may end its list with one,
+            // and then responds to it with the first page.
             let startsOver: Bool = found.isEmpty ? next == "" : found.first?.name == tools.first?.name
             if cursor == "", startsOver { return tools }
             tools += found

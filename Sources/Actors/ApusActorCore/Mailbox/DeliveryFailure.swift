@@ -23,7 +23,7 @@ package struct DeliveryFailure: Hashable, Sendable {
     /// The author and the reason of the command that skipped the message.
     package let decision: String?
     package var deliveryCount: UInt64 = 1
-    /// Whether the message is a request whose response is this failure. Version 7 of `QueuedMessage` encodes it.
+    /// Whether the message is a request whose response is this failure. `QueuedMessage` encodes it.
     package var isAnswered: Bool = false
 
     package init(

@@ -4,7 +4,8 @@ import ApusBase
 package struct QueuedMessage: Hashable, Sendable {
     /// The newest encoding version. Version 2 adds the delay, priority and delivery count, version 3 the key
     /// hash, version 4 the sender's request context, version 5 the original number, and version 6 the
-    /// failure. Version 7 has the same layout, and marks an answered request. A message is written in the oldest version that can represent it.
+    /// failure. Version 7 has the same layout, and marks an answered request. A message is written in the
+    /// oldest version that can represent it.
     package static let version: UInt8 = 7
     /// The size of the range of message numbers reserved for each log position. Deriving numbers from the log
     /// position keeps them unique, even if the actor is destroyed and created again.

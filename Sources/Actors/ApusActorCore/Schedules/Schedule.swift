@@ -160,12 +160,11 @@ package struct Firing: Hashable, Sendable {
         return writer.bytes
     }
 
-    /// Derives `keySeed` from the schedule and the due time, which a restore does not change.
+    /// Derives `keySeed` from the schedule with its input, and the due time. A restore changes neither.
     /// - Parameter earlier: The recent firings. While a test freezes the clock, some can have the same time.
     mutating func seedKey(after earlier: [Firing]) {
         var writer = ByteWriter(capacity: 48)
-        writer.string(schedule)
-        writer.varint(dueTime.rawValue)
+        writer.raw(workID ?? [])
         writer.varint(earlier.count { $0.dueTime == dueTime && $0.schedule == schedule })
         keySeed = writer.bytes
     }

@@ -267,7 +267,7 @@ package struct ScheduleTable: Sendable {
             following = schedule.rule.next(after: time)
         }
         let changes = advance(schedule, to: following)
-        if schedule.missedPolicy == .none, now.since(time) > Self.missedThreshold {
+        if schedule.missedPolicy == .none, delay(of: schedule, dueAt: time, at: now) > Self.missedThreshold {
             return .pass(changes + removeStatusIfEnded(schedule.name))
         }
         let firing: Firing = makeFiring(of: schedule, dueAt: time, at: now)
@@ -278,6 +278,13 @@ package struct ScheduleTable: Sendable {
             warnings.append(.growingBacklog(schedule: schedule.name))
         }
         return .fire(firing, changes)
+    }
+
+    /// Returns how late a firing would start, without the wait of a one-time schedule for its predecessor.
+    private func delay(of schedule: Schedule, dueAt time: Timestamp, at now: Timestamp) -> Duration {
+        guard schedule.isOneTime, let end = firings.last(where: { $0.schedule == schedule.name })?.endedAt
+        else { return now.since(time) }
+        return now.since(max(time, end))
     }
 
     /// Whether a firing was already due when its predecessor began, and begins even later than that one did.

@@ -1,6 +1,8 @@
 import ApusActorCore
+import ApusActorData
 import ApusBase
 import ApusProtocol
+import ApusWorkflowCore
 
 /// Executes a run's `request` once, although `recover` sends it again after an error (W63).
 ///

@@ -174,8 +174,8 @@ struct MessageCommands {
             .notRecoverable,
             """
             message \(number) in queue "\(queue)" is a request whose sender has received an error, so it \
-            cannot be redelivered; send it again from its sender, with `apus runs recover` if that is a failed \
-            run, or delete it with `apus queues cancel`
+            cannot be redelivered; send it again from its sender, with `apus runs recover` if that is a \
+            failed run, or delete it with `apus queues cancel`
             """)
     }
 

@@ -98,8 +98,8 @@ struct MailboxCoreTests {
             }
             #expect(throws: WireError.self) { try QueuedMessage.decode(bytes + [0]) }
         }
-        #expect(throws: WireError.version(what: "queued message", found: 7, newest: 6)) {
-            try QueuedMessage.decode([7])
+        #expect(throws: WireError.version(what: "queued message", found: 8, newest: 7)) {
+            try QueuedMessage.decode([8])
         }
         var letter = QueuedMessage(
             number: 9, queue: "q", body: [49], enqueuedAt: 1, requester: nil, origin: 7)
@@ -109,6 +109,9 @@ struct MailboxCoreTests {
         let letterBytes: [UInt8] = start + [1, 69, 1, 109, 0, 1, 1, 115, 3, 1, 1, 100, 1]
         #expect(letter.encoded() == letterBytes)
         #expect(try QueuedMessage.decode(letterBytes) == letter)
+        letter.failure?.isAnswered = true
+        #expect(letter.encoded() == [7] + letterBytes.dropFirst())
+        #expect(try QueuedMessage.decode(letter.encoded()) == letter)
         let moved = QueuedMessage(number: 9, queue: "q", body: [49], enqueuedAt: 1, requester: nil, origin: 7)
         #expect(moved.encoded().first == 5 && moved.encoded().suffix(2) == [0, 7])
         #expect(try QueuedMessage.decode(moved.encoded()) == moved)

@@ -76,7 +76,8 @@ struct MessageCodingTests {
         (.request(queue: "q", body: [7], MessageOptions()), "apus:request:q", [7]),
         (
             .request(
-                queue: "q/r", body: [7], MessageOptions(delayMillis: 5, priority: 9, deduplicationKey: "a/b")),
+                queue: "q/r", body: [7],
+                MessageOptions(delayMillis: 5, priority: 9, deduplicationKey: "a/b")),
             "apus:request-with:5/9/a%2Fb/q/r", [7]
         ),
         (.limit(message: [1], usesLimitFlow: false), "apus:limit", [1]),

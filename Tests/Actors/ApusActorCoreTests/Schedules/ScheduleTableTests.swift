@@ -1,6 +1,7 @@
-import ApusActorCore
 import ApusBase
 import Testing
+
+@testable import ApusActorCore
 
 @Suite("The schedules of an actor")
 struct ScheduleTableTests {
@@ -53,6 +54,61 @@ struct ScheduleTableTests {
             }
         }
         return times
+    }
+
+    @Test("A firing's key does not depend on earlier firings, and is stored in version four")
+    func keySeedIgnoresFiringNumber() throws {
+        var firings: [Firing] = []
+        for missed in [MissedTimes.all, .once] {
+            var table = ScheduleTable()
+            table.storesKeySeeds = true
+            _ = table.set(try schedule(missed: missed))
+            var last: Firing?
+            while case .fire(let firing, _)? = table.processNextDue(at: Self.at(30)) {
+                _ = table.end(firing, .completed(output: nil), at: Self.at(30))
+                last = firing
+            }
+            firings.append(try #require(last))
+        }
+        #expect(firings.map(\.number) == [3, 1])
+        #expect(firings[0].keySeed != nil && firings[0].keySeed == firings[1].keySeed)
+
+        var firing = Firing(
+            number: 1, schedule: "s", action: "a", input: [], dueTime: Timestamp(rawValue: 2),
+            startedAt: Timestamp(rawValue: 3), keyIncludesWorkID: true)
+        firing.keySeed = [9]
+        let bytes: [UInt8] = [4, 1, 1, 115, 1, 97, 0, 2, 3, 0, 1, 1, 9]
+        #expect(firing.encoded() == bytes)
+        #expect(try Firing.decode(bytes) == firing)
+    }
+
+    @Test("One-time firings with the same name and time have different keys")
+    func simultaneousFiringsHaveOwnSeeds() throws {
+        var table = ScheduleTable()
+        table.storesKeySeeds = true
+        var seeds: Set<[UInt8]?> = []
+        for _ in 0..<3 {
+            _ = table.set(
+                Schedule(name: "s", action: "a", input: [], rule: .once(at: Self.start), next: Self.start))
+            guard case .fire(let firing, _)? = table.processNextDue(at: Self.start) else { break }
+            _ = table.end(firing, .completed(output: nil), at: Self.start)
+            seeds.insert(firing.keySeed)
+        }
+        #expect(seeds.count == 3)
+    }
+
+    @Test("A declaration in `onWake` waits if it replaces a one-time schedule that would have waited")
+    func wakeHookKeepsWaitingWork() {
+        var table = ScheduleTable()
+        _ = table.set(
+            Schedule(
+                name: "s", action: "a", input: [1], rule: .once(at: Self.at(5)), overlap: .queue,
+                next: Self.at(5)))
+        let earlier: [[UInt8]: Schedule] = table.schedules
+        _ = table.set(
+            Schedule(name: "s", action: "a", input: [2], rule: .once(at: Self.at(6)), next: Self.at(6)))
+        _ = table.preserveDueTimes(of: earlier, at: Self.at(1))
+        #expect(table["s"]?.overlap == .queue && table["s"]?.input == [2])
     }
 
     @Test("Missed times fire once, individually or never, according to the policy")

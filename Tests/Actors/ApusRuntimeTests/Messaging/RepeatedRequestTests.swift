@@ -9,21 +9,20 @@ import Testing
 private struct Desk: DurableActor {
     struct State: DurableState {
         var isRepaired: Bool = false
+        var isHeld: Bool = false
         var bookings: Int = 0
     }
     struct Queues: Declarations {
         let asks = CompletableQueue<String, String>()
-        let notes = Queue<String>()
     }
     struct Actions: Declarations {
         let repair = Action<NoInput, NoOutput> { turn in turn.state.isRepaired = true }
+        let hold = Action<Bool, NoOutput> { turn, isHeld in turn.state.isHeld = isHeld }
         let reject = Action<NoInput, NoOutput> { _ in throw ActorError("closed", "the desk is closed") }
     }
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         switch workflow.key.parts[0] {
-        case "notes":
-            try await workflow.consume("serve", from: \.notes) { scope, _ in try await scope.requireRepair() }
         case "held":
             let ask = try await workflow.next("ask", from: \.asks)
             try await workflow.book()
@@ -50,6 +49,7 @@ extension Workflow<Desk> {
 
     fileprivate mutating func book() async throws {
         try await requireRepair()
+        try await wait("open", until: { !$0.isHeld })
         try await turn("book") { $0.state.bookings += 1 }
     }
 }
@@ -79,7 +79,6 @@ private struct Yard: Registry {
 
 @Suite("Commands that execute a failed request again")
 struct RepeatedRequestTests {
-    private static let senderWarning: String = "a failed request to a queue is sent again"
     private static let targetWarning: String = "takes effect even if that sender has rolled back"
 
     private let node: SteppedNode
@@ -118,30 +117,57 @@ struct RepeatedRequestTests {
         return remedies.filter { $0.purpose.contains(warning) }.map { $0.arguments[1] }
     }
 
-    @Test(
-        "The advice, the preview and the output of the sender's `recover` warn",
-        arguments: ["plain", "reversible"], ["handled", "unread", "held"])
-    func senderWarns(sender: String, desk: String) throws {
-        let lease: String = "lease/\(sender)/\(desk)"
-        try start(lease)
-        #expect(try commands(with: Self.senderWarning, for: lease) == ["recover"])
-        #expect(try send(.recover, .preview, to: lease).contains(Self.senderWarning))
-        #expect(try send(.recover, to: lease).contains(Self.senderWarning))
+    private func continueDesk(_ desk: String) throws {
+        guard try node.status(of: desk) == "failed" else { return }
+        let canContinue: Bool = try read(ReadAdvice(), of: desk)?.canContinue == true
+        try send(canContinue ? .recover : .restart(), canContinue ? [] : .rollback, to: desk)
     }
 
-    @Test("A redelivery warns only in a queue with replies", arguments: ["asks", "notes"])
-    func redeliveryWarns(source: String) throws {
-        let desk: String = "desk/\(source)"
-        let queue: String = "\(source):failed"
-        let warns: Bool = source == "asks"
-        try node.perform(.getOrCreate(input: nil), on: desk)
-        try node.send(#""crane""#, to: source, of: desk)
+    @Test(
+        "W63: recovering both runs executes a request once, whichever has the reply first",
+        arguments: ["handled", "unread", "held"], [false, true])
+    func recoveriesExecuteRequestOnce(key: String, isHeld: Bool) throws {
+        let lease: String = "lease/plain/\(key)"
+        let desk: String = "desk/\(key)"
+        try start(lease)
+        try node.run(for: .days(isHeld ? 0 : 3))
+        try node.call("repair", "null", on: desk)
+        if isHeld { try node.call("hold", "true", on: desk) }
+        try continueDesk(desk)
+        try send(.recover, to: lease)
+        node.restart()
+        try node.call("hold", "false", on: desk)
         try node.run(for: .minutes(5))
-        let advised: [String] = try commands(
-            with: Self.targetWarning, for: desk, .deadLetter(7, queue: queue))
-        #expect(advised == (warns ? ["redeliver", "redeliver"] : []))
-        #expect(try send(.redeliver(queue: queue), .preview, to: desk).contains(Self.targetWarning) == warns)
-        #expect(try send(.redeliver(queue: queue), to: desk).contains(Self.targetWarning) == warns)
+        #expect(try node.status(of: lease) == "completed")
+        #expect(try node.json("state", "bookings", of: desk) == "1")
+        #expect(try read(ListMessages(queue: "asks", limit: 9), of: desk)?.messages.isEmpty == true)
+    }
+
+    @Test("W63: a resent request replaces its dead letter")
+    func resendReplacesDeadLetter() throws {
+        try start("lease/plain/handled")
+        for _ in 0..<2 { try send(.recover, to: "lease/plain/handled") }
+        #expect(try node.status(of: "lease/plain/handled") == "failed")
+        #expect(
+            try read(ListMessages(queue: "asks:failed", limit: 9), of: "desk/handled")?.messages.count == 1)
+    }
+
+    @Test("W63: `redeliver` refuses a request whose sender has received its error, and moves other messages")
+    func redeliveryRefusesFailedRequest() throws {
+        let desk: String = "desk/handled"
+        let queue: String = "asks:failed"
+        try start("lease/plain/handled")
+        try node.send(#""ladder""#, to: "asks", of: desk)
+        try node.call("repair", "null", on: desk)
+        let id: UInt64 = try #require(
+            try read(ListMessages(queue: queue, limit: 1), of: desk)?.messages.first?.id)
+        #expect(try commands(with: "e", for: desk, .deadLetter(id, queue: queue)) == ["show", "cancel"])
+        #expect(try send(.redeliver(queue: queue), to: desk).contains("was moved"))
+        for command in [Steering.Command.redeliver(queue: queue), .redeliver(queue: queue, message: id)] {
+            let error = #expect(throws: ActorError.self) { try send(command, to: desk) }
+            #expect(error?.message.contains("apus runs recover") == true)
+        }
+        #expect(try node.json("state", "bookings", of: desk) == "1")
     }
 
     @Test("The recovery of a target that keeps a failed request warns", arguments: ["unread", "held"])
@@ -164,9 +190,8 @@ struct RepeatedRequestTests {
         try send(.cancelMessage(message.id, queue: queue), to: desk)
         if try node.status(of: desk) == "failed" {
             #expect(try commands(with: Self.targetWarning, for: desk).isEmpty)
-            let canContinue: Bool = try read(ReadAdvice(), of: desk)?.canContinue == true
-            try send(canContinue ? .recover : .restart(), canContinue ? [] : .rollback, to: desk)
         }
+        try continueDesk(desk)
         try send(.recover, to: lease)
         #expect(try node.status(of: lease) == "completed")
         #expect(try node.json("state", "bookings", of: desk) == "1")

@@ -22,7 +22,7 @@ private struct Lease: DurableActor {
 
     struct Actions: Declarations {
         let plan = Action<Plan, NoOutput> { turn, plan in
-            turn.schedule(after: .minutes(plan.minutes), named: "rent") { $0.pay(plan.month) }
+            turn.schedule(after: .minutes(plan.minutes), named: "rent", missed: .none) { $0.pay(plan.month) }
         }
         let setBankDown = Action<Bool, NoOutput> { turn, isDown in turn.state.isBankDown = isDown }
         let pay: AsyncAction<String, NoOutput> = AsyncAction { context, month in
@@ -52,7 +52,6 @@ private struct Leases: Registry { let lease: Lease = Lease() }
 
 @Suite("One-time schedules that share a name")
 struct InstalmentTests {
-    private static let skipWarning: String = "was skipped, because"
     private static let path: String = "lease/a"
     private let node: SteppedNode
 
@@ -86,15 +85,13 @@ struct InstalmentTests {
         node.restart()
     }
 
-    @Test("One that is due during the unfinished firing is skipped and logged", arguments: [0, 1, 20])
-    func overlapIsSkipped(minutes: Int) throws {
+    @Test("One that is due during the unfinished firing waits for it", arguments: [0, 1, 20])
+    func overlapWaits(minutes: Int) throws {
         try plan("jan", in: 1)
         try node.run(for: .minutes(2))
         try plan("feb", in: minutes)
         try node.run(for: .hours(1))
-        let overlaps: Bool = minutes < 9
-        #expect(try list("paid") == (overlaps ? #"["jan"]"# : #"["jan","feb"]"#))
-        #expect(node.logLines(with: Self.skipWarning).count == (overlaps ? 1 : 0))
+        #expect(try list("paid") == #"["jan","feb"]"#)
     }
 
     @Test("The successor that a firing sets waits for it", arguments: ["0", "5", "60"], [false, true])
@@ -106,7 +103,6 @@ struct InstalmentTests {
         #expect(try list("began") == #"["\#(delay)"]"#)
         try node.run(for: .hours(3))
         #expect(try list("paid") == #"["\#(delay)","\#(delay)","\#(delay)"]"#)
-        #expect(node.logLines(with: Self.skipWarning).isEmpty)
     }
 
     @Test(

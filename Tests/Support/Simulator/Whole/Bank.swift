@@ -93,12 +93,41 @@ struct Teller: DurableActor {
         var to: String
         var amount: Int
         var way: DepositMethod
+        /// The teller that audits the order. Tellers can audit each other at the same time.
+        var auditor: String?
     }
-    struct Queues: Declarations { let orders = Queue<Order>() }
+    struct Queues: Declarations {
+        let orders = Queue<Order>()
+        let receipts: Queue<Int> = Queue(capacity: 2)
+    }
+    struct Actions: Declarations {
+        /// Sends more receipts to the calling teller than its queue has room for.
+        let audit: Action<String, NoOutput> = Action { turn, teller in
+            for receipt in 0..<Teller.receiptCount {
+                turn.send(receipt, to: \.receipts, of: \Bank.teller, teller)
+            }
+        }
+    }
+
+    private static let receiptCount: Int = 3
+
+    /// W62: fails the run if the auditor's response has overtaken one of its receipts.
+    private static func audit(by auditor: String, in workflow: inout Workflow<Self>) async throws {
+        let teller: String = workflow.key.parts[0]
+        try await workflow.call("audit", \Bank.teller, auditor) { $0.audit(teller) }
+        try await workflow.turn("count") { turn in
+            let count: Int = try turn.waitingMessages(in: \.receipts).count
+            guard count == receiptCount else {
+                throw ActorError("overtaken", "W62: only \(count) receipts have preceded the response")
+            }
+        }
+        for number in 0..<receiptCount { _ = try await workflow.next("receipt \(number)", from: \.receipts) }
+    }
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         try await workflow.loop("orders") { loop in
             let order = try await loop.next("order", from: \.orders).body
+            if let auditor = order.auditor { try await Self.audit(by: auditor, in: &loop) }
             var isPaid = true
             do {
                 try await loop.call("withdraw", \Bank.account, order.from) { $0.withdraw(order.amount) }

@@ -30,7 +30,9 @@ extension Simulation {
         case 70..<85:
             (kind, target) = (.order, WholeRun.address("teller", number(plan.tellerCount)))
             let (from, to) = (number(plan.accountCount), number(plan.accountCount))
-            let order = #"{"from":"\#(from)","to":"\#(to)","amount":\#(draw(0...60)),"way":\#(number(3))}"#
+            var order = #"{"from":"\#(from)","to":"\#(to)","amount":\#(draw(0...60)),"way":\#(number(3))"#
+            if plan.hasAudits { order += #","auditor":"\#(number(plan.tellerCount))""# }
+            order += "}"
             operation = .send(queue: "orders", body: Payload(order))
         default:
             let id = wholeRun.nextJob

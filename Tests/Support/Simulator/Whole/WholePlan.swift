@@ -34,6 +34,11 @@ package struct WholePlan: Hashable, Sendable {
     /// Whether `Batch` runs use limits and workers.
     package var hasWorkers: Bool = false
 
+    /// Whether tellers call each other, and check the order of receipts and responses.
+    package var hasAudits: Bool = false
+
+    /// The seeds from this one on have audits instead of workers.
+    package static let firstAuditSeed: UInt64 = 2_000_000
     /// The seeds from this one on have workers.
     package static let firstWorkerSeed: UInt64 = 1_000_000
 
@@ -79,7 +84,12 @@ extension SimulationSettings {
             settings.faults.setBack = 0
         }
         plan.hasPoison = pick(false, false, false, false, false, false, false, true)
-        plan.hasWorkers = seed >= WholePlan.firstWorkerSeed
+        plan.hasAudits = seed >= WholePlan.firstAuditSeed
+        plan.hasWorkers = seed >= WholePlan.firstWorkerSeed && !plan.hasAudits
+        if plan.hasAudits {
+            plan.tellerCount = 3
+            plan.hasJobs = false
+        }
         settings.whole = plan
         return settings
     }

@@ -69,8 +69,12 @@ struct ChildRuns: Feature {
         switch operation {
         case .start(let id):
             let input = try Call(Self.self, .child(id))
-            try await workflow.start(
-                "start", \Program.subject, ActorKeys.child, input: input, endOfParent: .cancels)
+            do {
+                try await workflow.start(
+                    "start", \Program.subject, ActorKeys.child, input: input, endOfParent: .cancels)
+            } catch let error as ActorError where error.is(.duplicateKey) {
+                // The child belongs to another execution. Unless the parent is detached, `check` reports it.
+            }
             return try await workflow.awaitRun("result", \Program.subject, ActorKeys.child)
         case .child(let id):
             try await workflow.reversible("ship", input: NoInput(), timeout: nil) { _, _ in

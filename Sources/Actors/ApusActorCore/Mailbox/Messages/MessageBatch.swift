@@ -1,7 +1,7 @@
 import ApusBase
 
-/// The category of a message stream between two partitions. Responses have their own stream to avoid deadlock:
-/// a request waits while its response would have no room, so responses must always be able to leave.
+/// The category of a message stream between two partitions. Responses have their own stream to avoid
+/// deadlock: a request waits while its response would have no room, so responses must always be able to go.
 package enum MessageFlow: UInt8, CaseIterable, Comparable, Sendable {
     /// Sent messages, calls, and the answers that must not overtake them.
     case request = 1

@@ -1,7 +1,7 @@
 import ApusBase
 
-/// Identifies a sender and a target by a hash of their addresses, so that it stays small for a message that is
-/// not in memory. It is never stored, and a collision only delays a response.
+/// Identifies a sender and a target by a hash of their addresses, so that it stays small for a message
+/// that is not in memory. It is never stored, and a collision only delays a response.
 package struct MessageRoute: Hashable, Sendable {
     private let hash: Int
 
