@@ -75,24 +75,12 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
         if let order = replay.items.order(of: identities) {
             return try await runByPosition(items, order: order, body)
         }
-        let values = replay.items.usesIDs ? ItemIdentity.json(of: items, usesIDs: false) : identities
-        let hasIDs = replay.items.usesIDs && Item.self is any Identifiable.Type
-        let hasNewUUIDs = hasIDs && ItemIdentity.mayBeRegenerated(identities, since: replay.items)
-        let hasStableIDs = hasIDs && !hasNewUUIDs
-        guard let order = replay.order(ofChanged: identities, values: values, hasStableIDs: hasStableIDs)
-        else {
+        guard let order = replay.order(ofChanged: identities) else {
             throw reader.stallOnMismatch(
                 """
                 the items differ from those in the history, and a branch could continue with the wrong item; \
                 compute the items in a step or a turn
                 """)
-        }
-        if hasNewUUIDs {
-            let reason =
-                "all items of \"\(reader.name)\" have new UUIDs, and continue the branches by position"
-            let advice = "compute the items in a step or a turn"
-            reader.driver.reportFinding?(DeployFinding(reason, .undecided(reader.name), advice: advice))
-            reader.driver.warn("\(reason); \(advice)")
         }
         return try await runByPosition(
             items, order: order, recording: self.identities(of: order.map { items[$0] }), body)

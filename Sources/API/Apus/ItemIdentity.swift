@@ -1,5 +1,4 @@
 import ApusWorkflowCore
-import Foundation
 
 /// Derives the JSON that identifies each item of a `forEach`.
 enum ItemIdentity {
@@ -22,7 +21,7 @@ enum ItemIdentity {
         let ids: [[UInt8]] = hasIDs ? json(of: items, usesIDs: true, choosing: keepIfRandom) : []
         var identities: FanOutItems
         if Set(ids).count == items.count {
-            identities = FanOutItems(json(of: items, usesIDs: false), ids: ids)
+            identities = FanOutItems(ids, areIDs: true)
         } else {
             encodings = []
             identities = FanOutItems(json(of: items, usesIDs: false, choosing: keepIfRandom))
@@ -41,13 +40,9 @@ enum ItemIdentity {
         }
     }
 
-    /// Whether a replay may have generated these IDs again, as for `var id = UUID()`: all are new UUIDs.
-    static func mayBeRegenerated(_ ids: [[UInt8]], since recorded: FanOutItems) -> Bool {
-        let areUUIDs: Bool = ids.allSatisfy { (try? PayloadCoding.decode(UUID.self, from: $0)) != nil }
-        return !ids.isEmpty && areUUIDs && recorded.matches(in: ids).isEmpty
-    }
-
-    static func json<Item>(of items: [Item], usesIDs: Bool, choosing choose: Choice = { $1 }) -> [[UInt8]] {
+    private static func json<Item>(
+        of items: [Item], usesIDs: Bool, choosing choose: Choice = { $1 }
+    ) -> [[UInt8]] {
         items.map { item in
             guard usesIDs, let item = item as? any Identifiable else {
                 return json(of: item, depth: 0, choose)

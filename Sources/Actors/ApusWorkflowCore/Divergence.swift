@@ -17,6 +17,10 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         case doubtRemoved
         /// The code computes another input for a step than the recorded one.
         case input(recorded: String, computed: String)
+        /// The code passes another argument to a call or a message whose rollback is pending.
+        case argument(recorded: String, computed: String)
+        /// The code addresses another actor in a call or a message whose rollback is pending.
+        case target(recorded: String, computed: String)
         /// The current type of a step's input cannot decode the recorded input.
         case undecodableInput(String)
         /// The code calls `uuid()` or `random` differently before an operation.
@@ -50,6 +54,15 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
 
     package var description: String { message(isCodeUnchanged: false) }
 
+    /// Whether `recover --accept-inputs` continues the run. It cannot correct a value that the closure of a
+    /// rollback has captured.
+    package var canBeAccepted: Bool {
+        switch reason {
+        case .input, .generatedValues: true
+        default: false
+        }
+    }
+
     /// The advice that error messages give for a nondeterministic workflow.
     package static let determinismAdvice: String = """
         the workflow is not deterministic: read `Date()`, `UUID()` and random numbers in a step or a turn, \
@@ -60,8 +73,11 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
     /// - Parameter isCodeUnchanged: whether the running code is known to have recorded the history.
     package func message(isCodeUnchanged: Bool) -> String {
         var mismatch: String = mismatch
-        if case .input(let recorded, let computed) = reason {
+        switch reason {
+        case .input(let recorded, let computed), .argument(let recorded, let computed),
+            .target(let recorded, let computed):
             mismatch += " (recorded: \(recorded), now: \(computed))"
+        default: break
         }
         return switch reason {
         case .nameReused, .nameReserved, .limit, .attemptRemoved, .doubtRemoved, .undecodableInput: mismatch
@@ -84,8 +100,15 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
             return """
                 keep the earlier calls of `uuid()` and `random` in their order, even if you no \
                 longer use their values, and guard new calls with `workflow.version`; put `removed` above \
-                the next operation's calls, and make those calls unconditional
+                the next operation's calls, and make those calls unconditional; if no code can match the \
+                history, continue with `apus runs recover --accept-inputs`
                 """
+        }
+        switch reason {
+        case .argument, .target:
+            return "if you changed it, guard the change with `workflow.version`; otherwise, "
+                + Self.determinismAdvice
+        default: break
         }
         if case .unvisited = reason { return "if you removed an operation, \(removal)" }
         guard case .unexpected(let asked, _) = reason else { return nil }
@@ -126,6 +149,8 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         case .nameReserved:
             "the name \(place) also belongs to a removed or renamed operation; choose a new name"
         case .input: "the input of the step \(place) differs from its recorded input"
+        case .argument: "the argument of \(place), which has a rollback, differs from its recorded argument"
+        case .target: "\(place) has a rollback, and addresses another actor than the recorded one"
         case .undecodableInput(let problem): "the recorded input of \(place) cannot be decoded: \(problem)"
         case .generatedValues(let recorded, let asked) where recorded.count != asked.count:
             """

@@ -12,47 +12,24 @@ package struct FanOutItems: Hashable, Sendable {
         var unorderedHash: UInt64
     }
 
-    /// Whether items whose contents have changed are still in their recorded positions.
-    enum Placement {
-        /// The items are in their recorded order, as shown by unchanged members that tell them apart.
-        case unchanged
-        /// The items have moved: a member that is unique to each item has the same values in a different
-        /// order.
-        case reordered
-        case unknown
-    }
-
-    /// The hashes of an item's scalar values, by member path.
-    private typealias Row = [UInt64: UInt64]
-
     package static let randomEncodingsMax: Int = 100_000
     private static let membersMax: Int = 1_024
-    /// The path hash of the `offset` member that `enumerated()` adds. It is ignored, because it reflects an
-    /// item's position rather than its identity.
-    private static let offsetPath: UInt64 = XXH64.hash(Array(#""offset""#.utf8), seed: 0)
 
     /// Whether the items' IDs were hashed instead of the complete items.
     package let usesIDs: Bool
     /// The path hashes of the JSON members that count toward an item's identity. If nil, all members count.
     private let members: Set<UInt64>?
     private let identities: [Identity]
-    /// For each member path, a combined hash of that member's values across all items. Used to find which
-    /// members have changed.
-    private var columns: [UInt64: Identity] = [:]
     /// The JSON of the hashed values whose encoding is random, such as encrypted ones. A replay cannot
     /// compute their hashes, so it compares these values instead.
     package var randomEncodings: [[UInt8]] = []
 
-    /// - Parameters:
-    ///   - values: the compact JSON of each item.
-    ///   - ids: the compact JSON of each item's ID, if the items have unique IDs.
-    package init(_ values: [[UInt8]], ids: [[UInt8]]? = nil) {
+    /// - Parameter values: The compact JSON of each item's ID if `areIDs`, and otherwise of each item.
+    package init(_ values: [[UInt8]], areIDs: Bool = false) {
         var hasher = JSONHasher(coveredPaths: nil)
-        usesIDs = ids != nil
-        identities = (ids ?? values).map { hasher.identity(of: $0) }
+        usesIDs = areIDs
+        identities = values.map { hasher.identity(of: $0) }
         members = hasher.seenPaths.count <= Self.membersMax ? hasher.seenPaths : nil
-        let all = Self.columns(of: values.lazy.map(Self.row))
-        for path in all.keys.sorted().prefix(Self.membersMax) { columns[path] = all[path] }
     }
 
     package var count: Int { identities.count }
@@ -80,49 +57,6 @@ package struct FanOutItems: Hashable, Sendable {
         return order
     }
 
-    /// Determines whether the items were reordered since they were recorded, by comparing their JSON members.
-    /// Items beyond the recorded count are ignored.
-    func placement(of items: [[UInt8]], values: [[UInt8]]) -> Placement {
-        guard values.count >= count else { return .unknown }
-        let rows = values.prefix(count).map(Self.row)
-        var stablePaths: Set<UInt64> = []
-        for (path, column) in Self.columns(of: rows)
-        where column.unorderedHash == columns[path]?.unorderedHash {
-            if column == columns[path] {
-                stablePaths.insert(path)
-            } else if Set(rows.map { $0[path] }).count == count {
-                return .reordered
-            }
-        }
-        // Check whether any item now matches a different recorded position. This proves a reordering only if
-        // items have IDs, because a changed value can equal another item's old value.
-        if matches(in: items).contains(where: { $0.key != $0.value }) {
-            return usesIDs ? .reordered : .unknown
-        }
-        let stableRows = Set(rows.map { row in row.filter { stablePaths.contains($0.key) } })
-        return !stablePaths.isEmpty && stableRows.count >= Set(identities).count ? .unchanged : .unknown
-    }
-
-    private static func row(of json: [UInt8]) -> Row {
-        var hasher = JSONHasher(coveredPaths: nil, scalars: [:])
-        _ = hasher.identity(of: json)
-        hasher.scalars?[offsetPath] = nil
-        return hasher.scalars ?? [:]
-    }
-
-    private static func columns(of rows: some Sequence<Row>) -> [UInt64: Identity] {
-        var columns: [UInt64: Identity] = [:]
-        for (index, row) in rows.enumerated() {
-            for (path, hash) in row {
-                var column = columns[path] ?? Identity(exactHash: 0, unorderedHash: 0)
-                column.exactHash &+= XXH64.hash(InputDigest(rawValue: hash).bytes, seed: UInt64(index))
-                column.unorderedHash &+= hash
-                columns[path] = column
-            }
-        }
-        return columns
-    }
-
     func write(to writer: inout ByteWriter, _ version: UInt8) {
         writer.bool(usesIDs)
         writer.optional(members) { writer, members in
@@ -134,10 +68,8 @@ package struct FanOutItems: Hashable, Sendable {
             writer.fixed(identity.exactHash)
             writer.fixed(identity.unorderedHash)
         }
-        writer.varint(columns.count)
-        for (path, column) in columns.sorted(by: { $0.key < $1.key }) {
-            for word in [path, column.exactHash, column.unorderedHash] { writer.fixed(word) }
-        }
+        // The format has a list of hashes for each member, which no longer has a use.
+        writer.varint(0)
         guard version > 19 else { return }
         writer.varint(randomEncodings.count)
         for json in randomEncodings { writer.blob(json) }
@@ -158,8 +90,7 @@ package struct FanOutItems: Hashable, Sendable {
         }
         self.identities = identities
         for _ in 0..<(try reader.count("item members", limit: Self.membersMax)) {
-            let path: UInt64 = try reader.fixed()
-            columns[path] = Identity(exactHash: try reader.fixed(), unorderedHash: try reader.fixed())
+            for _ in 0..<3 { let _: UInt64 = try reader.fixed() }
         }
         guard version > 19 else { return }
         for _ in 0..<(try reader.count("encoded items", limit: Self.randomEncodingsMax)) {
@@ -174,8 +105,6 @@ private struct JSONHasher {
     let coveredPaths: Set<UInt64>?
     /// The path hashes of all object members encountered so far.
     var seenPaths: Set<UInt64> = []
-    /// The sum of the hashes of the scalar values at each path; nil to skip collecting them.
-    var scalars: [UInt64: UInt64]?
 
     mutating func identity(of json: [UInt8]) -> FanOutItems.Identity {
         var rest = json[...]
@@ -188,7 +117,6 @@ private struct JSONHasher {
         let isObject = json.first == UInt8(ascii: "{")
         guard isObject || json.first == UInt8(ascii: "[") else {
             let hash = XXH64.hash(Self.consumeScalar(&json))
-            scalars?[path, default: 0] &+= hash
             return .init(exactHash: hash, unorderedHash: hash)
         }
         var sum = FanOutItems.Identity(exactHash: 0, unorderedHash: 0)

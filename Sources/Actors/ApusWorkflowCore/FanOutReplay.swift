@@ -1,44 +1,20 @@
 /// The recorded progress of a `forEach`. It decides whether a replay can continue with changed items.
 package struct FanOutReplay: Sendable {
-    enum Progress: Sendable {
-        /// The indices of the branches that may already have had side effects, and so must keep their items
-        /// on replay.
-        case started(Set<Int>)
-        /// The `forEach` has finished. `hasDistinctResults` is true if its branches' outcomes differ, so that
-        /// their order matters. `hasResults` is false if they all completed without a value.
-        case finished(hasResults: Bool, hasDistinctResults: Bool)
-    }
-
     package let items: FanOutItems
-    let progress: Progress
+    /// The indices of the branches that may have begun, and so must keep their items.
+    let startedBranches: Set<Int>
 
-    /// Assigns the changed items to the branches. Returns the item index for each branch, or nil if a
-    /// branch's recorded work could be attributed to the wrong item.
-    /// - Parameters:
-    ///   - identities: The JSON that identifies each current item.
-    ///   - values: The complete JSON of each current item.
-    ///   - hasStableIDs: Whether the identities are IDs that a replay cannot have generated again. No other
-    ///     property can then identify an item (W161).
-    package func order(ofChanged identities: [[UInt8]], values: [[UInt8]], hasStableIDs: Bool) -> [Int]? {
+    /// Assigns changed items to the branches. Returns the item index for each branch, or nil if the item of
+    /// a started branch is missing (W161).
+    /// - Parameter identities: The JSON that identifies each current item.
+    package func order(ofChanged identities: [[UInt8]]) -> [Int]? {
         let positions = Array(identities.indices)
-        let placement = items.placement(of: identities, values: values)
-        switch progress {
-        case .finished(let hasResults, let hasDistinctResults):
-            if hasStableIDs, hasResults {
-                let known = Set(items.matches(in: identities).values)
-                guard positions.prefix(items.count).allSatisfy(known.contains) else { return nil }
-            }
-            return hasDistinctResults && placement == .reordered ? nil : positions
-        case .started(let branches):
-            if placement == .unchanged, !hasStableIDs { return positions }
-            let matches = items.matches(in: identities).filter { branches.contains($0.key) }
-            guard matches.count == branches.count, branches.allSatisfy({ $0 < positions.count }) else {
-                return nil
-            }
-            // Assign the remaining items in order to the branches that have not started.
-            var remaining = Set(positions).subtracting(matches.values).sorted().makeIterator()
-            return positions.compactMap { matches[$0] ?? remaining.next() }
-        }
+        let matches = items.matches(in: identities).filter { startedBranches.contains($0.key) }
+        guard matches.count == startedBranches.count, startedBranches.allSatisfy({ $0 < positions.count })
+        else { return nil }
+        // Assign the remaining items in order to the branches that have not started.
+        var remaining = Set(positions).subtracting(matches.values).sorted().makeIterator()
+        return positions.compactMap { matches[$0] ?? remaining.next() }
     }
 
     /// Returns the recorded items of a `forEach` that the code is about to visit.
@@ -49,19 +25,11 @@ package struct FanOutReplay: Sendable {
             let index = history.items[Int(fork.index)].children[WorkflowCore.itemsComponent],
             case .items(let fanOut)? = history.items[Int(index)].entry?.operation
         else { return nil }
-        if case .join(let branches)? = history.recordedOperation(at: fork),
-            !history.needsRollbackCode(fork.index)
-        {
-            let differ = branches.contains { $0.outcome != branches[0].outcome }
-            let hasResults = branches.contains { $0.outcome != .completed(value: Array("null".utf8)) }
-            return FanOutReplay(
-                items: fanOut, progress: .finished(hasResults: hasResults, hasDistinctResults: differ))
-        }
         // After a crash, treat every branch as started, because an interrupted attempt may have no entry.
         let started =
             history.crashCount(at: scope) > 0 || history.recordedOperation(at: fork) != nil
             ? Set(0..<fanOut.count) : Set(history.recordedBranches(of: fork).compactMap { Int($0) })
-        return FanOutReplay(items: fanOut, progress: .started(started))
+        return FanOutReplay(items: fanOut, startedBranches: started)
     }
 }
 

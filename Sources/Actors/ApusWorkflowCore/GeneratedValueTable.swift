@@ -71,6 +71,23 @@ package struct GeneratedValueTable: Sendable {
 }
 
 extension WorkflowCore {
+    /// Returns the sequence number of the oldest entry that would have stored the values at a point, or nil
+    /// if the history has no such entry.
+    package func witnessOfValues(at point: GeneratedValueTable.Point, of node: Node) -> UInt64? {
+        guard point == .start else {
+            return recordedOperation(at: node) == .attempt(nil) ? sequence(of: node) : nil
+        }
+        return oldestWitness(under: node.index)
+    }
+
+    private func oldestWitness(under index: Int32) -> UInt64? {
+        let item: Item = items[Int(index)]
+        // These two entries are recorded without the values of their scopes.
+        let isWitness: Bool = item.entry?.operation.kind != .items && item.entry?.isSkipMark != true
+        let own: UInt64? = isWitness ? item.entry?.sequence : nil
+        return (item.children.values.compactMap(oldestWitness) + [own].compactMap(\.self)).min()
+    }
+
     /// Returns the values that precede the operations of a scope and its end, in any order.
     package func generatedValues(in scope: Node) -> [GeneratedValues] {
         let starts: [GeneratedValues] = items[Int(scope.index)].children.values.compactMap { child in

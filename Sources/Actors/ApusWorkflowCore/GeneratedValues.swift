@@ -49,16 +49,8 @@ package struct ValueCounter: Sendable {
     }
 
     package private(set) var values: GeneratedValues = GeneratedValues()
-    /// The code's own calls, without the positions that the counter has skipped or repeated.
-    package private(set) var calls: GeneratedValues = GeneratedValues()
-    /// The signature of `calls` after each call.
-    private var callSignatures: [UInt64] = []
-    /// Whether a UUID has received another position than counting the calls in order gives it.
-    private var hasDisplacedUUID: Bool = false
     /// The count that precedes each group of recorded values. Nil until `resume` is called.
     private var recordedStarts: Set<UInt64>?
-    /// Whether the counter has continued after values that differ from the recorded ones.
-    private var hasResumed: Bool { recordedStarts != nil }
     /// Whether the code has generated the values of a removed operation since its last other operation.
     private var hasKeptRemovedValues: Bool = false
     /// The position of the last value that the code has received.
@@ -84,15 +76,10 @@ package struct ValueCounter: Sendable {
         case .integer: writer.byte(2)
         }
         values.add(call: writer.bytes)
-        calls.add(call: writer.bytes)
-        callSignatures.append(calls.signature)
         lastPosition = values.count
         assert(lastPosition > lastUUIDPosition, "the position of a UUID is never used again")
         highestPosition = max(highestPosition, lastPosition)
-        if form == .uuid {
-            lastUUIDPosition = lastPosition
-            if lastPosition != calls.count { hasDisplacedUUID = true }
-        }
+        if form == .uuid { lastUUIDPosition = lastPosition }
         return lastPosition
     }
 
@@ -103,11 +90,17 @@ package struct ValueCounter: Sendable {
         return reached
     }
 
-    /// Reaches a recorded operation. Since the previous operation, the code must have generated the recorded
-    /// values, unless either the code or the history has none there. Omitted values keep their positions.
-    /// - Parameter recorded: Nil if the entry has no values, as in all entries before format version 10.
+    /// Reaches a recorded operation, and returns whether the code has made exactly the recorded calls.
+    package mutating func reachOperation(expecting recorded: GeneratedValues) -> Bool {
+        hasKeptRemovedValues = false
+        return reachOperation() == recorded
+    }
+
+    /// Reaches an operation from before `RunRecord.firstCountedEntry`, whose absent values prove nothing.
+    /// Since the previous operation, the code must have generated the recorded values, unless either the code
+    /// or the history has none there. Omitted values keep their positions.
     /// - Returns: `false` if a value may have taken the position of another one.
-    package mutating func reachOperation(recordedWith recorded: GeneratedValues?) -> Bool {
+    package mutating func reachUncountedOperation(recordedWith recorded: GeneratedValues?) -> Bool {
         defer { values.earlierCount = values.count }
         let followsKeptValues: Bool = exchange(&hasKeptRemovedValues, with: false)
         guard let recorded else {
@@ -142,31 +135,7 @@ package struct ValueCounter: Sendable {
         return true
     }
 
-    // MARK: Changed calls
-
-    /// Whether the code has made the recorded calls, but they have received other positions because they
-    /// moved between operations.
-    package func hasMovedCalls(before recorded: GeneratedValues) -> Bool {
-        calls.count == recorded.count && calls.signature == recorded.signature && lastPosition != calls.count
-    }
-
-    /// Whether the code began with the recorded calls, but `resume` has given a UUID another position. That
-    /// happens if moves overlap, so that the code is still ahead of the history at this operation.
-    ///
-    /// Only a UUID counts, because an added number also repeats the recorded calls of numbers.
-    package func hasOverlappingMoves(before recorded: GeneratedValues) -> Bool {
-        guard hasResumed, hasDisplacedUUID, recorded.count > 0, recorded.count <= calls.count else {
-            return false
-        }
-        return callSignatures[Int(recorded.count) - 1] == recorded.signature
-    }
-
-    /// Whether the calls so far may be some of the recorded ones, but have received other positions.
-    package func mayHaveMovedCalls(before recorded: GeneratedValues) -> Bool {
-        calls.count <= recorded.count && values.count != recorded.count && lastPosition != calls.count
-    }
-
-    /// Continues after an operation whose values differ from the recorded ones. The next recorded value
+    /// Continues after an operation whose differing values an operator has accepted. The next recorded value
     /// keeps its position, unless a UUID has taken it. Any other value follows all earlier ones.
     ///
     /// The values that the run records later must not change this decision, because a replay repeats it.

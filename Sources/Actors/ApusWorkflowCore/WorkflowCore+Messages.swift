@@ -27,6 +27,11 @@ extension WorkflowCore {
         return found
     }
 
+    /// Whether the history has the reply to a received message, or its release.
+    package func hasCompletion(at next: Node, index: Int) -> Bool {
+        items[Int(next.index)].children[.iteration(UInt64(index))].flatMap { items[Int($0)].entry } != nil
+    }
+
     /// Sets the request that awaits a received message's completion, and returns the updated entry to store.
     /// The change does not affect replay.
     package mutating func setRequester(

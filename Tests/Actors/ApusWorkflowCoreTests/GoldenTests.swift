@@ -69,7 +69,7 @@ struct GoldenTests {
         (.wait(deadline: nil, .waiting), [17, 0, 0]), (.wait(deadline: nil, .met), [17, 0, 1]),
         (.wait(deadline: 300, .timedOut), [17, 1, 0xAC, 2, 2]),
         (
-            .items(FanOutItems([Array("[]".utf8)], ids: [Array("[]".utf8)])),
+            .items(FanOutItems([Array("[]".utf8)], areIDs: true)),
             [16, 1, 1, 0, 1] + repeatElement(0, count: 17)
         ),
     ]
@@ -318,7 +318,7 @@ struct GoldenTests {
     }
 
     @Test("The identity of a fan-out item never changes")
-    func itemIdentityIsStable() {
+    func itemIdentityIsStable() throws {
         let items = FanOutItems([Array(#"{"a":[1,"b"]}"#.utf8)])
         let entry = HistoryEntry(sequence: 2, path: Self.path, recordedAt: 5, operation: .items(items))
         let hashes: [UInt8] = [
@@ -329,7 +329,8 @@ struct GoldenTests {
             1, 137, 35, 16, 83, 84, 188, 113, 82, 183, 5, 70, 88, 187, 150, 15, 241, 110, 188, 93, 69, 215, 8,
             121, 84,
         ]
-        #expect(Array(entry.encoded().suffix(50)) == hashes + columns)
+        #expect(Array(entry.encoded().suffix(26)) == hashes + [0])
+        #expect(try HistoryEntry.decode(entry.encoded().dropLast() + columns) == entry)
     }
 
     @Test("A step with a checkpoint has golden bytes")

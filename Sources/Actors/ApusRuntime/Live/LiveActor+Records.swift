@@ -20,6 +20,11 @@ extension LiveActor {
 
     private func holdUntilCommit(_ release: Release) {
         guard !commit.isDiscarded else { return release.drop() }
+        // A deploy check commits nothing, so its replay would wait forever.
+        guard shard.settings.replayCheck == nil else {
+            release.perform()
+            return
+        }
         awaitedPosition = partition.position
         shard.whenCommitted(partition, release)
     }

@@ -125,6 +125,11 @@ extension RunCore {
     /// Notes that `acceptRecordedInputs` can end the current stall.
     package mutating func markStalledByInput() { record.isStalledByInput = true }
 
+    /// Notes that all further entries store their generated values. It is written with the run's next change.
+    package mutating func countFurtherEntries() {
+        if record.firstCountedEntry == nil { record.firstCountedEntry = history.nextSequence }
+    }
+
     package mutating func acceptRecordedInputs() {
         record.lastAcceptedInput = history.nextSequence - 1
         isChanged = true

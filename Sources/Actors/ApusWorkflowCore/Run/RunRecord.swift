@@ -27,7 +27,7 @@ package enum StoredRunStatus: UInt8, Sendable, CaseIterable {
 package struct RunRecord: Hashable, Sendable {
     /// The newest version of the record's encoding. A record is written in the oldest version that can
     /// represent it.
-    package static let version: UInt8 = 17
+    package static let version: UInt8 = 18
     package static let outputBytesMax = 256 << 10
 
     package var status: StoredRunStatus
@@ -77,12 +77,18 @@ package struct RunRecord: Hashable, Sendable {
     package var owedRollbackCount: UInt64 = 0
     /// The highest ID that an owed rollback has had. No new history entry reuses it.
     package var lastOwedRollback: UInt64 = 0
-    /// The steps up to this sequence number keep their recorded inputs, whatever the code computes.
+    /// The entries up to this sequence number keep their recorded inputs and positions of generated values,
+    /// whatever the code computes.
     package var lastAcceptedInput: UInt64 = 0
-    /// Whether the run is stalled because the code computes another input for a recorded step.
+    /// Whether the run is stalled because the code computes another input or generates other values.
     package var isStalledByInput: Bool = false
     /// When the run next retries its deferred rollbacks, or nil if it has none.
     package var rollbackRetryTime: UInt64?
+    /// From this sequence number on, an entry without generated values proves that the code generated none.
+    /// It is nil until the run executes at format version 11.
+    package var firstCountedEntry: UInt64?
+    /// Whether code has destroyed the actor, which remains only until its rollbacks have ended (W287).
+    package var isBeingDestroyed: Bool = false
 
     package init(
         status: StoredRunStatus, since: UInt64, detail: String = "", failure: FailureRecord? = nil,
@@ -115,8 +121,13 @@ package struct RunRecord: Hashable, Sendable {
 
     private var needsVersion17: Bool { closer != nil || !endingChildren.isEmpty }
 
+    private var encodingVersion: UInt8 {
+        if firstCountedEntry != nil || isBeingDestroyed { return 18 }
+        return needsVersion17 ? 17 : 16
+    }
+
     package func encoded() -> [UInt8] {
-        let version: UInt8 = needsVersion17 ? 17 : 16
+        let version: UInt8 = encodingVersion
         var writer = ByteWriter(version: version, capacity: 48)
         writer.byte(status.rawValue)
         writer.varint(statusChangedAt)
@@ -149,6 +160,7 @@ package struct RunRecord: Hashable, Sendable {
         writer.bool(isStalledByInput)
         writeVersion16(to: &writer)
         if version > 16 { writeVersion17(to: &writer) }
+        if version > 17 { writeVersion18(to: &writer) }
         writer.optional(diagnosis.isEmpty ? nil : diagnosis) { $1.write(to: &$0) }
         writer.varint(linkedChildCount)
         return writer.bytes
@@ -199,9 +211,20 @@ package struct RunRecord: Hashable, Sendable {
         if version > 13 { try record.readVersion14(&reader) }
         if version > 15 { try record.readVersion16(&reader) }
         if version > 16 { try record.readVersion17(&reader) }
+        if version > 17 { try record.readVersion18(&reader) }
         if version > 10 { try record.readVersion11(&reader, of: version) }
         try reader.finish()
         return record
+    }
+
+    private func writeVersion18(to writer: inout ByteWriter) {
+        writer.optional(firstCountedEntry) { $0.varint($1) }
+        writer.bool(isBeingDestroyed)
+    }
+
+    private mutating func readVersion18(_ reader: inout ByteReader) throws(WireError) {
+        firstCountedEntry = try reader.optional { reader throws(WireError) in try reader.varint() }
+        isBeingDestroyed = try reader.bool()
     }
 
     private func writeVersion17(to writer: inout ByteWriter) {

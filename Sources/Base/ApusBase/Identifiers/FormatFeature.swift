@@ -20,6 +20,10 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case answeredDeadLetters
     /// A firing stores the seed of its idempotency key.
     case firingKeySeeds
+    /// A run records from which history entry on it has stored all generated values.
+    case countedEntries
+    /// A destroyed actor remains until its due rollbacks have ended.
+    case postponedDestruction
 
     /// The oldest format version that supports the feature.
     package var firstVersion: FormatVersion { .v11 }

@@ -56,6 +56,7 @@ struct ActorRun {
         if let parent { shared.core.link(to: parent, isNew: true) }
         if let sender, parent != nil { shared.core.addLink(parent: sender.description) }
         RunReset(run: run).digestInput()
+        if host.formatVersion.supports(.countedEntries) { shared.core.countFurtherEntries() }
     }
 
     func loadHistory() throws { try execution.loadHistory() }

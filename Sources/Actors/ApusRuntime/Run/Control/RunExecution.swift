@@ -82,6 +82,7 @@ struct RunExecution: ExecutionControl {
             pauseAtStart()
             return
         }
+        if host.formatVersion.supports(.countedEntries) { shared.core.countFurtherEntries() }
         shared.core.begin()
         shared.traces = RunTraces.State()
         shared.valueCounters.removeAll()
@@ -409,7 +410,7 @@ struct RunExecution: ExecutionControl {
         }
         run.interruptions.suspend()
         shared.core.stall(reason, isQuarantined: isQuarantined, at: host.now)
-        if case .input? = (cause as? Divergence)?.reason { shared.core.markStalledByInput() }
+        if (cause as? Divergence)?.canBeAccepted == true { shared.core.markStalledByInput() }
         host.logger.error("the run of \(host.address) is stalled: \(reason)")
         host.report(.stalled(cause: cause))
         host.recordStagedChanges()

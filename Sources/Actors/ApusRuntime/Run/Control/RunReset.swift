@@ -72,7 +72,6 @@ struct RunReset {
             operations.append(.set(.input, input))
         }
         digestInput()
-        shared.generatedValues = GeneratedValueCheck.State()
         host.streams.runReplaced(host)
         host.report(.restarted)
         return operations

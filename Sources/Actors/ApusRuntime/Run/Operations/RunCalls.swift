@@ -39,7 +39,7 @@ struct RunCalls {
             try recorder.requireOpen(scope)
             try ActorError.checkSize(post.body.count, "the message", limit: post.bodyBytesMax)
         }
-        compensations.register(rollback, named: name, argument: post.body, in: scope)
+        try compensations.register(rollback, named: name, sending: post.body, to: post.target, in: scope)
         let (node, recorded) = try recorder.visit(name, kind: .send, in: scope)
         guard recorded == nil else {
             call.succeed()
@@ -76,7 +76,8 @@ struct RunCalls {
         resuming call: OpenOperation<[UInt8]?>
     ) throws {
         recorder.review?.call(name, in: scope, to: outgoing.target, hasTimeout: timeout != nil)
-        compensations.register(outgoing.rollback, named: name, argument: outgoing.input, in: scope)
+        try compensations.register(
+            outgoing.rollback, named: name, sending: outgoing.input, to: outgoing.target, in: scope)
         let (node, recorded) = try recorder.visit(name, kind: .call, in: scope)
         let declaration = Declaration(
             name: name, scope: scope, node: node, outgoing: outgoing, timeout: timeout)

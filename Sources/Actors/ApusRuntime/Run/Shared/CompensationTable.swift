@@ -111,27 +111,46 @@ struct CompensationTable {
             let operation = shared.core.history.node(named: name, in: scope)
         else { return }
         register(.turn(name: name, rollback, argument: argument), for: operation)
-        if let argument {
-            reportIfChanged(TypedJSON(argument, as: rollback.argumentType), of: name, at: operation)
-        }
     }
 
-    /// Reports an argument that differs from the recorded one, because a rollback may have captured it.
-    private func reportIfChanged(_ argument: TypedJSON, of name: String, at operation: Node) {
-        guard let recorded = shared.core.history.recordedOperation(at: operation)?.recordedInput,
-            shared.core.history.lastRollback(under: operation) != nil,
-            !AuditedJSON.same(recorded, argument, host)
-        else { return }
-        let reason =
-            "\"\(name)\" changes its argument, so its rollback may reverse another value than was sent"
-        let advice = "read the recorded argument with `ReversedOperation.current.input(as:)`"
-        if let check = host.replayCheck {
-            check.report(DeployFinding(reason, .undecided(name), advice: advice))
-        } else {
-            let values =
-                "recorded: \(AuditedJSON.excerpt(recorded)), now: \(AuditedJSON.excerpt(argument.json))"
-            recorder.warnOnce(about: "argument of \(name)", "\(reason) (\(values)); \(advice)")
+    /// Like `register`, for a call or a message. Stalls the run if its target or its argument has changed,
+    /// because the rollback may have captured the new value (W160).
+    func register(
+        _ rollback: TurnCompensation?, named name: String, sending argument: [UInt8], to target: ActorAddress,
+        in scope: Node
+    ) throws(RunClosed) {
+        guard let rollback, recorder.isOpen(scope) else { return }
+        // The visit reports a name that is used twice.
+        if let operation = shared.core.history.node(named: name, in: scope),
+            !shared.core.history.isVisited(.name(name), in: scope),
+            let reason = change(of: operation, to: TypedJSON(argument, as: rollback.argumentType), at: target)
+        {
+            // The epoch can end while the user's decoder runs.
+            try recorder.requireOpen(scope)
+            throw recorder.stall(Divergence(path: recorder.path(of: operation), reason: reason))
         }
+        register(rollback, named: name, argument: argument, in: scope)
+    }
+
+    /// Returns nil if the operation is unchanged, or if it has no pending rollback.
+    private func change(
+        of operation: Node, to argument: TypedJSON, at target: ActorAddress
+    ) -> Divergence.Reason? {
+        guard shared.core.history.lastRollback(under: operation) != nil else { return nil }
+        let sent: SentMessage
+        switch shared.core.history.recordedOperation(at: operation) {
+        case .call(let message, _, _), .send(let message): sent = message
+        default: return nil
+        }
+        guard sent.target == target.description else {
+            return .target(recorded: sent.target, computed: target.description)
+        }
+        guard let recorded = sent.request?.json, recorded != argument.json else { return nil }
+        let isSame: Bool = host.runUserCode(.value) { (try? argument.matches(recorded)) == true }
+        if isSame { return nil }
+        return .argument(
+            recorded: AuditedJSON.excerpt(recorded, differingFrom: argument.json),
+            computed: AuditedJSON.excerpt(argument.json, differingFrom: recorded))
     }
 
     /// Makes the pending compensations of a scope due, and returns the operations for the caller's record.

@@ -187,7 +187,9 @@ struct ReplayReview {
             !(error is RunClosed)
         {
             let failure: FailureRecord = host.turns.failureRecord(of: error)
-            return check.finish("the run would fail: \(failure.type): \(failure.message)")
+            reportFailure(failure, isRecorded: error is StepFailure || error is BranchesFailed)
+            check.finish(nil)
+            return
         }
         for wait in position.unreachedWaits where wait.kind == .next {
             let name: String = wait.path.name.isEmpty ? "next" : wait.path.name
@@ -197,6 +199,18 @@ struct ReplayReview {
         if !isRollingBack { LoopRollbacks(host: host, shared: shared).reportMissingRules(to: check) }
         for node in unregistered { reportMissingCode(of: node, isRollingBack: isRollingBack) }
         check.finish(nil)
+    }
+
+    /// Reports an error that ends the run. Unchanged code also throws it if the copy has caught the run just
+    /// before its failure, so it is a problem only if the run was waiting, or the deployed program continues.
+    private func reportFailure(_ failure: FailureRecord, isRecorded: Bool) {
+        let reason: String = "the run would fail: \(failure.type): \(failure.message)"
+        guard position.unreachedWaits.isEmpty else {
+            check.report(DeployFinding(reason))
+            return
+        }
+        let finding = DeployFinding(reason, isRecorded ? .warning : .problem)
+        check.report(finding.identified(by: "\(host.address) \(reason)"))
     }
 
     private func reportMissingCode(of rollback: Node, isRollingBack: Bool) {

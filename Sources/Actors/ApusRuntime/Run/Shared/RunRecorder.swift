@@ -21,8 +21,8 @@ struct RunRecorder {
 
     private var scheduler: RunScheduler { RunScheduler(host, shared) }
     var traces: RunTraces { RunTraces(host, shared) }
-    var generatedValues: GeneratedValueCheck { GeneratedValueCheck(host: host, shared: shared, stall: stall) }
     var scopeEnds: ScopeEnds { ScopeEnds(host, shared) }
+    var generatedValues: GeneratedValueCheck { GeneratedValueCheck(shared: shared, stall: stall) }
     var loops: LoopRollbacks { LoopRollbacks(host: host, shared: shared) }
     var doubts: DoubtGate { DoubtGate(host, shared) }
     var rejections: RejectedOperations { RejectedOperations(host, shared) }
@@ -133,10 +133,7 @@ struct RunRecorder {
         } catch {
             throw stop(after: error, in: scope)
         }
-        if shared.hasGeneratedValues {
-            generatedValues.reportCallsBelowRemoval(before: name, kind: kind, in: scope)
-            try generatedValues.reach(name, in: scope)
-        }
+        if shared.hasGeneratedValues { try generatedValues.reach(name, in: scope) }
         // The caller still registers the rollback of the operation at which skipped code stops.
         if mayBeSkipped, stopsSkippedCode(in: scope) { throw RunClosed() }
         if scope != .root, kind.hasEffect, place?.recorded?.isOpen ?? true {

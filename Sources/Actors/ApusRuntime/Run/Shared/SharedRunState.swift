@@ -18,7 +18,6 @@ final class SharedRunState: @unchecked Sendable {
     var lateCalls: LateCalls = LateCalls()
     let positions: BranchPositions = BranchPositions()
     let valueCounters: ValueCounters = ValueCounters()
-    var generatedValues: GeneratedValueCheck.State = GeneratedValueCheck.State()
     var scheduler: RunScheduler.State = RunScheduler.State()
     var waits: RunWaits.State = RunWaits.State()
     var conditions: ConditionChecks.State = ConditionChecks.State()

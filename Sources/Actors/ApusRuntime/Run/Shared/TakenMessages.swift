@@ -41,12 +41,23 @@ struct TakenMessages {
     ) throws {
         try recorder.requireOpen(taken.node)
         try requireTaken(taken.message, at: taken.node, by: branch)
+        // A replay for a rollback must not answer a message whose work it is about to reverse.
+        if shared.core.history.isReplayOnly(taken.node), !isSettled(taken) {
+            // A deploy check has reached the end of the history.
+            if host.replayCheck != nil { _ = visitCompletion(at: taken.node, index: taken.index) }
+            call.succeed()
+            return
+        }
         let change = try markCompleted(taken, with: reply)
         guard let change else {
             call.succeed()
             return
         }
         host.record(change + RunChange(onCommit: call.succeed))
+    }
+
+    private func isSettled(_ taken: TakenEntry) -> Bool {
+        shared.core.history.hasCompletion(at: taken.node, index: taken.index)
     }
 
     /// Throws if a message belongs to another branch than `scope`, or is already completed.

@@ -18,12 +18,12 @@ struct ValueCounters: ~Copyable, Sendable {
             pruneThreshold = 2 * counters.count + 64
         }
 
-        /// Reaches a recorded operation, and returns whether every value has kept its position.
+        /// Reaches an uncounted operation, and returns whether every value has kept its position.
         mutating func align(_ scope: Node, with recorded: GeneratedValues?, in history: WorkflowCore) -> Bool
         {
             guard recorded != nil || counters[scope] != nil else { return true }
             var counter: ValueCounter = counters[scope] ?? ValueCounter()
-            let isAligned: Bool = counter.reachOperation(recordedWith: recorded)
+            let isAligned: Bool = counter.reachUncountedOperation(recordedWith: recorded)
             counters[scope] = counter
             guard isAligned else { return false }
             guard counter.hasOmittedValues || counter.hasAddedValues else { return true }
@@ -39,8 +39,10 @@ struct ValueCounters: ~Copyable, Sendable {
     /// The values with which those of the code are compared at an operation.
     enum Comparison {
         case skipped
-        /// The values of a recorded operation, or nil if its entry has none.
-        case recorded(GeneratedValues?)
+        /// The values of a recorded operation, which the code must repeat exactly.
+        case counted(GeneratedValues)
+        /// The values of an operation from before `RunRecord.firstCountedEntry`, or nil if it has none.
+        case uncounted(GeneratedValues?)
     }
 
     private let table: Mutex<Table> = Mutex(Table())
@@ -61,7 +63,7 @@ struct ValueCounters: ~Copyable, Sendable {
     func reachOperation(
         _ comparison: Comparison, in scope: Node, of history: WorkflowCore
     ) -> (counter: ValueCounter, isAligned: Bool) {
-        if case .recorded(.some) = comparison { hasCounters.store(true, ordering: .relaxed) }
+        if case .uncounted(.some) = comparison { hasCounters.store(true, ordering: .relaxed) }
         return table.withLock { table in
             let counter: ValueCounter = table.counters[scope] ?? ValueCounter()
             switch comparison {
@@ -69,7 +71,12 @@ struct ValueCounters: ~Copyable, Sendable {
                 table.prune(by: history)
                 _ = table.counters[scope]?.reachOperation()
                 return (counter, true)
-            case .recorded(let recorded):
+            case .counted(let recorded):
+                guard table.counters[scope] != nil || recorded.count > 0 else { return (counter, true) }
+                hasCounters.store(true, ordering: .relaxed)
+                let isEqual: Bool = table.counters[scope, default: counter].reachOperation(expecting: recorded)
+                return (counter, isEqual)
+            case .uncounted(let recorded):
                 return (counter, table.align(scope, with: recorded, in: history))
             }
         }
