@@ -53,6 +53,8 @@ package enum DatabaseAccess: Sendable {
 /// turn.
 package protocol DatabaseSource: AnyObject, Sendable {
     var turnNumber: UInt64 { get }
+    /// Whether the actor is known to have no tables. Unlike a statement, this opens no connection.
+    var isEmpty: Bool { get }
     /// Runs a query on behalf of `turn`. Throws if that turn has ended.
     func rows(_ sql: SQL, _ access: DatabaseAccess, in turn: UInt64) throws(DatabaseError) -> [SQLRow]
     func execute(

@@ -127,8 +127,8 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
 
     /// Destroys the actor when the turn commits. This deletes its data and frees its key.
     ///
-    /// If the run has deferred rollbacks, a turn of the workflow waits for them, and a hook of the run leaves
-    /// the actor in place.
+    /// If a rollback is due or owed, the run and the schedules stop, and the actor rejects requests until
+    /// those rollbacks have ended. It is deleted then. Completed work stays in effect.
     public mutating func destroy() { effects.destroysActor = true }
 
     /// Erases the stored properties that `State` does not read, and those that were set aside, when the turn
@@ -217,6 +217,8 @@ package struct TurnEffects: Sendable {
     package var decisions: [(text: String, person: String)] = []
     package var messages: [OutgoingMessage] = []
     package var posts: [OutgoingPost] = []
+    /// The messages to sub-agents, to which the limits of `posts` do not apply.
+    package var cleanupPosts: [OutgoingPost] = []
     package var schedules: [ScheduleChange] = []
     package var streams: [StreamChange] = []
     package var blobs: [BlobChange] = []
@@ -229,8 +231,8 @@ package struct TurnEffects: Sendable {
     /// Applies the turn's changes to the actor's `memory`. Call it when the turn can no longer fail.
     package var commitMemory: (@Sendable () -> Void)?
     package var destroysActor = false
-    /// Whether the turn has called `destroy()` under `DestructionRule.omitted`.
-    package var omitsDestruction: Bool = false
+    /// Whether a client has requested the destruction, which therefore waits for no rollback.
+    package var isDeletedByClient: Bool = false
     /// Whether the actor is exempt from retention from now on; nil if that is unchanged.
     package var isRetentionExempt: Bool?
     /// Whether sending to the actor's own queues fails the turn if the run has ended. Otherwise such messages

@@ -116,6 +116,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         try runTurn(now: now) { turn in
             _ = try kind.definition.onCancel(&turn, cancellation)
             for hook in kind.cleanupHooks { try hook.cleanUp(&turn) }
+            if !database.isEmpty { try TurnCleanup.subAgents?.stopSubAgents(in: &turn) }
         }.effects
     }
 
@@ -155,10 +156,10 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
             state: before.state, memory: before.memory, key: key, now: now, db: Database(database, .write),
             scheduledAt: scheduledAt, caller: caller, instance: self, scheduleNumber: before.scheduleNumber)
         let result = try body(&turn)
-        if turn.effects.destroysActor { try turn.effects.restrictDestruction() }
-        if turn.effects.destroysActor {
+        if turn.effects.destroysActor, !TurnCleanup.followsDestruction {
             if connections != nil { try disconnectAll(&turn) }
             try kind.definition.onDestroy(&turn)
+            if !database.isEmpty { try TurnCleanup.subAgents?.destroySubAgents(in: &turn) }
         }
         if let failure = turn.deferredError { throw failure }
         var effects = turn.effects
@@ -171,8 +172,12 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
             before.unreadValues = nil
             before.collections = nil
         }
-        // A destroyed actor's state is not stored, so it need not be encodable or within the size limit.
-        if !effects.destroysActor { effects.state = try storeState(turn.state, after: before) }
+        if effects.destroysActor {
+            // Only due rollbacks can still read this state, so it need not be encodable or within the limit.
+            effects.state = try? storeState(turn.state, after: before)
+        } else {
+            effects.state = try storeState(turn.state, after: before)
+        }
         if effects.state != nil { effects.attributes = kind.attributeTable.record(of: turn.state) }
         // Skip the scan if both states are the type's own encoding.
         if let stored = effects.state, before.unreadValues != nil || before.collections == nil {

@@ -18,6 +18,9 @@ extension WorkflowCore {
         rollbacksByAncestor[scope.index]?.compactMap { dueRollbacks[$0].map(node) } ?? []
     }
 
+    /// Whether a compensation has failed or is deferred.
+    package var hasFailedRollbacks: Bool { !failedRollbacks.isEmpty }
+
     /// Returns the next compensation to run. `selection` optionally limits it to these sequence numbers.
     package func lastRollback(under scope: Node, among selection: Set<UInt64>? = nil) -> Node? {
         let last = rollbacksByAncestor[scope.index]?.last { selection?.contains($0) ?? true }

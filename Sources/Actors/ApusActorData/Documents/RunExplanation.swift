@@ -65,6 +65,10 @@ enum RunExplanation {
                 + "runs no code until it is "
                 + "released: \(parking.reason)"
         }
+        if run.isBeingDestroyed, run.status != .paused {
+            return
+                "The actor was destroyed, and is deleted when its rollbacks have succeeded or are resolved."
+        }
         switch run.status {
         case .pending: return "The run is about to start."
         case .running:

@@ -36,6 +36,14 @@ extension LiveActor: TurnHost {
         parts.actions.conditions?.evaluateIfNeeded(self)
     }
 
+    var isBeingDestroyed: Bool { run.isBeingDestroyed }
+
+    func admitDestruction() throws(ActorError) {
+        if !formatVersion.supports(.postponedDestruction), run.destruction.mustWait(after: nil) {
+            throw .destructionAwaitsUpgrade
+        }
+    }
+
     func markUsedByAction() { if lifecycle.isActive { parts.retention.markUsedByAction(self) } }
 
     func deadlinesChanged() {

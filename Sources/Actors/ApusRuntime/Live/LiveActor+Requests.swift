@@ -15,7 +15,10 @@ extension LiveActor {
         if request.request.operation.renewsRetention { parts.retention.markUsed(self) }
         if ResentRequests(actor: self).continueEarlierMessage(of: request) { return }
         if replyIfDuplicate(request) { return }
-        do { try DiskAdmission(shard: shard).check(request, to: kind) } catch {
+        do {
+            try Destruction(actor: self).admit(request.request.operation)
+            try DiskAdmission(shard: shard).check(request, to: kind)
+        } catch {
             return request.reply(.failure(error))
         }
         if let refusal = lifecycle.rejection, request.needsCode {
@@ -55,7 +58,9 @@ extension LiveActor {
 
     private func destroyInstance(for request: ShardRequest, at now: Timestamp) throws -> TurnEffects {
         if instance is ParkedInstance { logger.warning("\(address) is \(ParkedInstance.deletionDetail)") }
-        return try instance.destroy(now: now, caller: request.request.context)
+        var effects: TurnEffects = try instance.destroy(now: now, caller: request.request.context)
+        effects.isDeletedByClient = !request.isStoredCall
+        return effects
     }
 
     /// Rejects a request because the actor is parked, which disables its user code. If possible, a call from
@@ -80,6 +85,7 @@ extension LiveActor {
         // The request was addressed to a previous actor with this key.
         if earlier == .known(.destroyed) { return request.reply(.failure(.destroyed(address))) }
         let isCreator = earlier == .known(.reply(ReplyRecord.creationReply))
+        if !isCreator { try Destruction(actor: self).admit(request.request.operation) }
         guard isCreator || !mustBeNew else {
             return replyToRead(
                 request, with: .failure(ActorError(.duplicateKey, "actor \(address) already exists")))

@@ -21,6 +21,8 @@ extension LiveActor: RunHost {
 
     var isCodeUnchanged: Bool { partition.isCodeUnchanged(of: id, run.record) }
 
+    var mayHaveSubAgents: Bool { shard.hasSubAgentKind && !parts.database.connection.isEmpty }
+
     var hasAbandonedCode: Bool { shard.liveActors.nonHibernatingKinds.contains(address.kind.name) }
 
     var pausedSince: Timestamp? {

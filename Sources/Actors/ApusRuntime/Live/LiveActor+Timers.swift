@@ -39,6 +39,10 @@ extension LiveActor {
         armedDeadline = nil
         guard lifecycle.isActive else { return deactivation.abandonTasks() }
         guard turnSite == nil else { return slot.queue.afterTurn.append { [self] in timerFired() } }
+        if run.isBeingDestroyed, run.record.isReadyForDeletion {
+            deactivation.destroy(recording: []) {}
+            return
+        }
         guard !parts.queues.hasFailedRead else { return deactivation.discard(because: .storeUnavailable) }
         // Tests disable this rule to make timers fire up to 500 ms early.
         let time = shard.settings.rules.contains(.noEarlyTimers) ? now : now + .milliseconds(500)

@@ -74,7 +74,10 @@ extension LiveActor {
     func record(_ turn: RecordableTurn, also extra: [TurnOperation] = [], _ then: @escaping () -> Void) {
         let extra = turn.posts.isEmpty ? extra : extra + addToOutbox(turn.posts)
         let committed = publishing(turn, before: then)
-        if turn.destroysActor { return deactivation.destroy(recording: extra, committed) }
+        if turn.destroysActor, turn.isDeletedByClient || !isBeingDestroyed {
+            Destruction(actor: self).perform(after: turn, recording: extra, committed)
+            return
+        }
         if turn.changesState { parts.actions.conditions?.stateChanged(self) }
         run.recordTurn(turn) { record(extra.isEmpty ? turn.operations : turn.operations + extra, committed) }
         if turn.hasMessages || turn.hasSchedules || hasEarlierDeadline { armTimer() }

@@ -71,6 +71,8 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
 
     var turnNumber: UInt64 { turnCounter.load(ordering: .relaxed) }
 
+    var isEmpty: Bool { !hasRunStatement.load(ordering: .relaxed) && (try? pages.pageCount()) == 0 }
+
     func rows(_ sql: SQL, _ access: DatabaseAccess, in turn: UInt64) throws(DatabaseError) -> [SQLRow] {
         try withDatabase(access, in: turn) { (database) throws(DatabaseError) in try database.rows(sql) }
     }

@@ -241,6 +241,7 @@ final class Inbox {
     ) throws -> DeliveryOutcome {
         let address = message.target
         let kind = actor.kind
+        if actor.isBeingDestroyed, !message.destroysTarget { throw ActorError.beingDestroyed(address) }
         actor.parts.retention.markUsed(actor)
         switch message.content {
         case .send(let queue, let body, let delivery):

@@ -108,7 +108,11 @@ protocol TurnHost: PartHost {
     var rejectsMessages: Bool { get throws(ActorError) }
     /// The target of a message with which the actor exceeded the outbox limit, or nil if the outbox has room.
     var overflowTarget: ActorAddress? { get }
+    /// Whether code has destroyed the actor, which remains only for its rollbacks.
+    var isBeingDestroyed: Bool { get }
 
+    /// Throws if the actor would have to remain for its rollbacks, and the format version cannot store that.
+    func admitDestruction() throws(ActorError)
     /// Runs synchronous user code. Until it returns, all other work of the actor waits.
     func runUserCode<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value
 

@@ -174,6 +174,16 @@ final class SchedulePart: ActorPart {
         update { $0.cancel(name) + $0.endBlockedFirings(of: name) + $0.removeStatus(ofCancelled: name) }
     }
 
+    /// Deletes all schedules with their firings and statuses, and returns the operations to record.
+    func removeAll() -> [TurnOperation] {
+        table = ScheduleTable()
+        hasReportedFailure = false
+        return [
+            .deleteRange(.schedule, from: [], through: [UInt8](repeating: 0xFF, count: 32)),
+            .delete(.attention, id: AttentionReason.failedSchedule.itemID),
+        ]
+    }
+
     /// Changes the table, and returns the operations that store the change and the actor's attention item.
     func update(_ change: (inout ScheduleTable) -> [ScheduleTable.Change]) -> [TurnOperation] {
         let operations: [TurnOperation] = change(&table).operations

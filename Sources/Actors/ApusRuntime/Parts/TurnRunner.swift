@@ -21,6 +21,10 @@ struct RecordableTurn {
     /// Whether the turn has added stream changes to the pending operations.
     var changesStreams = false
     var destroysActor = false
+    /// Whether a client has requested the destruction, which therefore waits for no rollback.
+    var isDeletedByClient: Bool = false
+    /// The operation of the run to which the turn belongs, if any.
+    var operation: WorkflowCore.Node?
     /// Whether the turn was read-only.
     var isQuery = false
 
@@ -63,14 +67,15 @@ struct TurnRunner {
     /// If the code throws or an `ActorPart` rejects an effect, the state and the database are rolled back.
     /// - Parameters:
     ///   - trace: The trace context of the operation that started the turn.
+    ///   - operation: The run's turn, step or rollback to which the turn belongs.
     ///   - others: The number of bytes that the caller adds to the record, excluding the returned value.
     ///   - mayExceedOutboxLimit: Whether to accept the turn's messages even if the outbox or one of the
     ///     actor's queues is full. Pass true if the turn cannot be retried.
     ///   - body: Runs the user code, and returns its result and effects. The effects are nil for a read-only
     ///     turn. It does not own the shard, so read the time and other shard state before the call.
     func perform<Value>(
-        _ place: TurnSite, in trace: TraceContext? = nil, others: Int = 0,
-        mayExceedOutboxLimit: Bool = false,
+        _ place: TurnSite, in trace: TraceContext? = nil, of operation: WorkflowCore.Node? = nil,
+        others: Int = 0, mayExceedOutboxLimit: Bool = false,
         _ body: () throws -> (Value, TurnEffects?)
     ) throws -> (value: Value, turn: RecordableTurn) {
         host.turnWillBegin()
@@ -80,14 +85,21 @@ struct TurnRunner {
         var change: [UInt8]?
         do {
             database.begin(at: host.now)
+            let followsDestruction: Bool = host.isBeingDestroyed
             let (value, effects) = try host.runUserCode(place) {
-                let result = try parts.traces.perform(place, in: trace, host, body)
+                let result = try parts.traces.perform(place, in: trace, host) {
+                    try followsDestruction ? Self.afterDestruction(body) : body()
+                }
                 change = try database.endTransaction(committing: result.1 != nil)
                 return result
             }
             guard let effects else { return (value, RecordableTurn(isQuery: true)) }
             var bytes = (effects.state?.count ?? 0) + host.pendingByteCount + others + (change?.count ?? 0)
-            var turn = RecordableTurn(destroysActor: effects.destroysActor)
+            var turn = RecordableTurn(
+                destroysActor: effects.destroysActor, isDeletedByClient: effects.isDeletedByClient,
+                operation: operation)
+            // An operation of the run changes its rollbacks, so only its record can be checked.
+            if turn.destroysActor, !turn.isDeletedByClient, operation == nil { try host.admitDestruction() }
             if let state = effects.state {
                 turn.operations = [.set(.state, state)]
                 turn.changesState = true
@@ -107,7 +119,7 @@ struct TurnRunner {
             } else {
                 try checkSize(bytes, returning: value)
             }
-            if effects.omitsDestruction { warnOfOmittedDestruction(by: place) }
+            if !effects.cleanupPosts.isEmpty { turn.posts += effects.cleanupPosts }
             effects.commitMemory?()
             parts.refreshTimes()
             if let change { turn.operations.append(.changeDatabase(change)) }
@@ -122,12 +134,14 @@ struct TurnRunner {
         }
     }
 
-    private func warnOfOmittedDestruction(by place: TurnSite) {
-        host.logger.warning(
-            """
-            \(place.description) did not destroy \(host.address), because its run is retrying deferred \
-            rollbacks; delete the actor when `apus runs owed` lists none, or give its kind a retention policy
-            """)
+    /// Runs a turn of an actor that remains only for its rollbacks. It can neither schedule an action nor
+    /// call `onDestroy` again.
+    private static func afterDestruction<Value>(
+        _ body: () throws -> (Value, TurnEffects?)
+    ) throws -> (Value, TurnEffects?) {
+        var (value, effects) = try TurnCleanup.$followsDestruction.withValue(true, operation: body)
+        effects?.schedules = []
+        return (value, effects)
     }
 
     /// Runs a lifecycle hook as a turn. If the hook fails, logs the error, passes it to `failed` and returns

@@ -244,6 +244,8 @@ struct Activation: ActorProcedure {
 
     /// Runs and records `onWake`. Returns its error if the actor must not serve requests.
     private func performWakeHook() -> FailureRecord? {
+        // `onDestroy` is the actor's last lifecycle hook.
+        if actor.isBeingDestroyed { return nil }
         var failure: FailureRecord?
         let failed = { (error: any Error) in failure = handleWakeHookError(error) }
         let now = actor.now

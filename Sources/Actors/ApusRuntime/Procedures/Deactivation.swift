@@ -26,7 +26,7 @@ struct Deactivation: ActorProcedure {
         let mayStay = !mustLeave && !shard.liveActors.capacity.isShortOfMemory
         var stays = mayStay && parts.outbox.hasSentOnWake && actor.overflowTarget != nil
         var turn: RecordableTurn?
-        if !stays {
+        if !stays, !actor.isBeingDestroyed {
             let failed = { (error: any Error) in stays = mayStay && ActorError.Code.outboxFull ~= error }
             let now = actor.now
             turn = actor.turns.performHook("onSleep", isRepeatable: mayStay, failed: failed) {
@@ -65,7 +65,7 @@ struct Deactivation: ActorProcedure {
     }
 
     /// Closes the run, and unloads the actor when its tasks have ended or timed out.
-    private func beginUnload() {
+    func beginUnload() {
         run.close(isCancelled: !run.isWaiting)
         let tasks = run.tasks
         actor.whenCommitted {
@@ -216,21 +216,11 @@ struct Deactivation: ActorProcedure {
     /// - Parameter extra: The operations that store the destroying request's response and its outgoing
     ///   messages.
     func destroy(recording extra: [TurnOperation], _ then: @escaping () -> Void) {
-        // The end of a run has already reported its unread messages.
-        if !actor.hasRunEnded, case let count = parts.queues.mailbox.count, count > 0 {
-            shard.logger.warning("\(address) was destroyed with unread messages: \(count)")
-        }
-        run.ledger.logDestruction(run.plans.planDestruction())
+        reportUnreadMessages()
+        run.ledger.logDestruction(run.plans.planDeletion())
         actor.commit.removeAll()
         parts.queues.detach()
-        var extra = extra + run.releaseOtherRuns()
-        // Store a `destroyed` outcome for each running action, so that a retry receives the same error.
-        for action in parts.actions.runningActions + parts.streaming.runningActions {
-            if let identity = action.identity {
-                extra += parts.deduplication.storeOutcome(identity, .destroyed, actor)
-            }
-        }
-        for call in interruptedCalls() { extra += parts.deduplication.storeOutcome(call, .destroyed, actor) }
+        let extra: [TurnOperation] = extra + run.releaseOtherRuns() + outcomesOfRunningActions()
         let ended = RunRecord(status: .destroyed, since: actor.now.rawValue, startedAt: run.record.startedAt)
         run.replaceRecord(by: ended)
         parts.outbox.actorWillBeDestroyed(actor)
@@ -253,6 +243,25 @@ struct Deactivation: ActorProcedure {
             partition.actors.runEnded(ended, at: address)
         }
         beginUnload()
+    }
+
+    func reportUnreadMessages() {
+        // The end of a run has already reported its unread messages.
+        if !actor.hasRunEnded, case let count = parts.queues.mailbox.count, count > 0 {
+            shard.logger.warning("\(address) was destroyed with unread messages: \(count)")
+        }
+    }
+
+    func outcomesOfRunningActions() -> [TurnOperation] {
+        var extra: [TurnOperation] = []
+        // Store a `destroyed` outcome for each running action, so that a retry receives the same error.
+        for action in parts.actions.runningActions + parts.streaming.runningActions {
+            if let identity = action.identity {
+                extra += parts.deduplication.storeOutcome(identity, .destroyed, actor)
+            }
+        }
+        for call in interruptedCalls() { extra += parts.deduplication.storeOutcome(call, .destroyed, actor) }
+        return extra
     }
 
     /// Returns the stored calls that have committed turns and no outcome. They are not running if the actor

@@ -48,6 +48,7 @@ struct ManagementCommand {
         }
         do {
             try checkOptions()
+            try checkDestruction()
             if steering.renewsRetention { actor.parts.retention.markUsedByCommand(actor) }
             if !hasBegun, let statusViolation {
                 replyUnchanged(statusViolation)
@@ -72,6 +73,12 @@ struct ManagementCommand {
         guard steering.repeats.isEmpty || steering.actorCommand == .recover else {
             throw .validation("\(steering.name) does not support \"repeat\"", field: "repeat")
         }
+    }
+
+    /// A destroyed actor keeps its completed work, so a parent can no longer roll it back.
+    private func checkDestruction() throws(ActorError) {
+        try Destruction(actor: actor).admit(request.request.operation)
+        if actor.isBeingDestroyed, request.childEnding == .rollBack { throw .beingDestroyed(actor.address) }
     }
 
     /// Replies to a command that had no effect. Another run's command is repeated after a crash, when a later

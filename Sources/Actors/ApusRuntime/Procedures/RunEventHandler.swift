@@ -67,7 +67,10 @@ struct RunEventHandler {
             if record.status == .cancelled { shard.counters.runsCancelled += 1 }
             guard actor.hasRunEnded, actor.slot.queue.senderCount > 0 else { return }
             actor.slot.queue.failSenders(.runEnded, isPending: actor.parts.queues.mailbox.containsMessage)
-        case .retryEnded, .childrenEnded: partition.calls.childRollbacks.runStopped(at: actor.address)
+        case .retryEnded:
+            partition.calls.childRollbacks.runStopped(at: actor.address)
+            Destruction(actor: actor).reportOwedRollbacks()
+        case .childrenEnded: partition.calls.childRollbacks.runStopped(at: actor.address)
         case .hookAwaitsUpgrade(let error): actor.deactivation.discard(because: error)
         case .readFailed: actor.deactivation.discard(because: .storeUnavailable)
         case .codeAbandoned(let isFirstCall):

@@ -246,7 +246,7 @@ extension Shard {
     private func awaitRun(_ request: ShardRequest, _ partition: OwnedPartition) throws {
         let address = request.request.target
         let actor: DescribedActor = try lookUp(address, in: partition)
-        if var run = try actor.runRecord(), run.hasWorkflowEnded {
+        if var run = try actor.runRecord(), run.hasOutcome {
             if run.savedStatus != nil { run = run.endingRetry(in: try actor.history(of: run)) }
             return replyToRead(request, with: run.outcome(of: address))
         }
@@ -289,7 +289,9 @@ extension RunRecord {
     /// Returns the response for a request that awaited this run. The run must have ended.
     func outcome(of address: ActorAddress) -> Result<ActorReply, ActorError> {
         if status == .completed { return .success(.output(output.map { Payload($0) } ?? .null)) }
-        if status == .destroyed { return .failure(.destroyed(address)) }
+        if status == .destroyed || (isBeingDestroyed && status == .cancelled) {
+            return .failure(.destroyed(address))
+        }
         guard let failure, status == .failed else {
             return .failure(ActorError(.runCancelled, "the run was cancelled"))
         }

@@ -79,13 +79,20 @@ extension Shard {
             !run.status.hasEnded
         else { return false }
         if case .cancel = command, !steering.isPreview {
-            if kind.handlesCancellation { return true }
-            let messages: [StoredItem] = try store.items(
-                from: [], limit: 1, of: stored.id, in: ring.partition(of: stored.address), space: .message)
-            if !messages.isEmpty { return true }
+            if try kind.handlesCancellation || hasItems(in: .message, stored) { return true }
+            // The links to sub-agents are in the database.
+            if hasSubAgentKind, try hasItems(in: .page, stored) { return true }
         }
         return WakeTime(stored: stored.wakeAt) == .interrupted
     }
+
+    private func hasItems(in space: ItemSpace, _ stored: StoredActor) throws -> Bool {
+        let partition: PartitionID = ring.partition(of: stored.address)
+        return try !store.items(from: [], limit: 1, of: stored.id, in: partition, space: space).isEmpty
+    }
+
+    /// Whether the program declares a sub-agent, which is the only kind with an internal queue.
+    var hasSubAgentKind: Bool { kinds.values.contains { !$0.internalQueues.isEmpty } }
 }
 
 extension Steering {

@@ -36,6 +36,8 @@ package struct RunPlan: Sendable {
         case delete
         /// Ends a join, a race or a deadline. The plan has only the rollbacks that the fork awaits.
         case endFork(WorkflowCore.Node)
+        /// Code destroys the actor. `operation` is the workflow's turn or step that does so, if any.
+        case destroy(operation: WorkflowCore.Node?)
     }
 
     package enum Refusal: Sendable {

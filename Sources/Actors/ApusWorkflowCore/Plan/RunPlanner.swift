@@ -21,6 +21,7 @@ struct RunPlanner {
             plan.messages = fates.atDeletion()
             return plan
         case .recover(let person, let names): return repeatDoubts(named: names) ?? recover(by: person)
+        case .destroy(let operation): return destroy(by: operation)
         case .settle(let name, let fails):
             return SettlementPlanner(run: run).plan(settling: name, fails: fails)
         case .restart(let options): return restart(options, .requested)
@@ -88,6 +89,22 @@ struct RunPlanner {
         return plan
     }
 
+    /// Awaits the rollbacks that a cancellation would owe. A scope that destroys its own actor has done its
+    /// work, so the scopes around `operation` count as finished (W287).
+    private func destroy(by operation: Node?) -> RunPlan {
+        let interrupting: [RollbackReference] = end(rollback: false).abandoned
+        guard let operation, history.recordedOperation(at: operation)?.kind != .rollback else {
+            return RunPlan(awaited: interrupting)
+        }
+        let finished = Set([operation] + history.ancestors(of: operation))
+        let awaited: [RollbackReference] = interrupting.filter { reference in
+            guard let node = rollbacks.node(of: reference), !isDue(node) else { return true }
+            let common: Node = history.ancestors(of: node).first(where: finished.contains) ?? .root
+            return rollbacks.isInHandler(node, under: common) || interrupted.isProvisional(node, under: common)
+        }
+        return RunPlan(awaited: awaited)
+    }
+
     // MARK: Recovering
 
     /// Returns nil unless a name selects an operation in doubt, and the run's code can reach it.
@@ -112,7 +129,7 @@ struct RunPlanner {
             let marker = FailureRecord(
                 type: FailureRecord.recovered, message: "\(author) reset the step's attempts")
             plan.recovery = history.resettingCrashes(at: run.time, type: RunCore.crashFailureType, by: marker)
-        } else if run.record.status == .failed {
+        } else if run.record.status == .failed, !run.record.isBeingDestroyed {
             let refusal: RunPlan.Refusal? = continueAfterFailure(&plan)
             // The rollbacks are retried even if the workflow cannot continue.
             if plan.awaited.isEmpty { plan.refusal = refusal }

@@ -300,6 +300,7 @@ package struct RunCore: ~Copyable, Sendable {
     package func wakeTime(
         after stored: WakeTime, isLeaving: Bool = false, visible: ([String]) -> UInt64? = { _ in nil }
     ) -> WakeTime {
+        if record.parking == nil, record.isReadyForDeletion { return .atOnce }
         if record.parking != nil || record.status.hasEnded || record.status == .paused { return .never }
         if needsReplay { return .atOnce }
         if record.status == .stalled { return isQuarantined ? .never : .nextStart }

@@ -109,6 +109,10 @@ final class FakeHost: TurnHost {
 
     // MARK: TurnHost
 
+    let isBeingDestroyed: Bool = false
+
+    func admitDestruction() {}
+
     var storage: any ActorStorage { fakeStorage }
     var jobs: [JobRecord] { [] }
     var turns: TurnRunner { TurnRunner(parts, self) }

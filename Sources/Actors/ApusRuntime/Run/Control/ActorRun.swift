@@ -13,6 +13,7 @@ struct ActorRun {
     var execution: RunExecution { RunExecution(run: run) }
     var ledger: RollbackLedger { run.ledger }
     var plans: RunPlans { run.plans }
+    var destruction: RunDestruction { RunDestruction(run: run) }
     var storedWaits: StoredWaits { StoredWaits(run: run) }
     private var settlement: RunSettlement { RunSettlement(run: run) }
 
@@ -28,6 +29,7 @@ struct ActorRun {
     var previousEntries: [HistoryEntry]? { run.state.previousEntries }
     /// Whether `record` has changed and must be written with the actor's next log record.
     var isChanged: Bool { shared.core.isChanged }
+    var isBeingDestroyed: Bool { shared.core.record.isBeingDestroyed }
     var isClosed: Bool { shared.core.isClosed }
     /// Whether the run has ended, is paused or stalled, or belongs to a parked actor.
     var isStopped: Bool { execution.isStopped }

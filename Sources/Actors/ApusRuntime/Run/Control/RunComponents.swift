@@ -23,7 +23,6 @@ struct RunComponents {
     var compensations: CompensationTable { CompensationTable(host, shared) }
     var ledger: RollbackLedger { RollbackLedger(host, shared) }
     var deferrals: RollbackDeferrals { RollbackDeferrals(host, shared) }
-    var destruction: RunDestruction { RunDestruction(host, shared) }
     var plans: RunPlans { RunPlans(host, shared) }
     var awaitedRuns: AwaitedRuns { AwaitedRuns(host, shared) }
     var cancellations: ChildCancellations { ChildCancellations(host, shared) }
@@ -36,8 +35,8 @@ struct RunComponents {
     var rollbacks: RollbackRunner { RollbackRunner(steps: steps) }
     var deferredRetries: DeferredRetries { DeferredRetries(steps: steps) }
     var sleeps: RunSleeps { RunSleeps(recorder: recorder, waits: waits) }
-    var leftovers: LeftoverMessages { LeftoverMessages(recorder: recorder, destruction: destruction) }
     var scopes: ScopeRunner { ScopeRunner(shared: shared, recorder: recorder, sleeps: sleeps) }
+    var leftovers: LeftoverMessages { LeftoverMessages(recorder: recorder) }
     var calls: RunCalls {
         RunCalls(
             recorder: recorder, waits: waits, stopGate: stopGate, awaitedRuns: awaitedRuns,

@@ -36,7 +36,6 @@ struct RunSettlement {
             run.steps.permits.redeliver(under: fork)
         }
         run.conditions.settle()
-        run.destruction.settle()
         DoubtGate(run.host, shared).settle()
         if shared.offers.hasArrival { run.offers.offer() }
         run.catchUp.continueIfReady()
@@ -45,7 +44,7 @@ struct RunSettlement {
 
     private var awaitsEvents: Bool {
         if !shared.core.waits.isEmpty || shared.catchUp != nil || !shared.conditions.isSettled { return true }
-        if shared.core.record.rollbackRetryTime != nil { return true }
+        if shared.core.record.rollbackRetryTime != nil || shared.core.record.isBeingDestroyed { return true }
         guard shared.core.runningAttemptCount > 0 else { return false }
         return shared.core.nextTimeout != nil || run.state.steps.attempts.deadline != .max
     }
@@ -57,6 +56,7 @@ struct RunSettlement {
     /// When the actor's timer must next fire. A catch-up handles waits and schedules itself, so its own
     /// deadline replaces theirs.
     var nextDeadline: UInt64 {
+        if shared.core.record.isReadyForDeletion { return 0 }
         let attemptDeadline = min(shared.core.nextTimeout ?? .max, run.steps.attempts.deadline)
         // No wait can end before the offer, so an overdue wait would make the timer fire in every round.
         if shared.offers.isYielding { return attemptDeadline }

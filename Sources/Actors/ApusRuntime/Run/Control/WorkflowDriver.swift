@@ -108,7 +108,7 @@ final class WorkflowDriver: RunDriver {
         return try await run.stopGate.performUnlessStopped(request.name, in: request.scope) { [self] in
             let turns = RunTurns(
                 recorder: run.recorder, waits: run.waits, taken: run.taken, outbox: run.outbox,
-                compensations: run.compensations, destruction: run.destruction,
+                compensations: run.compensations,
                 audit: run.state.audit?.conditions)
             try turns.perform(request, resuming: $0)
         }

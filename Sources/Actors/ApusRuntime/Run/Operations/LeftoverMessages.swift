@@ -10,7 +10,6 @@ struct LeftoverMessages {
     static let takenBytesMax: Int = 256 << 20
 
     let recorder: RunRecorder
-    let destruction: RunDestruction
 
     private var host: any RunHost { recorder.host }
 
@@ -101,9 +100,8 @@ struct LeftoverMessages {
         var taken: [QueuedMessage] = []
         let status = recorder.status
         let now = host.now
-        let rule: DestructionRule = destruction.ruleForHooks
         let turn = host.turns.performHook("onUnreadMessages", in: recorder.traces.trace(at: .root)) {
-            let result = try rule.apply { try hooks.handleUnread(messages, status: status, now: now) }
+            let result = try hooks.handleUnread(messages, status: status, now: now)
             taken = result.taken
             return result.effects
         }

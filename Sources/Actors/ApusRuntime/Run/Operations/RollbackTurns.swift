@@ -140,16 +140,13 @@ struct RollbackTurns {
 
     private func runTurn(_ name: String, _ body: (Timestamp) throws -> TurnEffects) {
         let now = host.now
-        let rule: DestructionRule = RunDestruction(host, shared).rule(isRollback: true)
         do {
             let (_, turn) = try host.turns.perform(
-                .turn("\(name) (rollback)"), in: recorder.traces.trace(at: node), mayExceedOutboxLimit: true
-            ) { ((), try rule.apply { try body(now) }) }
+                .turn("\(name) (rollback)"), in: recorder.traces.trace(at: node), of: node,
+                mayExceedOutboxLimit: true
+            ) { ((), try body(now)) }
             let status = RollbackStatus(calls.state(after: turn, at: node))
             calls.record(turn, with: addAttempt(status), at: node, then: proceed)
-        } catch is DestructionPostponed {
-            RunDestruction(host, shared).wait(
-                before: name, isRollback: true, in: scope, resuming: call, retry: proceed)
         } catch is RunClosed {
             // The recorded result is undecodable, which stalls the run.
             call.failAtEpochEnd()

@@ -10,7 +10,6 @@ struct RunTurns {
     let taken: TakenMessages
     let outbox: OutboxGate
     let compensations: CompensationTable
-    let destruction: RunDestruction
     let audit: ConditionAudit?
 
     private var host: any RunHost { recorder.host }
@@ -44,15 +43,11 @@ struct RunTurns {
                 try taken.checkCompletion(of: message, in: request.scope)
             }
             let now = host.now
-            let rule: DestructionRule = destruction.rule(isRollback: false)
             (value, turn) = try host.turns.perform(
-                .turn(request.name), in: recorder.traces.trace(at: node), mayExceedOutboxLimit: true
+                .turn(request.name), in: recorder.traces.trace(at: node), of: node, mayExceedOutboxLimit: true
             ) {
-                try rule.apply { try request.body(now) }
+                try request.body(now)
             }
-        } catch is DestructionPostponed {
-            executeAfterRollbacks(request, at: node, resuming: call)
-            return
         } catch {
             try fail(request, at: node, with: error, resuming: call)
             return
@@ -69,18 +64,6 @@ struct RunTurns {
         if !turn.posts.isEmpty { outbox.refresh() }
         if let audited { audit?.endTurn(audited, result: value.bytes, recorder: recorder) }
         waits.afterRecord { call.resume(.success(.fresh(value.value))) }
-    }
-
-    private func executeAfterRollbacks(
-        _ request: TurnRequest, at node: WorkflowCore.Node, resuming call: OpenOperation<OperationResult>
-    ) {
-        destruction.wait(before: request.name, in: request.scope, resuming: call) {
-            do {
-                try execute(request, at: node, resuming: call)
-            } catch {
-                call.resume(.failure(error))
-            }
-        }
     }
 
     /// Records a turn's error and passes it to the workflow, or stalls the run if a deploy can fix the error.

@@ -63,7 +63,7 @@ struct RollbackCalls {
     }
 
     private func awaitsCalls(of turn: RecordableTurn, at rollback: Node) -> Bool {
-        guard !turn.destroysActor, turn.posts.contains(where: \.isAwaited) else { return false }
+        guard turn.posts.contains(where: \.isAwaited) else { return false }
         return recorder.path(of: rollback).components.count < HistoryPath.depthMax
     }
 

@@ -30,9 +30,9 @@ struct RunHooks {
         return perform("onFailure") { try host.instance.handleFailure(failure, now: $0) }
     }
 
-    /// Returns nil if the kind has no such hook, or if it has already run for this cancellation.
+    /// Returns nil if the kind has no such hook and no sub-agents, or if it has already run for this cancellation.
     func onCancel() -> RecordableTurn? {
-        guard host.kind.handlesCancellation else { return nil }
+        guard host.kind.handlesCancellation || host.mayHaveSubAgents else { return nil }
         guard !shared.core.record.isReopenedAfterCancellation else { return nil }
         let command = shared.core.record.recentCommands.last { $0.command == Self.cancelCommand }
         let interrupted = InterruptedSteps(in: shared.core.history.entries)
@@ -63,9 +63,8 @@ struct RunHooks {
             }
         }
         let now = host.now
-        let rule: DestructionRule = RunDestruction(host, shared).ruleForHooks
         let turn = host.turns.performHook(name, in: recorder.traces.trace(at: .root), failed: failed) {
-            let effects: TurnEffects = try rule.apply { try hook(now) }
+            let effects: TurnEffects = try hook(now)
             if effects.destroysActor, !mayDestroyActor { throw DestructionDuringRestart() }
             return effects
         }

@@ -30,6 +30,8 @@ protocol RunHost: QueueHost, UserCode, OpenCallOwner {
     var hasAbandonedCode: Bool { get }
     /// Whether new attempts must wait, because the partition is being handed over or the node is stopping.
     var defersSteps: Bool { get }
+    /// Whether the actor may have delegated tasks, which a cancellation must stop.
+    var mayHaveSubAgents: Bool { get }
     /// When the node started, if it was started with `--pause` for this kind.
     var pausedSince: Timestamp? { get }
     /// When the actor's next schedule is due.

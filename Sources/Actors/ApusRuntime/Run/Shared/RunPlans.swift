@@ -36,10 +36,15 @@ struct RunPlans {
     func planFailure() -> RunPlan { withQueues(shared.core.history).plan(.cancel(rollback: true)) }
 
     /// Returns nil if the run has ended, so that its pending rollbacks are final, or if it has none.
-    func planDestruction() -> RunPlan? {
-        guard !shared.core.record.hasWorkflowEnded, shared.core.history.lastRollback(under: .root) != nil
-        else { return nil }
+    func planDeletion() -> RunPlan? {
+        let record: RunRecord = shared.core.record
+        let isFinal: Bool = record.isBeingDestroyed ? record.status.hasEnded : record.hasWorkflowEnded
+        guard !isFinal, shared.core.history.lastRollback(under: .root) != nil else { return nil }
         return withoutQueues(shared.core.history).plan(.delete)
+    }
+
+    func planDestruction(by operation: Node?) -> RunPlan {
+        withoutQueues(shared.core.history).plan(.destroy(operation: operation))
     }
 
     /// Returns the pending rollbacks of a loop's iterations before `end` that have anything to reverse.

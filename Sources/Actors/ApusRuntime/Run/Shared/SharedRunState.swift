@@ -27,7 +27,6 @@ final class SharedRunState: @unchecked Sendable {
     var compensations: CompensationTable.State = CompensationTable.State()
     var ledger: RollbackLedger.State = RollbackLedger.State()
     var deferrals: RollbackDeferrals.State = RollbackDeferrals.State()
-    var destruction: RunDestruction.State = RunDestruction.State()
     var scopeEnds: ScopeEnds.State = ScopeEnds.State()
     var rejections: RejectedOperations.State = RejectedOperations.State()
     let outbox: OutboxGate.State = OutboxGate.State()

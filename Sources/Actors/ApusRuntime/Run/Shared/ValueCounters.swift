@@ -74,7 +74,8 @@ struct ValueCounters: ~Copyable, Sendable {
             case .counted(let recorded):
                 guard table.counters[scope] != nil || recorded.count > 0 else { return (counter, true) }
                 hasCounters.store(true, ordering: .relaxed)
-                let isEqual: Bool = table.counters[scope, default: counter].reachOperation(expecting: recorded)
+                let isEqual: Bool = table.counters[scope, default: counter].reachOperation(
+                    expecting: recorded)
                 return (counter, isEqual)
             case .uncounted(let recorded):
                 return (counter, table.align(scope, with: recorded, in: history))

@@ -189,11 +189,7 @@ struct StepFailures {
         if error is RunClosed { return }
         guard !step.request.isRollback else {
             let failure: FailureRecord = host.turns.failureRecord(of: error).ofRollbackCommit()
-            attemptFailed(step, with: failure, isFinal: !(error is DestructionPostponed))
-            return
-        }
-        if error is DestructionPostponed {
-            commitAfterRollbacks(step, encodedResult: bytes, result: result)
+            attemptFailed(step, with: failure, isFinal: true)
             return
         }
         let reason = RunTurns.stallReason(for: error, failsIfOversized: step.request.failsIfOversized)
@@ -209,20 +205,5 @@ struct StepFailures {
         host.addToCommit(operations)
         let closed = recorder.stall(reason, cause: error)
         step.call.resume(.failure(closed))
-    }
-
-    /// Stores the result of a step whose commit turn destroys the actor, and repeats that turn later (W287).
-    private func commitAfterRollbacks(
-        _ step: StepExecution, encodedResult bytes: [UInt8], result: OperationResult
-    ) {
-        let pending = StepState.commitPending(value: bytes, reason: DestructionPostponed.reason)
-        guard let entry = steps.end(step, as: pending) else { return }
-        let operations: [TurnOperation] = [TurnOperation(entry)] + compensations.add(step, result: result)
-        let request: StepRequest = step.request
-        RunDestruction(host, shared).wait(before: request.name, in: request.scope, resuming: step.call) {
-            guard let continuation = step.call.takeContinuation() else { return }
-            steps.replayOrOpen(request, at: step.node, recorded: entry.operation, resuming: continuation)
-        }
-        host.record(operations)
     }
 }

@@ -438,14 +438,13 @@ struct StepRunner {
             // Leave room in the record for the step's entry, with a margin.
             let reservedBytes = 2 * bytes.count
             let now = host.now
-            let rule = RunDestruction(host, shared).rule(isRollback: step.request.isRollback)
             do {
                 turn = try host.streams.withCommitTurn(step.streamWriter) {
                     try host.turns.perform(
                         .commit(step.request.name), in: recorder.traces.trace(at: step.node),
-                        others: reservedBytes, mayExceedOutboxLimit: true
+                        of: step.node, others: reservedBytes, mayExceedOutboxLimit: true
                     ) {
-                        ((), try rule.apply { try commitTurn(result, now) })
+                        ((), try commitTurn(result, now))
                     }.turn
                 }
             } catch {
