@@ -1,7 +1,6 @@
 /// The recorded data of the operation that a rollback reverses.
 ///
-/// A rollback can run after a deploy, when the values that its closure captures have changed. Read the
-/// recorded values instead:
+/// A rollback can read the values of its operation instead of capturing them:
 ///
 /// ```swift
 /// try await workflow.call("debit", \Bank.wallet, owner) {

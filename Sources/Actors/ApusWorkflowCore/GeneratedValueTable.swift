@@ -82,8 +82,9 @@ extension WorkflowCore {
 
     private func oldestWitness(under index: Int32) -> UInt64? {
         let item: Item = items[Int(index)]
-        // These two entries are recorded without the values of their scopes.
-        let isWitness: Bool = item.entry?.operation.kind != .items && item.entry?.isSkipMark != true
+        // Items, notes and the mark of a skip are recorded without the values of their scopes.
+        let kind: OperationKind? = item.entry?.operation.kind
+        let isWitness: Bool = kind != .items && kind != .processed && item.entry?.isSkipMark != true
         let own: UInt64? = isWitness ? item.entry?.sequence : nil
         return (item.children.values.compactMap(oldestWitness) + [own].compactMap(\.self)).min()
     }

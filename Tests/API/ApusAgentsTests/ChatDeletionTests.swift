@@ -1,7 +1,7 @@
 import ApusAgents
 import ApusClient
 import ApusTesting
-import Logging
+import TestTiers
 import Testing
 
 /// Pays, and then waits a minute for the delivery.
@@ -18,7 +18,6 @@ private func purchase<Kind: ChatAgent>(_ effects: Effects) -> Tool<Kind> {
 
 private struct Assistant: ChatAgent {
     let effects: Effects
-    let options = ActorOptions(failedRollbacks: .retry)
 
     func run(_ workflow: inout Workflow<Self>) async throws {
         let model = ScriptedModel(.call("buy", ["value": 1]) + .call("ask", ["task": "Buy"]), .text("Done."))
@@ -36,23 +35,24 @@ private struct Buyer: SubAgent {
     }
 }
 
-/// The manual's way to delete a chat.
 private struct Account: DurableActor {
-    struct Queues: Declarations { let deletions = Queue<String>() }
+    struct Actions: Declarations {
+        let deleteChat = Action<String, NoOutput> { turn, chat in
+            turn.destroy(\Desk.assistant, turn.key, chat)
+        }
+        let deleteReport = Action<NoInput, NoOutput> { turn in turn.destroy(\Desk.report, turn.key) }
+    }
+}
+
+/// Delegates purchases outside a chat, each to a sub-agent of its own.
+private struct Report: DurableActor {
+    typealias Input = Int
 
     func run(_ workflow: inout Workflow<Self>) async throws {
-        try await workflow.loop("deletions") { loop in
-            let chat = try await loop.next("request", from: \.deletions).body
-            do {
-                try await loop.cancelRun("cancel", \Desk.assistant, loop.key, chat, rollback: true)
-                try await loop.awaitRun("wait", \Desk.assistant, loop.key, chat)
-            } catch let error as ActorError {
-                guard error.is(.runCancelled) else {
-                    loop.logger.warning("cannot delete \(chat): \(error)")
-                    return
-                }
-            }
-            try await loop.turn("destroy") { $0.destroy(\Desk.assistant, $0.key, chat) }
+        try await workflow.forEach("all", over: Array(0..<workflow.requiredInput)) { (branch, _) -> Void in
+            let model = ScriptedModel(.call("ask", ["task": "Buy"]), .text("Done."))
+            _ = try await branch.generate(
+                "plan", model: model, messages: [.user("Buy")], tools: [.agent("ask", "", kind: \Desk.buyer)])
         }
     }
 }
@@ -61,6 +61,7 @@ private struct Desk: Registry {
     var assistant = Assistant(effects: Effects())
     var buyer = Buyer(effects: Effects())
     let account = Account()
+    let report = Report()
 }
 
 @Suite("Deleting a chat that has a sub-agent", .timeLimit(.minutes(5)))
@@ -77,32 +78,54 @@ struct ChatDeletionTests {
         return node
     }
 
-    @Test("A78: a sub-agent continues without its deleted chat, and never creates it again")
+    @Test("A78: a client's deletion stops a shared sub-agent, which never creates the chat again")
     func subAgentDoesNotRecreateChat() async throws {
         let node = try await startPurchases()
-        let buyer = node.client.buyer("bo")
         try await node.client.assistant("ada", "1").destroy()
-        try await node.advance(by: .minutes(2))
-        let use = try #require(try await buyer.transcript(nil).first?.toolUses.last)
-        #expect(use.state == .awaitingApproval)
-        #expect(try await node.client.assistant.count() == 0)
-        try await buyer.approve(Approval(id: use.id, approved: true))
-        try await node.settle()
-        try await node.advance(by: .minutes(2))
-        #expect(try await buyer.transcript(nil).map(\.answer.status) == [.completed])
+        try await node.advance(by: .minutes(5))
+        #expect(try await node.client.buyer("bo").transcript(nil).map(\.answer.status) == [.stopped])
         #expect(try await node.client.assistant.count() == 0)
     }
 
-    @Test("Cancelling with a rollback, waiting and destroying refunds a chat and stops its sub-agent")
+    @Test("W287: code that destroys a chat refunds its unfinished tool, and stops its shared sub-agent")
     func deletionRefundsAndStops() async throws {
         let node = try await startPurchases()
-        for chat in ["absent", "1", "1"] {
-            _ = try await node.client.account("ada").send(chat, to: \.deletions)
-        }
+        for chat in ["absent", "1", "1"] { _ = try await node.client.account("ada").deleteChat(chat) }
         try await node.settle()
         try await node.advance(by: .minutes(2))
         #expect(try await node.client.assistant.count() == 0)
         #expect(try await node.client.buyer("bo").transcript(nil).map(\.answer.status) == [.stopped])
         #expect(effects.count("pay") == 2 && effects.count("refund") == 2)
+    }
+
+    private func startReport(tasks: Int) async throws -> TestNode<Desk> {
+        let node = try await TestNode(Desk(buyer: Buyer(effects: effects)), timeout: .seconds(200))
+        try await node.client.report("ada").create(tasks)
+        try await node.settle()
+        try #require(effects.count("pay") == tasks)
+        return node
+    }
+
+    @Test("W287: the sub-agents that an actor has created are refunded and deleted with it")
+    func dedicatedSubAgentsAreDeleted() async throws {
+        // One turn can send only 1,024 messages.
+        let tasks: Int = TestTier.choose(quick: 3, system: 1_030)
+        let node = try await startReport(tasks: tasks)
+        _ = try await node.client.account("ada").deleteReport()
+        try await node.settle()
+        try await node.advance(by: .minutes(2))
+        #expect(try await node.client.report.count() == 0)
+        #expect(try await node.client.buyer.count() == 0)
+        #expect(effects.count("refund") == tasks)
+    }
+
+    @Test("W287: a cancellation stops the sub-agents of `generate`", arguments: [false, true])
+    func cancellationStopsSubAgents(isHibernated: Bool) async throws {
+        let node = try await startReport(tasks: 2)
+        if isHibernated { try await node.advance(by: .seconds(45)) }
+        try await node.client.report("ada").steer(.cancel(rollback: false))
+        try await node.settle()
+        try await node.advance(by: .minutes(2))
+        #expect(effects.count("refund") == 2)
     }
 }

@@ -180,10 +180,10 @@ struct ChangedWorkflowTests {
             try await fanOut(make(["a", "b", "c"]), name, make(names.map { "\($0)" }), name)
         }
         let stamped: ([String]) -> [(String, UUID)] = { $0.map { ($0, UUID()) } }
-        #expect(try await change(to: "abc", stamped) { $0.0 } == "abc abc")
+        #expect(try await change(to: "abc", stamped) { $0.0 } == "a stalled")
         #expect(try await change(to: "cab", stamped) { $0.0 } == "a stalled")
         #expect(try await change(to: "bcd", { $0.map { ($0, true) } }, { $0.0 }) == "a stalled")
-        #expect(try await change(to: "abc", { $0.map { Row(name: $0) } }, \.name) == "abc abc")
+        #expect(try await change(to: "abc", { $0.map { Row(name: $0) } }, \.name) == "a stalled")
         #expect(try await change(to: "bcd", { Array($0.enumerated()) }, { $0.element }) == "a stalled")
         #expect(try await change(to: "cab", { Array(zip(1...3, $0)) }, { $0.1 }) == "a stalled")
         #expect(try await change(to: "xac", \.self, \.self) == "axc xac")
@@ -208,7 +208,8 @@ struct ChangedWorkflowTests {
         #expect(try await change(ids, to: [UUID()] + ids.dropFirst()) == "1 stalled")
     }
 
-    @Test("W161: a finished fan-out gives no result to another ID", arguments: [false, true])
+    @Test(
+        "W161: a finished fan-out stalls if another item replaces one of its own", arguments: [false, true])
     func finishedFanOutKeepsIDs(hasResults: Bool) async throws {
         struct Payee: Identifiable { var id: String }
         func body(_ id: String) -> ClosureActor.Body {
@@ -223,10 +224,10 @@ struct ChangedWorkflowTests {
         try await node.settle()
         try await node.changeWorkflow(to: body("dan"))
         try await node.job.send(true, to: \.go)
-        #expect(try await node.settledSnapshot().run?.status == (hasResults ? "stalled" : "completed"))
+        #expect(try await node.settledSnapshot().run?.status == "stalled")
     }
 
-    @Test("A fan-out over the state survives appended items, and any values after its end")
+    @Test("A fan-out over the state survives appended items")
     func fanOutSurvivesAppendedItems() async throws {
         let node = try await Node.running { workflow in
             try await workflow.turn("fill") { $0.state.notes = ["a", "b"] }
@@ -238,7 +239,6 @@ struct ChangedWorkflowTests {
                 try await branch.sleep("pause", for: .hours(1))
                 return item
             }
-            try await workflow.turn("replace") { $0.state.notes = ["x", "y", "z"] }
             try await workflow.sleep("pause", for: .hours(1))
             try await workflow.turn("end") { $0.state.notes = results }
         }

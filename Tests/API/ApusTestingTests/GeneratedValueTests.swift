@@ -28,17 +28,10 @@ extension Workflow where Definition == Lottery {
     fileprivate mutating func draw(_ count: Int) -> String { (0..<count).map { _ in uuid() }.last ?? "" }
 }
 
-extension DeployFinding {
-    fileprivate var isUndecided: Bool {
-        guard case .undecided = severity else { return false }
-        return true
-    }
-}
-
 @Suite("Generated values after a deploy", .timeLimit(.minutes(2)))
 struct GeneratedValueTests {
     enum Change: CaseIterable {
-        case added, deleted, reordered, beforeOpenJoin, atEndOfAttempt
+        case added, deleted, first, omitted, firstInScope, reordered, beforeOpenJoin, atEndOfAttempt
         case partlyRemoved, movedBeforeRemoved, movedLater, movedIntoScope, movedOutOfScope
     }
 
@@ -47,6 +40,11 @@ struct GeneratedValueTests {
             switch change {
             case .added: try await workflow.issue("a", workflow.draw(isChanged ? 2 : 1))
             case .deleted: try await workflow.issue("a", workflow.draw(isChanged ? 1 : 2))
+            case .first: try await workflow.issue("a", workflow.draw(isChanged ? 1 : 0))
+            case .omitted: try await workflow.issue("a", workflow.draw(isChanged ? 0 : 1))
+            case .firstInScope:
+                let ticket: String = try await workflow.attempt("scope") { $0.draw(isChanged ? 1 : 0) }.get()
+                try await workflow.issue("a", ticket)
             case .movedLater:
                 let early: String = workflow.draw(isChanged ? 0 : 1)
                 try await workflow.issue("first", "fixed")
@@ -137,9 +135,9 @@ struct GeneratedValueTests {
     enum RemovedCall: CaseIterable { case kept, movedBelow, deletedBesideOwnCall }
 
     @Test(
-        "W8: a deploy check is undecided if the call of a removed operation may have moved below it",
+        "W8: a run stalls if the call of a removed operation has moved below it",
         arguments: RemovedCall.allCases)
-    func callBelowRemovalIsUndecided(call: RemovedCall) async throws {
+    func callBelowRemovalStalls(call: RemovedCall) async throws {
         let ownCount: Int = call == .deletedBesideOwnCall ? 1 : 0
         @Sendable func charge(_ workflow: inout Workflow<Lottery>) async throws {
             try await workflow.step("charge") { () -> Void in throw RetryAfter(.hours(1)) }
@@ -157,8 +155,7 @@ struct GeneratedValueTests {
         }
         let node = try await start(original)
         let findings = try await node.check("lottery/a", with: Lotteries(lottery: Lottery(body: changed)))
-        #expect(!findings.contains { $0.severity == .problem })
-        #expect(findings.contains { $0.isUndecided && $0.reason.contains("moved") } == (call == .movedBelow))
+        #expect(findings.contains { $0.severity == .problem } == (call == .movedBelow))
     }
 
     @Test("W8: the values after a removed operation stay the same", arguments: [false, true])
@@ -182,37 +179,22 @@ struct GeneratedValueTests {
         #expect(try await deploy(changed, on: start(original)).state.tickets == expected)
     }
 
-    /// A use of generated values that depends on the latest state, and therefore differs in a replay.
-    enum StateUse: CaseIterable { case omittedCall, addedCall, range }
-
-    @Test(
-        "W8: calls that depend on the state neither stall a run nor move values",
-        arguments: StateUse.allCases)
-    func stateDependentCallsReplay(use: StateUse) async throws {
-        let body: Body = { workflow in
-            try await workflow.issue("first", workflow.draw(1))
-            let tickets: [String] = workflow.latestState.tickets
-            let ticket: String =
-                switch use {
-                case .omittedCall: tickets.dropFirst().first ?? workflow.uuid()
-                case .addedCall: tickets.count == 1 ? "fixed" : workflow.uuid()
-                case .range: "\(workflow.random(in: 0...tickets.count * 1_000))"
-                }
-            try await workflow.issue("second", ticket)
-            try await workflow.pause()
-            if use != .addedCall { try await workflow.issue("third", workflow.draw(1)) }
+    @Test("W8: accepted inputs continue a run whose calls have changed", arguments: Change.allCases)
+    func acceptedValuesContinue(change: Change) async throws {
+        func body(isChanged: Bool) -> Body {
+            { workflow in
+                try await Self.workflow(change, isChanged: isChanged)(&workflow)
+                try await workflow.issue("later", workflow.draw(1))
+                _ = try await workflow.next("end", from: \.go)
+            }
         }
-        var outcomes: [[String]] = []
-        for replays in [false, true] {
-            let node = try await start(body)
-            if replays { node.crash() }
-            try await node.client.lottery("a").send(true, to: \.go)
-            try await node.settle()
-            let snapshot: ActorSnapshot<Lottery.State> = try await node.client.lottery("a").snapshot()
-            #expect(snapshot.run?.status == "completed")
-            outcomes.append(snapshot.state.tickets)
-        }
-        #expect(outcomes[0] == outcomes[1])
+        let node = try await start(body(isChanged: false))
+        try #require(try await deploy(body(isChanged: true), on: node).run?.status == "stalled")
+        try await node.client.lottery("a").steer(.recover, options: .acceptInputs)
+        try await node.settle()
+        let end: ActorSnapshot<Lottery.State> = try await deploy(body(isChanged: true), on: node)
+        #expect(end.run?.status == "completed")
+        #expect(Set(end.state.tickets).count == end.state.tickets.count)
     }
 
     @Test("A version marker lets a deploy add a value")

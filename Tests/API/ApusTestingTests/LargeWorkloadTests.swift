@@ -32,7 +32,7 @@ struct LargeWorkloadTests {
     @Test("A full history drops finished iterations, but no pending compensation", arguments: [true, false])
     func fullHistoryDropsFinishedIterations(hasCheckpoint: Bool) async throws {
         let node = try await start { workflow in
-            try await workflow.loop("nights") { night in
+            try await workflow.loop("nights", rollback: true) { night in
                 if hasCheckpoint { try await night.rollbackCheckpoint("final") }
                 try await night.forEach("all", over: Array(0..<5)) { branch, item in
                     try await branch.reversible("check", input: NoInput()) { _, _ in
@@ -51,7 +51,7 @@ struct LargeWorkloadTests {
     @Test("A paged fan-out handles each item once every night, and leaves no page in the history")
     func pagedFanOutHandlesEachItemOnce() async throws {
         let node = try await start { workflow in
-            try await workflow.loop("nights") { night in
+            try await workflow.loop("nights", rollback: true) { night in
                 let count = try await night.forEach("all", startingAt: Int?.none, limit: 2) { _, cursor in
                     let page = cursor ?? 0
                     let next: Int? = page < 4 ? page + 1 : nil

@@ -147,7 +147,7 @@ struct Billing {
         }
     }
     static let plainLoop: Payer.Script = { workflow, service in
-        try await workflow.loop("orders") { (loop) -> Void in
+        try await workflow.loop("orders", rollback: true) { (loop) -> Void in
             try await loop.rollbackCheckpoint("earlier")
             let order: String = try await loop.next("order", from: \.orders).body
             try await loop.buy(service, order)

@@ -67,7 +67,8 @@ struct ChildStateTests {
     @Test("A dropped iteration can hide a checkpoint", arguments: [3, 300])
     func droppedIterationIsUnknown(iterations: Int) throws {
         let child: Sale.Script = { workflow, provider in
-            _ = try await workflow.loop("poll", state: 0) { (iteration, number) -> LoopStep<Int> in
+            _ = try await workflow.loop("poll", state: 0, rollback: true) {
+                (iteration, number) -> LoopStep<Int> in
                 if number == 0, iterations > 3 { try await Self.finalPayment(&iteration, provider) }
                 try await iteration.turn("check") { _ in }
                 number += 1

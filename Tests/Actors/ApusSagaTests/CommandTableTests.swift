@@ -177,7 +177,9 @@ struct CommandTableTests {
     }
 
     private static let takingLoop: Payer.Script = { workflow, service in
-        try await workflow.loop("orders") { (iteration) -> Void in try await takingSaga(&iteration, service) }
+        try await workflow.loop("orders", rollback: true) { (iteration) -> Void in
+            try await takingSaga(&iteration, service)
+        }
     }
 
     private static let finishedBranch: Payer.Script = { workflow, _ in
@@ -212,7 +214,9 @@ struct CommandTableTests {
         case "Taken by a finished iteration with rollbacks": Scenario(script: Self.takingLoop)
         case "Taken by a finished iteration without rollbacks":
             Scenario { workflow, _ in
-                try await workflow.loop("orders") { (scope) -> Void in try await Self.take(&scope) }
+                try await workflow.loop("orders", rollback: true) { (scope) -> Void in
+                    try await Self.take(&scope)
+                }
             }
         case "Applied by next(commit:rollback:)": Scenario(script: Self.committing(isReversible: true))
         case "Applied by next(commit:)": Scenario(script: Self.committing(isReversible: false))

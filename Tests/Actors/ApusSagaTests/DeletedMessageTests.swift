@@ -10,7 +10,7 @@ struct DeletedMessageTests {
     /// Starts a plain loop whose first order has failed the run and is a dead letter.
     private func failedLoop(on queue: String, charges: Bool = true) throws -> Billing {
         let script: Payer.Script = { workflow, service in
-            try await workflow.loop("orders") { (loop) -> Void in
+            try await workflow.loop("orders", rollback: true) { (loop) -> Void in
                 let order: String =
                     queue == "asks"
                     ? try await loop.next("order", from: \.asks).body

@@ -13,7 +13,8 @@ struct DroppedRollbackTests {
     ) throws -> SagaShop {
         let options = ActorOptions(retainedIterations: 2)
         return try SagaShop(["ship": ship], options: options) { workflow, provider in
-            try await workflow.loop("months", state: 0) { (month, count) -> LoopStep<NoOutput> in
+            try await workflow.loop("months", state: 0, rollback: true) {
+                (month, count) -> LoopStep<NoOutput> in
                 if hasCheckpoints { try await month.rollbackCheckpoint("paid") }
                 try await month.use("card", of: provider)
                 count += 1
@@ -143,7 +144,7 @@ struct DroppedRollbackTests {
     }
 
     @Test(
-        "Destroying an actor logs the key of a rollback that is due",
+        "A client's deletion logs the key of a rollback that is due",
         arguments: [["card": SagaProvider.Health.losesResponses], ["refund": .busy]])
     func destructionLogsKeys(health: [String: SagaProvider.Health]) throws {
         let shop = try SagaShop(health) { workflow, provider in
@@ -151,7 +152,7 @@ struct DroppedRollbackTests {
             throw Unretryable("sold out")
         }
         let key: String = try #require(shop.provider.open.first?.key)
-        _ = try shop.document(.init(calling: "withdraw", input: .null), of: SagaShop.sale)
+        try shop.node.perform(.destroy, on: SagaShop.sale)
         #expect(shop.node.logLines(with: key).count { $0.contains("was destroyed") } == 1)
     }
 }

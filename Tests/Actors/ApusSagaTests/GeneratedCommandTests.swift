@@ -14,7 +14,7 @@ struct GeneratedCommandTests {
 
     /// A loop whose failure also reverses its earlier orders.
     private static let loopWithoutCheckpoint: Payer.Script = { workflow, service in
-        try await workflow.loop("orders") { (loop) -> Void in
+        try await workflow.loop("orders", rollback: true) { (loop) -> Void in
             let order: String = try await loop.next("order", from: \.orders).body
             try await loop.buy(service, order)
         }

@@ -46,7 +46,8 @@ struct MessageSkipTests {
                     try await parts[$1].run("branch", in: &$0, service)
                 }
             case .loop(let body):
-                _ = try await workflow.loop(name, state: 0) { (iteration, count) -> LoopStep<Int> in
+                _ = try await workflow.loop(name, state: 0, rollback: true) {
+                    (iteration, count) -> LoopStep<Int> in
                     try await body.run("body", in: &iteration, service)
                     count += 1
                     return count < 2 ? .again : .done(count)
@@ -141,7 +142,7 @@ struct MessageSkipTests {
     @Test("A plain loop continues with the state that it had before the skipped iteration")
     func loopKeepsItsState() throws {
         let billing = try Billing { workflow, service in
-            let total: Int = try await workflow.loop("orders", state: 0) { iteration, count in
+            let total: Int = try await workflow.loop("orders", state: 0, rollback: true) { iteration, count in
                 count += 1
                 let order: String = try await iteration.next("order", from: \.orders).body
                 try await iteration.charge(service, for: order)
@@ -238,7 +239,8 @@ struct MessageSkipTests {
     @Test("A user's scope with the name of the mark is neither a skip nor overwritten")
     func ownScopeIsNotMark() throws {
         let script: Payer.Script = { workflow, service in
-            _ = try await workflow.loop("orders", state: 0) { (iteration, _) -> LoopStep<Int> in
+            _ = try await workflow.loop("orders", state: 0, rollback: true) {
+                (iteration, _) -> LoopStep<Int> in
                 _ = try await iteration.next("order", from: \.orders)
                 _ = try await iteration.attempt("(skipped)") {
                     try await $0.step("optional") { () -> Int in throw Unretryable("rejected") }

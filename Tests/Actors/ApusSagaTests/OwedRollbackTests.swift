@@ -160,13 +160,16 @@ struct OwedRollbackTests {
         #expect(values == [1, 99, 0])
     }
 
-    @Test("A rollback reads the recorded argument after a deploy, and the log reports the change")
-    func rollbackReadsRecordedArgument() throws {
+    @Test("W160: a changed argument stalls the rollback of its call, until the code passes the recorded one")
+    func changedArgumentStalls() throws {
         let billing = try Billing(Self.transfer)
         billing.service.change { $0.price = 80 }
         try billing.send(.cancel(rollback: true))
-        #expect(try billing.state("credit", of: "payer/c") == 0)
-        #expect(billing.node.logLines(with: "recorded: 100, now: 80").count == 1)
+        try billing.send(.recover, .acceptInputs)
+        #expect(try billing.status == "stalled" && billing.state("credit", of: "payer/c") == 100)
+        billing.service.change { $0.price = 100 }
+        try billing.send(.recover)
+        #expect(try billing.status == "cancelled" && billing.state("credit", of: "payer/c") == 0)
     }
 
     @Test("A rollback's commit is applied once, and one that throws is owed", arguments: 1...5)
@@ -192,7 +195,8 @@ struct OwedRollbackTests {
     @Test("W51: a loop warns when it prunes an iteration that has a rollback", arguments: [2, 3, 6])
     func prunedRollbackIsReported(iterations: Int) throws {
         let script: Payer.Script = { workflow, service in
-            _ = try await workflow.loop("all", state: 0) { (iteration, count) -> LoopStep<Int> in
+            _ = try await workflow.loop("all", state: 0, rollback: true) {
+                (iteration, count) -> LoopStep<Int> in
                 try await iteration.charge(service)
                 count += 1
                 return count < iterations ? .again : .done(count)

@@ -19,6 +19,18 @@ struct ClosedRunGoldenTests {
         #expect(try RunRecord.decode(golden) == run)
     }
 
+    @Test("A run record of version 18 has its golden bytes")
+    func destroyedRunEncodingIsStable() throws {
+        var run = RunRecord(status: .cancelled, since: 9, startedAt: 8)
+        run.firstCountedEntry = 5
+        run.isBeingDestroyed = true
+        let version17: [UInt8] =
+            [11, 9, 0, 0, 0, 8, 0, 0, 0, 0, 1] + repeatElement(0, count: 24) + [1, 1, 0] + [0, 0]
+        let golden: [UInt8] = [18] + version17 + [1, 5, 1] + [0, 0]
+        #expect(run.encoded() == golden)
+        #expect(try RunRecord.decode(golden) == run)
+    }
+
     @Test("The request that closes a child has its golden bytes")
     func closingCallEncodingIsStable() throws {
         let golden: [UInt8] = [1] + repeatElement(0, count: 24) + [4]

@@ -390,8 +390,8 @@ struct GoldenTests {
         #expect(throws: WireError.unknown(what: "turn state", value: 2)) {
             try HistoryEntry.decode(Self.headerBytes + [2, 2])
         }
-        #expect(throws: WireError.version(what: "run record", found: 18, newest: 17)) {
-            try RunRecord.decode([18])
+        #expect(throws: WireError.version(what: "run record", found: 19, newest: 18)) {
+            try RunRecord.decode([19])
         }
         #expect(throws: WireError.unknown(what: "run status", value: 13)) {
             try RunRecord.decode([1, 13, 0, 0, 0, 0, 0])

@@ -145,6 +145,8 @@ extension FuzzTarget {
     private static let reopenedRun = {
         var run = RunRecord(status: .rollingBack, since: 9, startedAt: 8)
         run.isReopenedAfterCancellation = true
+        run.firstCountedEntry = 3
+        run.isBeingDestroyed = true
         return run
     }()
 

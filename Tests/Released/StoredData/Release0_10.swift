@@ -132,7 +132,7 @@ enum Release0_10 {
                     ItemPage([try await page.step("list") { cursor }], next: cursor < 2 ? cursor + 1 : nil)
                 } each: { branch, number in try await Self.pay(number, in: &branch) }
             } else {
-                try await workflow.loop("payees", state: 0) { (iteration: inout Workflow<Self>, number: inout Int) -> LoopStep<NoOutput> in
+                try await workflow.loop("payees", state: 0, rollback: true) { (iteration: inout Workflow<Self>, number: inout Int) -> LoopStep<NoOutput> in
                     try await Self.pay(number, in: &iteration)
                     number += 1
                     return number < 6 ? .again : .done

@@ -33,7 +33,7 @@ enum Release0_8 {
         }
     }
 
-    /// Its key selects what fails. The second deploy doubles the fee and the tip, so their rollbacks need the recorded values.
+    /// Its key selects what fails. The second deploy doubles the fee and the tip, which a version guards because they have rollbacks.
     struct Order: DurableActor {
         struct Receipt: Codable, Sendable { var deploy: Int, key: String }
         typealias State = Diary
@@ -44,11 +44,12 @@ enum Release0_8 {
         func run(_ workflow: inout Workflow<Self>) async throws -> String {
             let name = workflow.key.parts[0]
             let items = try await workflow.forEach("basket", over: [1]) { branch, _ in try await branch.next("item", from: \.items).body }
-            try await workflow.call("fee", \Kinds.wallet, name) { $0.change(deploy) } rollback: { turn, _ in
+            let rate = try await workflow.version("rate", latest: deploy)
+            try await workflow.call("fee", \Kinds.wallet, name) { $0.change(rate) } rollback: { turn, _ in
                 let cents = try ReversedOperation.current.input(as: Int.self)
                 turn.call(\Kinds.wallet, name) { $0.change(-cents) }
             }
-            try await workflow.send("tip", 10 * deploy, to: \.changes, of: \Kinds.wallet, name) { turn in
+            try await workflow.send("tip", 10 * rate, to: \.changes, of: \Kinds.wallet, name) { turn in
                 turn.send(try -ReversedOperation.current.input(as: Int.self), to: \.changes, of: \Kinds.wallet, name)
             }
             try await workflow.reversible("charge", input: 900) { (_: Int, attempt: StepAttempt) -> Receipt in

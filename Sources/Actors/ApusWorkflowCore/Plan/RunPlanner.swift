@@ -100,7 +100,8 @@ struct RunPlanner {
         let awaited: [RollbackReference] = interrupting.filter { reference in
             guard let node = rollbacks.node(of: reference), !isDue(node) else { return true }
             let common: Node = history.ancestors(of: node).first(where: finished.contains) ?? .root
-            return rollbacks.isInHandler(node, under: common) || interrupted.isProvisional(node, under: common)
+            return rollbacks.isInHandler(node, under: common)
+                || interrupted.isProvisional(node, under: common)
         }
         return RunPlan(awaited: awaited)
     }

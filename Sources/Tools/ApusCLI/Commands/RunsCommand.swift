@@ -59,7 +59,7 @@ struct RunsCommand: AsyncParsableCommand {
         @OptionGroup var unconfirmed: UnconfirmedCommand
 
         @Flag(
-            help: "Use the recorded step inputs to end a stall for a changed input, or to retry rollbacks.")
+            help: "End a stall for a changed input or uuid() call, or retry rollbacks with recorded inputs.")
         var acceptInputs: Bool = false
 
         @Option(

@@ -18,10 +18,11 @@ struct VerifyCommand: NodeCommand {
             """)
 
     private static let limits: String = """
-        not checked: logic, closures, arguments of recorded operations, uuid() and random() values \
-        recorded before 0.10, operations that no run has reached, retry delays, step timeouts, limits, \
-        workers, message filters, batch sizes, failFast, endOfParent, defaults, raw values, optionals erased \
-        from states or messages, schedule names, streams, clients, and whether a later rollback is possible
+        not checked: logic, closures, arguments of recorded calls without a rollback, uuid() and random() \
+        values recorded before 0.10, operations that no run has reached, retry delays, step timeouts, \
+        limits, workers, message filters, batch sizes, failFast, endOfParent, defaults, raw values, \
+        optionals erased from states or messages, schedule names, streams, clients, and whether a later \
+        rollback is possible
         """
     private static let partitionsPerBatch: Int = 64
     private static let bytesPerBatch: Int = 8 << 20

@@ -263,7 +263,8 @@ struct Loop: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
         let name = workflow.key.scenario
         let months = name == "pruned" ? 5 : 2
-        try await workflow.loop("months", state: 1) { (loop, month: inout Int) -> LoopStep<NoOutput> in
+        try await workflow.loop("months", state: 1, rollback: true) {
+            (loop, month: inout Int) -> LoopStep<NoOutput> in
             if name == "checkpoint" { try await loop.rollbackCheckpoint("delivered") }
             if month == months, name != "finished" { try await loop.pause("last") }
             try await loop.charge("m\(month)")
@@ -320,9 +321,13 @@ struct Draw: DurableActor {
     static var scenarios: [Scenario] {
         let advance: [Move] = [.go, .expect("running |  | first second")]
         let complete: [Move] = [.go, .expect("completed |  | first second equal")]
+        let accept: [Move] = [
+            .go, .expect("stalled |  | first second"), .command("recover", #"{"acceptInputs":true}"#),
+            .expect("completed |  | first second equal"),
+        ]
         return [
             Scenario("draw", "same", fill: start + advance, check: complete),
-            Scenario("draw", "changed", fill: advance, check: complete),
+            Scenario("draw", "changed", fill: advance, check: accept),
         ]
     }
 }

@@ -89,7 +89,7 @@ struct Scripted: DurableActor {
             return value(at: place) + version - 3
         case .checkpoint: try await workflow.rollbackCheckpoint(name)
         case .loop(let times, let body):
-            return try await workflow.loop(name, state: [0, 0]) { iteration, state in
+            return try await workflow.loop(name, state: [0, 0], rollback: true) { iteration, state in
                 let sum = try await perform(body, at: "\(place)/\(state[0])", in: &iteration)
                 state = [state[0] + 1, combine(state[1], sum)]
                 return state[0] == times ? .done(state[1]) : .again

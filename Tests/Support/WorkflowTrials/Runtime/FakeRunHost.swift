@@ -115,6 +115,8 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
 
     let isCodeUnchanged: Bool = false
     let hasAbandonedCode: Bool = false
+    let mayHaveSubAgents: Bool = false
+    let isBeingDestroyed: Bool = false
     var queues: QueuePart { base.parts.queues }
     var streams: StreamPart { base.parts.streams }
     var traces: TracePart { base.parts.traces }
@@ -132,6 +134,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     func storedHistory() throws -> [HistoryEntry] {
         try base.fakeStorage.items(in: .history).map { try HistoryEntry.decode($0.body) }
     }
+    func admitDestruction() {}
     func random() -> Double { 0 }
     func perform(_ use: BlobRequest, at address: ActorAddress?, _ done: @escaping BlobService.Reply) {
         done(.failure(.stopping))

@@ -111,7 +111,7 @@ struct Subject: DurableActor {
 
     func run(_ workflow: inout Workflow<Self>) async throws -> Int {
         if let call = try workflow.input { return try await call.run(&workflow, services) }
-        try await workflow.loop("jobs") { (loop: inout Workflow<Self>) async throws -> Void in
+        try await workflow.loop("jobs", rollback: true) { (loop: inout Workflow<Self>) async throws -> Void in
             let job = try await loop.next("take", from: \.jobs).body
             if release > 1 { try await loop.turn("audit") { $0.append(release, to: "audit") } }
             _ = try await job.run(&loop, services)

@@ -145,7 +145,9 @@ struct CompensationTable {
         guard sent.target == target.description else {
             return .target(recorded: sent.target, computed: target.description)
         }
-        guard let recorded = sent.request?.json, recorded != argument.json else { return nil }
+        guard let recorded = shared.core.history.recordedOperation(at: operation)?.recordedInput,
+            recorded != argument.json
+        else { return nil }
         let isSame: Bool = host.runUserCode(.value) { (try? argument.matches(recorded)) == true }
         if isSame { return nil }
         return .argument(
