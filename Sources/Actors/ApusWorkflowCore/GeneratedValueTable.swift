@@ -24,6 +24,26 @@ package struct GeneratedValueTable: Sendable {
         values[Place(index: node.index, point: point)]
     }
 
+    /// Returns the sequence number of the oldest entry that would have stored the values at a point, or nil
+    /// if the history has no such entry.
+    package static func witness(
+        at point: Point, of node: WorkflowCore.Node, in history: WorkflowCore
+    ) -> UInt64? {
+        guard point == .start else {
+            return history.recordedOperation(at: node) == .attempt(nil) ? history.sequence(of: node) : nil
+        }
+        return oldestWitness(under: node.index, in: history.items)
+    }
+
+    private static func oldestWitness(under index: Int32, in items: [WorkflowCore.Item]) -> UInt64? {
+        let item: WorkflowCore.Item = items[Int(index)]
+        let inner: [UInt64] = item.children.values.compactMap { oldestWitness(under: $0, in: items) }
+        // Items, notes and the mark of a skip are recorded without the values of their scopes.
+        guard let entry = item.entry, ![.items, .processed].contains(entry.operation.kind), !entry.isSkipMark
+        else { return inner.min() }
+        return (inner + [entry.sequence]).min()
+    }
+
     mutating func add(_ generated: GeneratedValues, at point: Point, of node: WorkflowCore.Node) {
         values[Place(index: node.index, point: point)] = generated
         if point == .start, generated.newCount > 0 { unstoredNodes.insert(node.index) }
@@ -71,24 +91,6 @@ package struct GeneratedValueTable: Sendable {
 }
 
 extension WorkflowCore {
-    /// Returns the sequence number of the oldest entry that would have stored the values at a point, or nil
-    /// if the history has no such entry.
-    package func witnessOfValues(at point: GeneratedValueTable.Point, of node: Node) -> UInt64? {
-        guard point == .start else {
-            return recordedOperation(at: node) == .attempt(nil) ? sequence(of: node) : nil
-        }
-        return oldestWitness(under: node.index)
-    }
-
-    private func oldestWitness(under index: Int32) -> UInt64? {
-        let item: Item = items[Int(index)]
-        // Items, notes and the mark of a skip are recorded without the values of their scopes.
-        let kind: OperationKind? = item.entry?.operation.kind
-        let isWitness: Bool = kind != .items && kind != .processed && item.entry?.isSkipMark != true
-        let own: UInt64? = isWitness ? item.entry?.sequence : nil
-        return (item.children.values.compactMap(oldestWitness) + [own].compactMap(\.self)).min()
-    }
-
     /// Returns the values that precede the operations of a scope and its end, in any order.
     package func generatedValues(in scope: Node) -> [GeneratedValues] {
         let starts: [GeneratedValues] = items[Int(scope.index)].children.values.compactMap { child in

@@ -27,6 +27,8 @@ struct NestedSagaModel {
     let saga: NestedSaga
     let observed: NestedSagaProgram.Observations
     let isShipped: Bool
+    /// Whether code has destroyed the actor at the moment of the observations.
+    var isDestroyed: Bool = false
 
     /// Returns the positions around an operation, innermost first, or nil if `part` does not contain it.
     private func positions(of name: String, in part: Part) -> [Position]? {
@@ -59,6 +61,7 @@ struct NestedSagaModel {
     /// An operation with a rollback is in effect once if its scopes keep it, and otherwise not at all.
     func violations(ofEffects effects: [String: Int]) -> [String] {
         (saga.operations + [NestedSaga.replacement]).compactMap { operation in
+            if isDestroyed, outlastsModel(operation) { return nil }
             let count: Int = effects[operation.name] ?? 0
             let least: Int = operation.kind.hasRollback && stays(operation, .certainly) ? 1 : 0
             let most: Int = operation.kind == .plainStep || stays(operation, .possibly) ? 1 : 0
@@ -75,10 +78,35 @@ struct NestedSagaModel {
             if finishesWork, gaveResult(position, degree) { return true }
             if position.successors.contains(where: { hasCheckpoint($0, degree) }) { return true }
         }
-        return isShipped
+        return isDestroyed ? !hasFailed : isShipped
+    }
+
+    /// The effect of a turn disappears with the actor, and an unfinished child continues without it.
+    private func outlastsModel(_ operation: Operation) -> Bool {
+        operation.kind == .turn || (operation.kind == .child && !observed.returned.contains(operation.name))
+    }
+
+    private var hasFailed: Bool {
+        let root: String = saga.root.name
+        return observed.thrown.contains(root) || (saga.shipmentFails && observed.returned.contains(root))
+    }
+
+    /// Whether a scope may have ended unobserved, because its code still waits for a rollback.
+    private var mayHideEnds: Bool {
+        let isRefundDelayed: Bool =
+            saga.hasRefundOutage || saga.isNodeSmall || saga.refundsFailOnce
+            || saga.operations.contains { $0.kind == .limitedStep }
+        return isRefundDelayed || !observed.thrown.isEmpty
+            || observed.verdicts.values.contains { $0 != .result }
     }
 
     private func keepsWork(_ position: Position, _ degree: Degree) -> Bool {
+        let name: String = position.part.name
+        let isUndecided: Bool = observed.verdicts[name] == nil && !observed.thrown.contains(name)
+        // A destruction keeps the completed work of a branch or a deadline, but not of an `attempt`.
+        if isDestroyed, isUndecided, position.kind.isConcurrent || position.kind == .deadline {
+            return position.isFallback || degree == .possibly || !mayHideEnds
+        }
         switch position.kind {
         case .loop, .finalLoop, .plainAttempt: return true
         case .stoppable where !position.isFallback:

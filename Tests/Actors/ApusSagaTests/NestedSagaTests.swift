@@ -23,6 +23,27 @@ struct NestedSagaTests {
         }
     }
 
+    @Test("W287: a destruction reverses the unfinished work of a saga, and keeps its completed work")
+    func destructionFollowsScopes() throws {
+        for seed in Self.chosenSeeds ?? 1...TestTier.choose(quick: 20, system: 300) {
+            let saga = NestedSaga(seed: seed)
+            let outcome = try NestedSagaTrial(saga, nil).destroy(afterTicks: seed % 3, crashAfterRecords: nil)
+            #expect(outcome?.violations ?? [] == [], "seed \(seed): \(saga)")
+        }
+    }
+
+    @Test("W287: a crash after any record of a destruction loses no rollback", arguments: seeds)
+    func crashDuringDestructionLosesNothing(seed: Int) throws {
+        let saga = NestedSaga(seed: seed)
+        let ticks: Int = seed % 2
+        let expected = try NestedSagaTrial(saga, nil).destroy(afterTicks: ticks, crashAfterRecords: nil)
+        for records in 0..<(expected?.recordCount ?? 0) {
+            let outcome = try NestedSagaTrial(saga, nil).destroy(
+                afterTicks: ticks, crashAfterRecords: records)
+            try #require(outcome?.violations == [], "a crash after \(records) records in \(saga)")
+        }
+    }
+
     @Test("W290: a replay or a crash leaves every effect of a saga used or reversed", arguments: seeds)
     func disturbanceChangesNoOutcome(seed: Int) throws {
         let saga = NestedSaga(seed: seed)

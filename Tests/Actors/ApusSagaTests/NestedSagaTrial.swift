@@ -72,15 +72,7 @@ struct NestedSagaTrial {
     }
 
     func run() throws -> Outcome {
-        var sent: [String] = []
-        for operation in saga.operations where operation.kind == .message {
-            if try send("order \(operation.index)", to: "orders") { sent.append("order \(operation.index)") }
-        }
-        if saga.operations.contains(where: { $0.kind == .job }) {
-            for job in NestedSagaProgram.jobs.dropLast() where try send(job, to: "jobs") { sent.append(job) }
-            try send(NestedSagaProgram.jobs[2], to: "jobs")
-        }
-        try work()
+        let sent: [String] = try sendMessages()
         for tick in 1...Self.ticksMax {
             let status: String? = try status()
             let isDeployed: Bool = shop.provider.state.isDeployed
@@ -91,12 +83,7 @@ struct NestedSagaTrial {
                 if try owed().isEmpty { break }
                 if isDeployed { try retryWithEarlierRelease() }
             }
-            for name in saga.stopTicks.keys.sorted() where saga.stopTicks[name] == tick {
-                try send(name, to: "stops")
-            }
-            shop.provider.set(Self.health(of: saga, at: tick))
-            try shop.node.run(for: SagaCase.tick)
-            try work()
+            try advance(to: tick)
         }
         let shipments: [String] = shop.provider.open.filter { $0.service == "ship" }.map(\.request.order)
         let model = NestedSagaModel(
@@ -107,6 +94,52 @@ struct NestedSagaTrial {
             + orderViolations() + messageViolations(of: sent, model, effects)
         return Outcome(
             shipped: shipments.first, recordCount: shop.node.store.recordCount, violations: violations)
+    }
+
+    /// Destroys the actor in an action after `ticks`, and crashes the node some records later.
+    /// - Returns: nil if the run has ended before that.
+    func destroy(afterTicks ticks: Int, crashAfterRecords records: Int?) throws -> Outcome? {
+        _ = try sendMessages()
+        for tick in (0...ticks).dropFirst() { try advance(to: tick) }
+        // A restart repeats the running attempts, which must end before the model reads their outcomes.
+        shop.node.restart()
+        try shop.node.run()
+        try work()
+        if try Self.isFinal(status()) { return nil }
+        let model = NestedSagaModel(
+            saga: saga, observed: program.observations.withLock { $0 }, isShipped: false, isDestroyed: true)
+        shop.node.restart(crashingAfter: records)
+        try shop.node.perform(.action("withdraw", input: .null), on: SagaShop.sale)
+        for tick in (ticks + 1)...Self.ticksMax {
+            if try status() == Self.destroyed, tick > Self.outageTicks + 1 { break }
+            try advance(to: tick, sendsStops: false)
+        }
+        var violations: [String] = try model.violations(ofEffects: countEffects()) + refundViolations()
+        if try status() != Self.destroyed { violations.append("the actor remains, and owes \(try owed())") }
+        return Outcome(shipped: nil, recordCount: shop.node.store.recordCount, violations: violations)
+    }
+
+    /// Returns the messages that the model follows.
+    private func sendMessages() throws -> [String] {
+        var sent: [String] = []
+        for operation in saga.operations where operation.kind == .message {
+            if try send("order \(operation.index)", to: "orders") { sent.append("order \(operation.index)") }
+        }
+        if saga.operations.contains(where: { $0.kind == .job }) {
+            for job in NestedSagaProgram.jobs.dropLast() where try send(job, to: "jobs") { sent.append(job) }
+            try send(NestedSagaProgram.jobs[2], to: "jobs")
+        }
+        try work()
+        return sent
+    }
+
+    private func advance(to tick: Int, sendsStops: Bool = true) throws {
+        for name in saga.stopTicks.keys.sorted() where sendsStops && saga.stopTicks[name] == tick {
+            try send(name, to: "stops")
+        }
+        shop.provider.set(Self.health(of: saga, at: tick))
+        try shop.node.run(for: SagaCase.tick)
+        try work()
     }
 
     /// Returns false if the run has ended already.

@@ -89,21 +89,27 @@ struct RunPlanner {
         return plan
     }
 
-    /// Awaits the rollbacks that a cancellation would owe. A scope that destroys its own actor has done its
-    /// work, so the scopes around `operation` count as finished (W287).
+    /// Awaits the rollbacks that a cancellation would owe (W287). An operation in doubt may have taken
+    /// effect, so they then become owed instead.
     private func destroy(by operation: Node?) -> RunPlan {
+        let due: [RollbackReference] = interruptedByDestruction(at: operation)
+        return run.doubts.isEmpty ? RunPlan(awaited: due) : RunPlan(abandoned: due)
+    }
+
+    /// A scope that destroys its own actor has done its work, so the scopes around `operation` count as
+    /// finished.
+    private func interruptedByDestruction(at operation: Node?) -> [RollbackReference] {
         let interrupting: [RollbackReference] = end(rollback: false).abandoned
         guard let operation, history.recordedOperation(at: operation)?.kind != .rollback else {
-            return RunPlan(awaited: interrupting)
+            return interrupting
         }
         let finished = Set([operation] + history.ancestors(of: operation))
-        let awaited: [RollbackReference] = interrupting.filter { reference in
+        return interrupting.filter { reference in
             guard let node = rollbacks.node(of: reference), !isDue(node) else { return true }
             let common: Node = history.ancestors(of: node).first(where: finished.contains) ?? .root
             return rollbacks.isInHandler(node, under: common)
                 || interrupted.isProvisional(node, under: common)
         }
-        return RunPlan(awaited: awaited)
     }
 
     // MARK: Recovering

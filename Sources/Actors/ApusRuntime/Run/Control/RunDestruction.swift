@@ -23,28 +23,34 @@ struct RunDestruction {
             // A failed read must not prevent the deletion of a damaged actor.
             try? RunExecution(run: run).loadHistory()
         }
-        return shared.core.history.hasFailedRollbacks || !dueRollbacks(after: operation).isEmpty
+        if shared.core.history.hasFailedRollbacks { return true }
+        guard let plan = plan(after: operation) else { return false }
+        return !plan.awaited.isEmpty || !plan.abandoned.isEmpty
     }
 
     /// Ends the workflow, so that the next activation runs only its due rollbacks.
     /// - Returns: The operations for the record of the destroying turn.
     func begin(after operation: Node?) -> [TurnOperation] {
+        let now: Timestamp = host.now
         let hasEnded: Bool = record.hasWorkflowEnded
         run.interruptions.interrupt(isFinal: !hasEnded)
         run.ledger.adoptEarlierFailures()
-        let due: Set<UInt64> = dueRollbacks(after: operation)
+        let plan: RunPlan? = plan(after: operation)
+        run.ledger.abandon(
+            plan?.abandoned ?? [], because: "the actor was destroyed while an operation was in doubt")
         let releases: [TurnOperation] = hasEnded ? [] : run.releaseOtherRuns()
         host.streams.runEnded(.destroyed, host)
         host.execution.close(isCancelled: true)
-        shared.core.beginDestruction(after: due, at: host.now)
+        PostponedDestruction.begin(in: &shared.core, after: plan?.awaitedIDs ?? [], at: now)
         host.report(.unstalled)
         return releases
     }
 
-    private func dueRollbacks(after operation: Node?) -> Set<UInt64> {
+    /// Returns nil if no rollback can be due.
+    private func plan(after operation: Node?) -> RunPlan? {
         guard !record.hasWorkflowEnded, shared.core.history.lastRollback(under: .root) != nil else {
-            return []
+            return nil
         }
-        return run.plans.planDestruction(by: operation).awaitedIDs
+        return run.plans.planDestruction(by: operation)
     }
 }

@@ -46,7 +46,7 @@ struct GeneratedValueCheck {
     private func compare(at point: GeneratedValueTable.Point, of node: Node, in scope: Node) throws(RunClosed)
     {
         let recorded: GeneratedValues? = history.generatedValues.values(at: point, of: node)
-        let witness: UInt64? = history.witnessOfValues(at: point, of: node)
+        let witness: UInt64? = GeneratedValueTable.witness(at: point, of: node, in: history)
         let (counter, isAligned) = shared.valueCounters.reachOperation(
             comparison(with: recorded, witness: witness), in: scope, of: history)
         if !isAligned {

@@ -2,23 +2,24 @@ import ApusBase
 
 /// A destroyed actor remains until its rollbacks have ended (W287). Its workflow has ended, so it runs them
 /// like a retry of owed rollbacks, and the same commands settle those that fail.
-extension RunCore {
+package enum PostponedDestruction {
     /// Cancels the workflow unless it has ended, and schedules the rollbacks that precede the deletion.
-    package mutating func beginDestruction(after rollbacks: Set<UInt64>, at time: Timestamp) {
-        record.isBeingDestroyed = true
-        isChanged = true
-        scheduleReplay()
-        guard !record.hasWorkflowEnded else { return }
-        let pause: String? = record.status == .paused ? record.detail : nil
+    package static func begin(in core: inout RunCore, after rollbacks: Set<UInt64>, at time: Timestamp) {
+        let earlier: RunRecord = core.record
+        core.record.isBeingDestroyed = true
+        core.isChanged = true
+        core.scheduleReplay()
+        guard !earlier.hasWorkflowEnded else { return }
         // The failure shows a parent that the run leaves no work in effect.
         let failure: FailureRecord? =
-            record.isReversingAllWork ? .cancellation("the actor was destroyed") : nil
-        rollbackCause = nil
-        end(.cancelled, failure: failure, at: time)
+            earlier.isReversingAllWork ? .cancellation("the actor was destroyed") : nil
+        core.rollbackCause = nil
+        core.end(.cancelled, failure: failure, at: time)
         guard !rollbacks.isEmpty else { return }
-        postpone(PendingCommand(.resume(SavedStatus(of: record)), after: rollbacks), at: time)
+        core.postpone(PendingCommand(.resume(SavedStatus(of: core.record)), after: rollbacks), at: time)
         // Only an operator ends a pause.
-        if let pause { transition(to: .paused, at: time, detail: pause, failure: record.failure) }
+        guard earlier.status == .paused else { return }
+        core.transition(to: .paused, at: time, detail: earlier.detail, failure: core.record.failure)
     }
 }
 
