@@ -68,8 +68,27 @@ struct PendingToolCheckTests {
         #expect(try await mismatch(Office<Order>(clerk: Clerk(toolName: "send"))).contains("no tool named"))
         #expect(try await mismatch(Office<Order>(clerk: Clerk(isWorkflow: false))).contains("is abandoned"))
         let removal: String = try await mismatch(Office<Order>(clerk: Clerk(toolName: "send")))
-        #expect(removal.contains(#"the rollback of "charge" is discarded"#), "\(removal)")
+        #expect(removal.contains(#"the rollback of "charge" becomes owed"#), "\(removal)")
         #expect(!removal.contains("stalls"), "\(removal)")
+    }
+
+    @Test("The rollbacks of a running call become owed when its tool is removed")
+    func removedToolOwesRollbacks() async throws {
+        let node = try await TestNode(Office<Order>(), timeout: .seconds(60))
+        try await node.client.clerk("a").create()
+        try await node.settle()
+        try node.deploy(Office<Order>(clerk: Clerk(toolName: "send")))
+        try await node.advance(by: .days(2))
+        try await node.client.clerk("a").awaitRun()
+        let request = ActorRequest(
+            target: try #require(ActorAddress(path: "clerk/a")), operation: .read(ListOwedRollbacks(after: 0))
+        )
+        guard case .document(let list) = try await node.restartableHost.instance.host.perform(request) else {
+            throw ActorError.internalError
+        }
+        let owed = try PayloadCoding.decode(ListOwedRollbacks.Output.self, from: list.bytes)
+        #expect(owed.rollbacks.count == 1)
+        #expect(list.text.contains("was changed or removed"))
     }
 
     @Test("The check reports a renamed tool or argument of a pending call, and a renamed part of a response")

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusHTTP
 import ApusProviders
 import ApusScriptedModelServer
 import ApusStubServer
@@ -114,6 +115,66 @@ struct MCPSessionTests {
             try await MCPClient(command: [program]).listTools()
         }
         #expect(error?.message.contains(program) == true)
+    }
+
+    /// Starts a server of revision 2026-07-28. `respond` can replace the status and the result.
+    private func modernServer(
+        _ respond: @escaping @Sendable (_ method: String, _ message: RawJSON) -> (Int, RawJSON)?
+    ) async throws -> StubHTTPServer {
+        try await StubHTTPServer { request, response in
+            let message = RawJSON(bytes: request.body) ?? .null
+            let method: String = message["method"]?.string ?? ""
+            let usual: RawJSON = [
+                "supportedVersions": .array(["2026-07-28"]), "tools": .array([["name": "a"]]),
+            ]
+            let (status, result) = respond(method, message) ?? (method == "initialize" ? 400 : 200, usual)
+            let reply: RawJSON = status == 200 ? ["id": message["id"], "result": result] : ["error": result]
+            try await response.send(status, body: reply.bytes)
+        }
+    }
+
+    @Test("An outage during discovery can be retried", arguments: [429, 503])
+    func discoveryOutageIsTemporary(status: Int) async throws {
+        let methods = Mutex<[String]>([])
+        let server = try await modernServer { method, _ in
+            methods.withLock { methods in
+                methods.append(method)
+                return methods.count == 1 ? (status, [:]) : nil
+            }
+        }
+        let client = MCPClient(server.url)
+        let error = await #expect(throws: HTTPStatusError.self) { try await client.listTools() }
+        #expect(error?.status == status)
+        #expect(try await client.listTools().map(\.name) == ["a"])
+        #expect(methods.withLock { $0 } == ["server/discover", "server/discover", "tools/list"])
+        await server.stop()
+    }
+
+    @Test("The text of an error never repeats a tool call")
+    func errorTextRepeatsNoCall() async throws {
+        let callCount = Mutex<Int>(0)
+        let server = try await modernServer { method, _ in
+            guard method == "tools/call" else { return nil }
+            callCount.withLock { $0 += 1 }
+            return (400, ["code": -32_000, "message": "the checkout session has no address"])
+        }
+        let client = MCPClient(server.url)
+        let tool = try #require(try await client.listTools().first)
+        await #expect(throws: MCPError.self) { try await client.call(tool, arguments: [:]) }
+        #expect(callCount.withLock { $0 } == 1)
+        await server.stop()
+    }
+
+    @Test("An empty cursor continues the list, unless the server starts over", arguments: [false, true])
+    func emptyCursorContinuesList(startsOver: Bool) async throws {
+        let server = try await modernServer { method, message in
+            guard method == "tools/list" else { return nil }
+            let isFirst: Bool = startsOver || message["params"]?["cursor"] == nil
+            let tool: RawJSON = ["name": .string(isFirst ? "a" : "b")]
+            return (200, ["tools": .array([tool]), "nextCursor": isFirst ? .string("") : nil])
+        }
+        #expect(try await MCPClient(server.url).listTools().map(\.name) == (startsOver ? ["a"] : ["a", "b"]))
+        await server.stop()
     }
 
     @Test("The client reads all pages, and starts a new session when the server has forgotten the old one")
