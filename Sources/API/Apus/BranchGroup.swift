@@ -72,10 +72,11 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
             return try await runByPosition(items, recording: identities(of: items), body)
         }
         let identities = ItemIdentity.json(of: items, matching: replay.items)
-        if let order = replay.items.order(of: identities) {
+        let hasSets: (Int) -> Bool = { ItemIdentity.containsSet(items[$0]) }
+        if let order = replay.items.order(of: identities, hasSets: hasSets) {
             return try await runByPosition(items, order: order, body)
         }
-        guard let order = replay.order(ofChanged: identities) else {
+        guard let order = replay.order(ofChanged: identities, hasSets: hasSets) else {
             throw reader.stallOnMismatch(
                 """
                 the items differ from those in the history, and a branch could continue with the wrong item; \

@@ -51,6 +51,15 @@ enum ItemIdentity {
         }
     }
 
+    /// Whether a value contains a set or a dictionary, which can encode as an array in any order.
+    static func containsSet(_ value: Any, depth: Int = 0) -> Bool {
+        let mirror = Mirror(reflecting: value)
+        if mirror.displayStyle == .set || mirror.displayStyle == .dictionary { return true }
+        // A class can refer to itself, so assume that it has one.
+        if mirror.displayStyle == .class || depth == depthMax { return true }
+        return mirror.children.contains { containsSet($0.value, depth: depth + 1) }
+    }
+
     /// Encodes a value, using reflection if it is not `Encodable`. Closures, pointers and class instances are
     /// encoded as `null`, because they differ between processes.
     private static func json(of value: Any, depth: Int, _ choose: Choice) -> [UInt8] {

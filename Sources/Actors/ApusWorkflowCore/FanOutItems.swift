@@ -36,13 +36,14 @@ package struct FanOutItems: Hashable, Sendable {
 
     /// Returns, for each recorded branch, the index of its item in `items`. Returns nil unless `items` is a
     /// permutation of the recorded items.
-    package func order(of items: [[UInt8]]) -> [Int]? {
-        let matches = matches(in: items)
+    package func order(of items: [[UInt8]], hasSets: (Int) -> Bool) -> [Int]? {
+        let matches = matches(in: items, hasSets: hasSets)
         return items.count == count && matches.count == count ? items.indices.compactMap { matches[$0] } : nil
     }
 
     /// Maps each branch index to the index of its item in `items`. Omits branches whose item is missing.
-    package func matches(in items: [[UInt8]]) -> [Int: Int] {
+    /// - Parameter hasSets: Whether the arrays of the item at an index can be in any order.
+    func matches(in items: [[UInt8]], hasSets: (Int) -> Bool) -> [Int: Int] {
         var hasher = JSONHasher(coveredPaths: members)
         let found: [Identity] = items.map { hasher.identity(of: $0) }
         var order: [Int: Int] = [:]
@@ -52,7 +53,7 @@ package struct FanOutItems: Hashable, Sendable {
             for branch in identities.indices where order[branch] == nil {
                 order[branch] = candidates[identities[branch][keyPath: hash]]?.popLast()
             }
-            unmatched = candidates.values.flatMap { $0 }
+            unmatched = candidates.values.flatMap { $0 }.filter(hasSets)
         }
         return order
     }

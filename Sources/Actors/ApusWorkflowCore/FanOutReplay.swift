@@ -6,10 +6,13 @@ package struct FanOutReplay: Sendable {
 
     /// Assigns changed items to the branches. Returns the item index for each branch, or nil if the item of
     /// a started branch is missing (W161).
-    /// - Parameter identities: The JSON that identifies each current item.
-    package func order(ofChanged identities: [[UInt8]]) -> [Int]? {
+    /// - Parameters:
+    ///   - identities: The JSON that identifies each current item.
+    ///   - hasSets: Whether the arrays of the item at an index can be in any order.
+    package func order(ofChanged identities: [[UInt8]], hasSets: (Int) -> Bool) -> [Int]? {
         let positions = Array(identities.indices)
-        let matches = items.matches(in: identities).filter { startedBranches.contains($0.key) }
+        let all: [Int: Int] = items.matches(in: identities, hasSets: hasSets)
+        let matches: [Int: Int] = all.filter { startedBranches.contains($0.key) }
         guard matches.count == startedBranches.count, startedBranches.allSatisfy({ $0 < positions.count })
         else { return nil }
         // Assign the remaining items in order to the branches that have not started.

@@ -153,7 +153,7 @@ struct ChangedWorkflowTests {
     func fanOutHandlesReorderedItems() async throws {
         struct Row: Identifiable { var id: String, visits: Int }
         struct Old: Codable { var name: String, tags: [Int] = [1, 2] }
-        struct New: Codable { var name: String, tags: [Int] = [2, 1], added: Bool = true }
+        struct New: Codable { var name: String, tags: Set<Int> = [2, 1], added: Bool = true }
         let abc = ["a", "b", "c"]
         let cab = ["c", "a", "b"]
         #expect(try await fanOut(abc, \.self, cab, \.self) == "abc cab")
@@ -186,6 +186,9 @@ struct ChangedWorkflowTests {
         #expect(try await change(to: "abc", { $0.map { Row(name: $0) } }, \.name) == "a stalled")
         #expect(try await change(to: "bcd", { Array($0.enumerated()) }, { $0.element }) == "a stalled")
         #expect(try await change(to: "cab", { Array(zip(1...3, $0)) }, { $0.1 }) == "a stalled")
+        let routes: [[String]] = [["a", "b"], ["c", "d"]]
+        let swapped: [[String]] = [["b", "a"], ["c", "d"]]
+        #expect(try await fanOut(routes, { $0[0] }, swapped, { $0[0] }) == "a stalled")
         #expect(try await change(to: "xac", \.self, \.self) == "axc xac")
         #expect(
             try await fanOut(["a", "b"], \.self, ["a", "x"], \.self, isInterrupted: true) == "a stalled")

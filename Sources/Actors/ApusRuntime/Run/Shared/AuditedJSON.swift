@@ -5,7 +5,7 @@ import ApusWorkflowCore
 enum AuditedJSON {
     /// Compares JSON values. Ignores the order of array elements, because equal sets can encode differently.
     static func same(_ one: [UInt8], _ other: [UInt8]) -> Bool {
-        one == other || FanOutItems([one]).order(of: [other]) != nil
+        one == other || FanOutItems([one]).order(of: [other], hasSets: { _ in true }) != nil
     }
 
     /// Also compares the decoded values, as for the input of a step.
