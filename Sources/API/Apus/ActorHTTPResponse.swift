@@ -101,9 +101,12 @@ public struct ActorHTTPResponse: Sendable {
     func send(to driver: any ActionDriver) async throws {
         let (status, ownHeaders, body) = try validated()
         var headers = ownHeaders
+        var completeBody: [UInt8]?
         if case .complete(let bytes) = body {
             headers.append(RawHeader("content-length", String(bytes.count)))
+            completeBody = bytes
         }
+        try await driver.didRespond(status: status, headers: headers, body: completeBody)
         try await driver.yield(.head(status: status, headers: headers))
         switch body {
         case .complete(let bytes): try await ResponseWriter(driver: driver).write(bytes)

@@ -60,6 +60,8 @@ package protocol ActorKindDefinition: Sendable {
     var shortestRetention: Duration? { get }
     var actions: [String] { get }
     var asyncActions: Set<String> { get }
+    /// The asynchronous and streaming actions that start again even after a change.
+    var idempotentActions: Set<String> { get }
     /// The current and former names of the actions that cannot return data after a wait: those that are
     /// synchronous or have no output.
     var actionsWithoutLateOutput: Set<String> { get }
@@ -161,6 +163,10 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     private let validators: [String: Validator]
     let actions: [String]
     let asyncActions: Set<String>
+    let idempotentActions: Set<String> = Set(
+        DeclarationTable<Definition.Actions>.shared.members.filter {
+            ($0.declared as? any ErasedAsyncAction<Definition>)?.isIdempotent == true
+        }.map(\.name))
     let internalActions: Set<String> = Set(
         DeclarationTable<Definition.Actions>.shared.members.filter { $0.declared.access == .internal }
             .map(\.name))

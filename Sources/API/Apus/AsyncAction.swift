@@ -11,6 +11,9 @@ import ApusProtocol
 ///     return price
 /// }
 /// ```
+///
+/// A retried request starts the action again until it has committed a turn or called an action. After that,
+/// an interruption is reported as `actor.action_interrupted`, unless the action is declared `idempotent`.
 public struct ActorAsyncAction<
     Definition: DurableActor, Input: Codable & Sendable, Output: Codable & Sendable
 >: Sendable, NamedDeclaration {
@@ -18,16 +21,22 @@ public struct ActorAsyncAction<
     package let explicitName: String?
     package let formerName: String?
     package let access: ActionAccess
+    let isIdempotent: Bool
     package let body: @Sendable (ActionContext<Definition>, Input) async throws -> Output
 
     /// Declares an action with an input and an output. `name` defaults to the property's name.
+    ///
+    /// Pass `idempotent: true` if all turns and calls can safely execute twice. A retry then always starts
+    /// the action again.
     // Disfavored so that the overload without a result wins when both apply.
     @_disfavoredOverload
     public init(
         name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
+        idempotent: Bool = false,
         _ body: @escaping @Sendable (ActionContext<Definition>, Input) async throws -> Output
     ) {
         (explicitName, formerName, self.access) = (name, formerly, access)
+        isIdempotent = idempotent
         self.body = body
     }
 }
@@ -39,9 +48,11 @@ extension ActorAsyncAction where Input == NoInput {
     @_disfavoredOverload
     public init(
         name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
+        idempotent: Bool = false,
         _ body: @escaping @Sendable (ActionContext<Definition>) async throws -> Output
     ) {
         (explicitName, formerName, self.access) = (name, formerly, access)
+        isIdempotent = idempotent
         self.body = { context, _ in try await body(context) }
     }
 }
@@ -50,9 +61,11 @@ extension ActorAsyncAction where Input == NoInput, Output: EmptyOutput {
     /// Declares an action without an input or an output.
     public init(
         name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
+        idempotent: Bool = false,
         _ body: @escaping @Sendable (ActionContext<Definition>) async throws -> Void
     ) {
         (explicitName, formerName, self.access) = (name, formerly, access)
+        isIdempotent = idempotent
         self.body = { context, _ in
             try await body(context)
             return Output()
@@ -66,9 +79,11 @@ extension ActorAsyncAction where Input == NoInput, Output == NoOutput {
     @_disfavoredOverload
     public init(
         name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
+        idempotent: Bool = false,
         _ body: @escaping @Sendable (ActionContext<Definition>) async throws -> Void
     ) {
         (explicitName, formerName, self.access) = (name, formerly, access)
+        isIdempotent = idempotent
         self.body = { context, _ in
             try await body(context)
             return NoOutput()
@@ -80,9 +95,11 @@ extension ActorAsyncAction where Output == NoOutput {
     /// Declares an action without an output.
     public init(
         name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
+        idempotent: Bool = false,
         _ body: @escaping @Sendable (ActionContext<Definition>, Input) async throws -> Void
     ) {
         (explicitName, formerName, self.access) = (name, formerly, access)
+        isIdempotent = idempotent
         self.body = { context, input in
             try await body(context, input)
             return NoOutput()
@@ -129,22 +146,18 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
 
     /// Changes the actor in one turn, and returns when that turn is committed.
     ///
-    /// Other requests can change the state between two turns. If the request is retried, a committed turn
-    /// returns its recorded result instead of executing again.
+    /// Other requests can change the state between two turns. Once a turn has committed, a retry does not
+    /// start the action again.
     /// - Parameters:
-    ///   - name: Identifies the turn within the action. Pass a name if the order of turns can vary.
+    ///   - name: A label for errors and traces.
     ///   - body: A closure that changes the actor.
-    /// - Throws: Any error that `body` throws. Nothing is changed or recorded in that case.
+    /// - Throws: Any error that `body` throws. Nothing is changed in that case.
     @discardableResult
-    public func turn<Value: Codable & Sendable>(
+    public func turn<Value: Sendable>(
         _ name: String? = nil, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
     ) async throws -> Value {
-        let result = try await driver.runTurn(name, erased(body))
-        switch result {
-        case .recorded(let bytes): return try PayloadCoding.decode(Value.self, from: bytes)
-        // The cast is safe because `body` just returned this value as a `Value`.
-        case .fresh(let value): return value as! Value
-        }
+        // The cast is safe because `body` has returned this value as a `Value`.
+        try await driver.runTurn(name, erased(body)) as! Value
     }
 
     /// Changes the actor in one turn that has no result.
@@ -164,51 +177,20 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     /// ```
     ///
     /// The condition sees the current state and the state after each later turn. The method returns when the
-    /// state that met it is committed. The action's next turn records the outcome, which a retried request
-    /// then receives without waiting. If the action throws, a retry repeats the waits that timed out.
+    /// state that met it is committed.
     ///
     /// The wait reserves nothing. To take a shared resource, use ``wait(_:within:until:commit:)``.
     /// - Parameters:
-    ///   - name: Identifies the wait in a retry. Name every wait whose order can vary.
+    ///   - name: A label for errors and traces.
     ///   - timeout: The time limit. Choose less than `ActorOptions.actionTimeout`, which still applies.
     ///   - isMet: The condition. It must be fast.
-    ///   - fileID: The file of the call. A retry compares the source location of an unnamed wait.
-    ///   - line: The line of the call.
-    ///   - column: The column of the call.
     /// - Throws: `CancellationError` if the task is cancelled or the action ends, as it does if its node
     ///   stops.
     public func wait(
         _ name: String? = nil, within timeout: Duration,
-        until isMet: @escaping @Sendable (Definition.State) -> Bool, fileID: String = #fileID,
-        line: Int = #line, column: Int = #column
-    ) async throws -> Bool {
-        var request: ActionWaitRequest = waitRequest(name, within: timeout, until: isMet)
-        request.location = XXH64.hash(Array("\(fileID):\(line):\(column)".utf8))
-        return try await driver.wait(request)
-    }
-
-    /// Waits for a condition, for code that passes the method as a function value.
-    ///
-    /// Such a wait has no source location, so a retry evaluates it again.
-    @_disfavoredOverload
-    public func wait(
-        within timeout: Duration, until isMet: @escaping @Sendable (Definition.State) -> Bool
-    ) async throws -> Bool {
-        try await driver.wait(waitRequest(nil, within: timeout, until: isMet))
-    }
-
-    /// Waits like ``wait(within:until:)``, with a name.
-    @_disfavoredOverload
-    public func wait(
-        _ name: String?, within timeout: Duration,
         until isMet: @escaping @Sendable (Definition.State) -> Bool
     ) async throws -> Bool {
         try await driver.wait(waitRequest(name, within: timeout, until: isMet))
-    }
-
-    /// The method ``wait(within:until:)``, for code that refers to it without its argument labels.
-    public var wait: (Duration, @escaping @Sendable (Definition.State) -> Bool) async throws -> Bool {
-        wait(within:until:)
     }
 
     /// Waits until a condition on the actor's state is true, and changes the actor while it is still true.
@@ -219,8 +201,8 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     /// }
     /// ```
     ///
-    /// `commit` is a turn of the action, with the given name, so it takes effect once for a retried request.
-    /// If another turn makes the condition false first, the wait continues.
+    /// `commit` is a turn of the action, with the given name. If another turn makes the condition false
+    /// first, the wait continues.
     /// - Returns: `false` if `timeout` passes first. Nothing is changed in that case.
     /// - Throws: Any error that `commit` throws, or `CancellationError` if the task is cancelled.
     @_disfavoredOverload
@@ -244,7 +226,7 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
         ActionWaitRequest(name: name, timeout: timeout, isMet: { [instance] in isMet(instance.state) })
     }
 
-    private func erased<Value: Codable & Sendable>(
+    private func erased<Value: Sendable>(
         _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
     ) -> ActionTurnBody {
         { [instance, caller, scheduledAt, formTextCheck] now in
@@ -254,14 +236,14 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
                 try formTextCheck?.requireValidText()
                 return value
             }
-            return (try RecordedValue(encoding: value), effects)
+            return (value, effects)
         }
     }
 
     /// Calls an action or a query of another actor. Creates that actor if necessary.
     ///
-    /// The call is not recorded and repeats if this action restarts. For exactly-once delivery, use
-    /// `Turn.call` or `Workflow.call`.
+    /// The call takes effect once, even if the target fails over. If the called action is interrupted after a
+    /// change, this action is interrupted too.
     ///
     /// ```swift
     /// let total = try await context.call(\Shop.counter, "a") { $0.increment(4) }
@@ -271,7 +253,10 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
         _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...,
         action: (ActionsOf<Other>) -> ActionCall<Output>
     ) async throws -> Output {
-        try await call(action(ActionsOf()), at: ActorAddress.of(kind, key))
+        let outgoing = try OutgoingCall(action(ActionsOf()), of: ActorAddress.of(kind, key))
+        try formTextCheck?.requireValidText()
+        let output: [UInt8]? = try await driver.call(outgoing, within: nil)
+        return try PayloadCoding.decode(Output.self, from: output ?? [])
     }
 
     /// Calls an action of another actor, and returns `nil` if `timeout` elapses first. A call that times out
@@ -289,7 +274,7 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
 }
 
 /// Runs the code of one turn of an asynchronous action at the given time.
-package typealias ActionTurnBody = @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects)
+package typealias ActionTurnBody = @Sendable (Timestamp) throws -> (any Sendable, TurnEffects)
 
 /// The parameters of `ActionContext.wait`.
 package struct ActionWaitRequest: Sendable {
@@ -299,8 +284,6 @@ package struct ActionWaitRequest: Sendable {
     package var isMet: @Sendable () -> Bool
     /// The turn to run while the condition is true.
     package var commit: ActionTurnBody?
-    /// A hash of the source location of the call, if it is known.
-    package var location: UInt64?
 }
 
 /// The host operations behind `ActionContext`, for one running asynchronous action.
@@ -317,10 +300,10 @@ package protocol ActionDriver: AnyObject, Sendable {
     @concurrent func waitForCommit() async throws
     /// Waits until the condition is true between two turns. Returns false after the timeout.
     @concurrent func wait(_ request: ActionWaitRequest) async throws -> Bool
-    /// Runs a turn, or returns its recorded result from an earlier execution of the same request.
-    @concurrent func runTurn(
-        _ name: String?, _ body: @escaping ActionTurnBody
-    ) async throws -> OperationResult
+    /// Runs a turn, and returns its result after the commit.
+    @concurrent func runTurn(_ name: String?, _ body: @escaping ActionTurnBody) async throws -> any Sendable
+    /// Reports that `onRequest` has returned. `body` is nil if it is streamed.
+    @concurrent func didRespond(status: Int, headers: [RawHeader], body: [UInt8]?) async throws
     /// Reads the database as of the latest turn, and returns when that turn is committed.
     @concurrent func rows(_ sql: SQL) async throws -> [SQLRow]
     /// Sends a blob request to the actor at `address`. If `address` is nil, uses the action's own actor.
@@ -356,6 +339,7 @@ extension ActorAsyncAction: ErasedAsyncAction {
 protocol ErasedAsyncAction<Definition>: Sendable {
     associatedtype Definition: DurableActor
     var isStream: Bool { get }
+    var isIdempotent: Bool { get }
     var performer: KindDefinition<Definition>.AsyncPerformer { get }
     var validator: KindDefinition<Definition>.Validator { get }
 }

@@ -226,13 +226,13 @@ extension DurableActor {
     >
     /// A named entry point that can await other work between its turns.
     ///
-    /// Other requests can run at every suspension point. After `ActorOptions.actionTimeout`, the task is
-    /// cancelled and the caller receives `actor.action_timed_out`.
+    /// Other requests can run at every suspension point. The task is cancelled after
+    /// `ActorOptions.actionTimeout`.
     ///
-    /// If the caller retries after a crash, an error or a timeout, the action starts again. Committed turns
-    /// return their recorded results, but the code between them executes again, so pass
-    /// `ActionContext.idempotencyKey` to external services. The action does not resume without a retry; put
-    /// work that must finish in `run`.
+    /// Until the action has committed a turn or called an action, a retry starts it again, so pass
+    /// `ActionContext.idempotencyKey` to external services. After that it never starts again, and its caller
+    /// receives `actor.action_interrupted` if it does not finish. Put work that must survive a crash in
+    /// `run`.
     public typealias AsyncAction<Input: Codable & Sendable, Output: Codable & Sendable> = ActorAsyncAction<
         Self, Input, Output
     >

@@ -159,10 +159,12 @@ extension ActionCall {
 extension ActionContext {
     package var address: ActorAddress { get throws { try instance.address } }
 
-    /// Calls an action of the actor at an address.
-    package func call<Output>(_ call: ActionCall<Output>, at target: ActorAddress) async throws -> Output {
-        let output = try await driver.call(OutgoingCall(call, of: target), within: nil)
-        return try PayloadCoding.decode(Output.self, from: output ?? [])
+    /// Calls an action of the actor at an address. Returns nil after `timeout`, if there is one.
+    package func call<Output>(
+        _ call: ActionCall<Output>, at target: ActorAddress, within timeout: Duration?
+    ) async throws -> Output? {
+        let output: [UInt8]? = try await driver.call(OutgoingCall(call, of: target), within: timeout)
+        return try output.map { try PayloadCoding.decode(Output.self, from: $0) }
     }
 }
 

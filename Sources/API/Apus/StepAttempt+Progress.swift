@@ -56,12 +56,19 @@ extension StepAttempt {
     /// The default is five seconds.
     ///
     /// Use this method for attempts that are expensive to repeat. While the node waits, it starts no other
-    /// steps in the same partition, but actions and messages continue.
+    /// steps in the same partition, and no new asynchronous actions.
     /// - Parameter limit: The time from the start of the handover, up to ``handoverDelayMax``.
     public func delayHandover(upTo limit: Duration) {
-        let limit = min(max(limit, .zero), Self.handoverDelayMax)
-        Self.longestDelaySeconds.max(UInt32(limit.components.seconds), ordering: .relaxed)
-        control?.delayHandover(upTo: limit, attempt: number)
+        let allowed: Duration = Self.allowHandoverDelay(limit)
+        control?.delayHandover(upTo: allowed, attempt: number)
+    }
+
+    /// Extends the process's deadline for a graceful stop, and returns the permitted part of `limit`.
+    @discardableResult
+    package static func allowHandoverDelay(_ limit: Duration) -> Duration {
+        let allowed: Duration = min(max(limit, .zero), handoverDelayMax)
+        longestDelaySeconds.max(UInt32(allowed.components.seconds), ordering: .relaxed)
+        return allowed
     }
 
     /// Pauses all steps that share this step's ``StepLimit``, starting when this attempt ends.
@@ -72,7 +79,7 @@ extension StepAttempt {
 
     private static let longestDelaySeconds = Atomic<UInt32>(0)
 
-    /// The longest delay that any attempt in this process has requested with `delayHandover(upTo:)`. The
+    /// The longest delay that any step attempt or action with changes in this process has needed. The
     /// value is atomic, so a signal handler can read it even if the shard threads are blocked.
     package static var longestHandoverDelaySeconds: UInt32 { longestDelaySeconds.load(ordering: .relaxed) }
 }

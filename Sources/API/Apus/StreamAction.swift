@@ -13,16 +13,21 @@ public struct ActorStreamAction<
     package let identity = Identity()
     package let explicitName: String?
     package let formerName: String?
+    let isIdempotent: Bool
     let body: @Sendable (ActionContext<Definition>, Input, ValueWriter<Value>) async throws -> Void
 
     /// Declares a streaming action with an input. `name` defaults to the property's name.
+    ///
+    /// Pass `idempotent: true` if all turns and calls can safely execute twice. Otherwise, they throw when a
+    /// client resumes the stream.
     public init(
-        name: String? = nil, formerly: String? = nil,
+        name: String? = nil, formerly: String? = nil, idempotent: Bool = false,
         _ body:
             @escaping @Sendable (ActionContext<Definition>, Input, ValueWriter<Value>) async throws -> Void
     ) {
         explicitName = name
         formerName = formerly
+        isIdempotent = idempotent
         self.body = body
     }
 }
@@ -30,11 +35,12 @@ public struct ActorStreamAction<
 extension ActorStreamAction where Input == NoInput {
     /// Declares a streaming action without an input.
     public init(
-        name: String? = nil, formerly: String? = nil,
+        name: String? = nil, formerly: String? = nil, idempotent: Bool = false,
         _ body: @escaping @Sendable (ActionContext<Definition>, ValueWriter<Value>) async throws -> Void
     ) {
         explicitName = name
         formerName = formerly
+        isIdempotent = idempotent
         self.body = { context, _, stream in try await body(context, stream) }
     }
 }

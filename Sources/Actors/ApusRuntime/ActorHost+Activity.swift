@@ -78,9 +78,7 @@ extension Shard {
 extension LiveActor {
     /// Whether the actor has no work in progress other than running step attempts.
     fileprivate var isQuiescent: Bool {
-        let actions: [RunningAction] = parts.actions.runningActions
-        let areActionsIdle: Bool = parts.actions.conditions?.suspendsAll(actions) ?? actions.isEmpty
-        return lifecycle.isActive && turnSite == nil && slot.queue.afterTurn.isEmpty && areActionsIdle
+        lifecycle.isActive && turnSite == nil && slot.queue.afterTurn.isEmpty && parts.actions.isIdle
             && (run.isStopped || run.isQuiescent)
     }
 }

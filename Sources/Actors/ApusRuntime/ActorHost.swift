@@ -306,10 +306,11 @@ package final class ActorHost: ActorService {
         try store.close()
     }
 
-    /// Waits for running steps (`HostSettings.stepStopTimeout`), records the status of every run, and waits
-    /// for the last commits.
+    /// Waits for running actions and steps (`HostSettings.stepStopTimeout`), records the status of every run,
+    /// and waits for the last commits.
     package func drain() async {
         isStopRequested.store(true, ordering: .relaxed)
+        await endActions(within: stepStopTimeout)
         await endSteps(within: stepStopTimeout)
         for shard in shards { await shard.executor.run { shard.gracefulStop.recordRunStatuses(of: shard) } }
         for shard in shards {
@@ -329,8 +330,27 @@ package final class ActorHost: ActorService {
 }
 
 extension ActorHost {
-    /// The longest grace period that any running step has requested during `stop`.
+    /// The longest grace period that running steps and actions have needed during `stop`.
     package var stopDelay: Duration { requestedStopDelay.withLock { $0 } }
+
+    /// Waits for the actions of all shards before any shard blocks its steps, which an action may need.
+    private func endActions(within limit: Duration) async {
+        guard limit > .zero else { return }
+        let start = ContinuousClock.now
+        while true {
+            var needed: Duration = .zero
+            for shard in shards {
+                let time: Duration = await shard.executor.run {
+                    shard.gracefulStop.holdActions(on: shard, gracePeriod: limit)
+                }
+                needed = max(needed, time)
+            }
+            guard start.duration(to: .now) < needed else { return }
+            requestedStopDelay.withLock { $0 = max($0, needed) }
+            // A separate task sleeps, because cancelling the caller must not cut the wait short.
+            await Task { try? await Task.sleep(for: .milliseconds(10)) }.value
+        }
+    }
 
     private func endSteps(within limit: Duration) async {
         guard limit > .zero else { return }

@@ -30,6 +30,13 @@ extension ActorError {
         set { metadata["thrownBy"] = newValue ? "action" : nil }
     }
 
+    /// Whether the asynchronous action that failed had committed a turn or called an action. Nil if the error
+    /// does not state it.
+    package var followsChange: Bool? {
+        get { metadata["changed"].map { $0 == "true" } }
+        set { metadata["changed"] = newValue.map { String($0) } }
+    }
+
     /// The offset at which a database import continues, if a chunk arrived out of order.
     package var expectedChunkOffset: Int? {
         get { metadata["expectedOffset"].flatMap { Int($0) } }

@@ -20,12 +20,17 @@ extension ActorError.Code {
     /// The actor was destroyed before the request completed.
     public static let actorDestroyed = Self(
         "actor.destroyed", 410, "Create the actor again if you still need it.")
-    /// An asynchronous action exceeded `ActorOptions.actionTimeout`. Its completed turns remain committed.
+    /// An asynchronous action exceeded `ActorOptions.actionTimeout`. It had made no change, or is declared
+    /// idempotent.
     public static let actionTimedOut = Self(
         "actor.action_timed_out", 504, retry: .later,
-        "Raise the timeout, or move the work into a run. A new call repeats those turns.")
-    /// The actor's code trapped or blocked its thread. The turn changed nothing, but an asynchronous action
-    /// may have partly run.
+        "Retry with the same idempotency key, raise the timeout, or move the work into a run.")
+    /// A crash, a move, a timeout, a trap or an unexpected error ended an asynchronous action after it had
+    /// committed a turn or called an action. Those changes remain, and the request never executes again.
+    public static let actionInterrupted: Self = Self(
+        "actor.action_interrupted", 409,
+        "Check the action's effects before you send a new request. `metadata.cause` has the reason.")
+    /// The actor's code trapped or blocked its thread. The turn changed nothing.
     public static let codeTrapped = Self(
         "actor.code_trapped", 500, "Find the location in the node's log and fix the code.")
     /// The actor's code trapped or blocked a thread repeatedly, so the node no longer runs it.
@@ -362,7 +367,8 @@ extension ActorError.Code {
     /// All codes of this release.
     public static let all: [Self] = [
         actorNotFound, kindNotFound, actionNotFound, validationFailed, duplicateKey, actorDestroyed,
-        actionTimedOut, codeTrapped, actorQuarantined, actorParked, stateUnreadable, databaseUnreadable,
+        actionTimedOut, actionInterrupted, codeTrapped, actorQuarantined, actorParked, stateUnreadable,
+        databaseUnreadable,
         runEnded, runFailed, runCancelled, notRecoverable, rollbackOwed, notPausable, notRestorable,
         halfRestored,
         internalError, unreadableReply, queueUnknown, queueFull, messageExpired, messageCancelled,

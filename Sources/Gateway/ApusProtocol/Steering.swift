@@ -24,6 +24,8 @@ public struct Steering: Hashable, Sendable {
         public static let abandon: Options = Options(rawValue: 4)
         /// Makes `recover` continue a run that a changed step input has stalled, with its recorded inputs.
         public static let acceptInputs: Options = Options(rawValue: 8)
+        /// Lets `resendUndelivered` or `runSchedule` execute an action again that failed after a change.
+        public static let repeatChanges: Options = Options(rawValue: 64)
     }
 
     package var actorCommand: ActorCommand
@@ -40,7 +42,8 @@ public struct Steering: Hashable, Sendable {
     package var condition: CommandCondition = CommandCondition()
     /// The options of the command.
     public var options: Options = []
-    /// The names or paths of the operations in doubt that `recover` attempts again. `*` selects all of them.
+    /// The names or paths of the operations that `recover` attempts again, although they are in doubt or
+    /// their called action failed after a change. `*` selects all of them.
     public var repeats: [String] = []
     /// The reason for a command whose case has no such parameter.
     package var givenReason: String = ""

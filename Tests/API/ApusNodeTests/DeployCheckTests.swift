@@ -1,9 +1,10 @@
 #if SYSTEM_TIER
 import Apus
+import ApusActorCore
 import ApusBase
 import ApusCLI
 import ApusClient
-import ApusRuntime
+import ApusExecutor
 import ApusServer
 import ApusStorage
 import ArgumentParser
@@ -12,6 +13,8 @@ import Logging
 import TestSupport
 import TestTiers
 import Testing
+
+@testable import ApusRuntime
 
 private struct Cursor: Defaulted { var page: Int = 1 }
 
@@ -72,15 +75,15 @@ private struct Till: DurableActor {
     let options = ActorOptions(actionTimeout: .hours(2))
 }
 
-private struct SynchronousTill: DurableActor {
+private struct IdempotentTill: DurableActor {
     typealias State = Till.State
     struct Actions: Declarations {
-        let fee = Action<NoInput, NoOutput> { turn in turn.state.fees += 1 }
+        let fee = AsyncAction<NoInput, NoOutput>(idempotent: true) { _ in }
     }
 }
 
 private struct Tills: Registry { let till = Till() }
-private struct SynchronousTills: Registry { let till = SynchronousTill() }
+private struct IdempotentTills: Registry { let till = IdempotentTill() }
 
 @Suite("The deploy check against stored data", .systemTier, .timeLimit(.minutes(2)))
 struct DeployCheckTests {
@@ -97,7 +100,21 @@ struct DeployCheckTests {
         umask(mask)
     }
 
-    @Test("A call or a firing with committed turns is undecided if its action becomes synchronous")
+    private func storeTurnAsEarlierRelease(of path: String, on host: ActorHost) async throws {
+        let address: ActorAddress = try #require(ActorAddress(path: path))
+        let shard: Shard = host.shard(of: address).0
+        await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
+            shard.executor.post {
+                guard let actor = shard.partition(of: address)?.actors.occupant(of: address),
+                    let request = actor.parts.actions.runningActions.first?.identity?.encoded
+                else { return continuation.resume() }
+                let id: [UInt8] = [UInt8(request.count)] + request + [0, 1]
+                actor.record([.put(.actionTurn, id: id, [1, 0, 0])]) { continuation.resume() }
+            }
+        }
+    }
+
+    @Test("A call or a firing whose turns release 0.11 has stored is undecided, unless it is idempotent")
     func checkReportsInterruptedActions() async throws {
         let directory = NSTemporaryDirectory() + "apus-\(UUID())"
         defer { try? FileManager.default.removeItem(atPath: directory) }
@@ -113,6 +130,7 @@ struct DeployCheckTests {
         try await client.till("scheduled").arm()
         for key in ["called", "scheduled"] {
             #expect(try await eventually { try await client.till(key).snapshot().state.fees == 1 })
+            try await storeTurnAsEarlierRelease(of: "till/\(key)", on: node.host)
         }
         await client.close()
         let copy = "\(directory)/copy"
@@ -127,11 +145,11 @@ struct DeployCheckTests {
             try await check.run(with: registry)
             return check
         }
-        #expect(try await check(Tills()).hasPassed)
-        let changed: DeployCheck = try await check(SynchronousTills())
+        #expect(try await check(IdempotentTills()).hasPassed)
+        let changed: DeployCheck = try await check(Tills())
         #expect(changed.problems.flatMap(\.examples).sorted() == ["till/called", "till/scheduled"])
         #expect(changed.undecidedCount == 2)
-        #expect(try await check(SynchronousTills(), accept: ["fee"]).hasPassed)
+        #expect(try await check(Tills(), accept: ["fee"]).hasPassed)
     }
 
     @Test("The check reports exactly the actors whose data the new program cannot use")

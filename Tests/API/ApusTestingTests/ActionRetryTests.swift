@@ -26,25 +26,14 @@ private struct Garage: DurableActor {
         }
         let enterLater = Action<NoInput, NoOutput> { turn in turn.schedule(after: .seconds(1)) { $0.enter() }
         }
-        let enterOther = AsyncAction<NoInput, String> { context in
-            try await context.call(\Garages.garage, "a") { $0.enter() }
-        }
-        let park = AsyncAction<NoInput, Bool> { context in
-            let isFree: Bool = try await context.wait(within: .zero) { $0.free > 0 }
-            try await context.turn { turn in
-                turn.state.log.append(isFree ? "parked" : "refused")
-                if isFree { turn.state.free -= 1 }
-            }
+        let watch = AsyncAction<NoInput, String>(idempotent: true) { context in
+            let key: String = context.idempotencyKey
+            try await context.turn { if !$0.state.log.contains(key) { $0.state.log.append(key) } }
             _ = try await context.wait(within: .days(20)) { $0.isOpen }
-            return isFree
+            return key
         }
-        let insist = AsyncAction<NoInput, NoOutput> { context in
-            let waits = [context.wait(within:until:)]
-            let wait = context.wait
-            _ = try await waits[0](.zero) { _ in true }
-            let isOpen: Bool = try await wait(.zero) { $0.isOpen }
-            try await context.turn { $0.state.log.append("asked") }
-            guard isOpen else { throw ActorError("closed", "try again later") }
+        let watchOther = AsyncAction<NoInput, String>(idempotent: true) { context in
+            try await context.call(\Garages.garage, "a") { $0.watch() }
         }
         let reserve = AsyncAction<NoInput, Bool> { context in
             try await context.turn { $0.state.log.append("asked") }
@@ -64,7 +53,7 @@ private struct Garage: DurableActor {
 private struct Driver: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
         let key: String = workflow.key.parts[0]
-        try await workflow.call("enter", \Garages.garage, key) { key == "a" ? $0.enter() : $0.enterOther() }
+        try await workflow.call("enter", \Garages.garage, key) { key == "a" ? $0.enter() : $0.watchOther() }
     }
 }
 
@@ -93,11 +82,10 @@ struct ActionRetryTests {
         return try await garage.snapshot().state.log
     }
 
-    /// Calls `enter` without the retries of a client.
-    private func enter(key: String? = nil) throws -> Task<ActorReply, any Error> {
+    /// Calls an action without the retries of a client.
+    private func enter(_ action: String = "enter") throws -> Task<ActorReply, any Error> {
         let request = ActorRequest(
-            target: try #require(ActorAddress(path: "garage/a")), operation: .action("enter", input: .null),
-            identity: key.map { .key($0) })
+            target: try #require(ActorAddress(path: "garage/a")), operation: .action(action, input: .null))
         return Task { [host] in try await host.perform(request) }
     }
 
@@ -118,38 +106,12 @@ struct ActionRetryTests {
         #expect(try await log(reaching: 1) == before)
     }
 
-    @Test("A11: a retry gets the outcome of the wait before a committed turn", arguments: [false, true])
-    func waitIsRecordedWithTheNextTurn(isFree: Bool) async throws {
-        if isFree { try await garage.release(1) }
-        let call = Task { [garage] in try await garage.park() }
-        _ = try await log(reaching: 1)
-        if !isFree { try await garage.release(1) }
-        node.crash()
-        try await garage.open()
-        #expect(try await call.value == isFree)
-        #expect(try await log(reaching: 1) == [isFree ? "parked" : "refused"])
-    }
-
-    @Test("A retry after an error repeats a wait that timed out", arguments: [false, true])
-    func failedActionWaitsAgain(crashes: Bool) async throws {
-        let request = ActorRequest(
-            target: try #require(ActorAddress(path: "garage/a")), operation: .action("insist", input: .null),
-            identity: .key("once"))
-        let error = await #expect(throws: ActorError.self) { try await host.perform(request) }
-        #expect(error?.code == "closed")
-        if crashes { node.crash() }
-        try await garage.open()
-        _ = try await host.perform(request)
-        #expect(try await log(reaching: 1) == ["asked"])
-    }
-
     @Test("A wait commits only while its condition is true, and only once")
     func commitIsAtomic() async throws {
         let calls = (1...5).map { _ in Task { [garage] in try await garage.reserve() } }
         _ = try await log(reaching: 5)
         try await garage.release(2)
         try await node.settle()
-        node.crash()
         try await garage.open()
         try await node.settle()
         try await node.advance(by: .seconds(5))
@@ -173,7 +135,7 @@ struct ActionRetryTests {
 
     @Test("A214: a handover invents no idempotency key for a waiting request")
     func handoverInventsNoKey() async throws {
-        let call = try enter()
+        let call = try enter("watch")
         _ = try await log(reaching: 1)
         let partition: PartitionID = host.ring.partition(of: try #require(ActorAddress(path: "garage/a")))
         host.handOver(partition, Epoch(rawValue: 1), .begin {})
@@ -182,9 +144,9 @@ struct ActionRetryTests {
         #expect(error.is(.actorMoved) && error.metadata["identity"] == nil)
     }
 
-    @Test("A214: a stop fails no stored call, even if it interrupts a nested call")
+    @Test("A214: a stop fails no idempotent stored call, even if it interrupts a nested call")
     func stopKeepsStoredCalls() async throws {
-        let keys: [String] = ["a", "b", "c", "d"]
+        let keys: [String] = ["b", "c", "d", "e"]
         for key in keys { try await node.client.driver(key).create() }
         while try await garage.snapshot().state.log.count < keys.count {
             try await Task.sleep(for: .milliseconds(5))

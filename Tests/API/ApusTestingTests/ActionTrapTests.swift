@@ -26,7 +26,7 @@ private struct Shelf: DurableActor {
             try await context.wait(within: .seconds(30)) { $0.items[index] > 1 }
         }
         let inError = AsyncAction<Int, Int> { _, index in throw Missing(index: index) }
-        let restock = AsyncAction<NoInput, Bool> { context in
+        let restock = AsyncAction<NoInput, Bool>(idempotent: true) { context in
             try await context.turn { $0.state.items.append(2) }
             return try await context.wait(within: .seconds(30)) { $0.items.isEmpty }
         }
@@ -72,7 +72,7 @@ struct ActionTrapTests {
         #expect(log.lines.count { $0.contains("trapped") } == 1)
     }
 
-    @Test("The reload after a trap is reported to another client, and repeats the call of a run")
+    @Test("The reload after a trap is reported to another client, and repeats an idempotent call of a run")
     func reloadInterruptsOtherActions() async throws {
         let node = try await TestNode(Store(), timeout: .seconds(120), logger: log.logger)
         let shelf = node.client.shelf("a")
@@ -86,7 +86,7 @@ struct ActionTrapTests {
         let error = try await #require(throws: ActorError.self) { try await bystander.value }
         #expect(error.is(.actorMoved) && error.message.hasPrefix("the actor was reloaded"))
         try await node.advance(by: .seconds(2))
-        #expect(try await shelf.count() == 3)
+        #expect(try await shelf.count() == 4)
         try await shelf.clear()
         #expect(try await node.client.clerk("c").awaitRun())
     }

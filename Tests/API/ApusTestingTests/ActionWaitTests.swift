@@ -14,6 +14,9 @@ private struct Gauge: DurableActor {
             try await context.turn { $0.state.waiters += 1 }
             return try await context.wait(within: .seconds(input[1])) { $0.level == input[0] }
         }
+        let poll = AsyncAction<Int, Bool> { context, level in
+            try await context.wait(within: .seconds(30)) { $0.level == level }
+        }
         let abandon = AsyncAction<NoInput, Bool> { context in
             let task = Task { try await context.wait(within: .days(1)) { _ in false } }
             try await context.turn { $0.state.waiters += 1 }
@@ -69,17 +72,18 @@ struct ActionWaitTests {
         #expect(try await medium.value)
         try await node.advance(by: .minutes(1))
         let error = try await #require(throws: ActorError.self) { try await long.value }
-        #expect(error.is(.actionTimedOut))
+        #expect(error.metadata["cause"] == "actor.action_timed_out")
     }
 
-    @Test("A retried request waits again after a crash")
+    @Test("A retried request without changes waits again after a crash")
     func survivesCrash() async throws {
         let node = try await TestNode(Gauges())
-        let call = try await reach(1, within: 30, node)
+        let gauge = node.client.gauge("a")
+        let call = Task { try await gauge.poll(1) }
+        while (try? await gauge.snapshot()) == nil { try await Task.sleep(for: .milliseconds(5)) }
         node.crash()
-        try await node.client.gauge("a").send([1], to: \.levels)
+        try await gauge.send([1], to: \.levels)
         #expect(try await call.value)
-        #expect(try await node.client.gauge("a").waiters() == 1)
     }
 
     @Test("Cancelling the task ends its wait")

@@ -62,25 +62,17 @@ struct DelayedCallTests {
         return try await node.deploy(switchingTo: IncompletePayments())
     }
 
-    @Test("A213: retention does not delete an actor whose call is interrupted")
-    func retentionKeepsTheActor() async throws {
+    @Test(
+        "A213: a call that was interrupted after a change repeats no turn in a new actor",
+        arguments: [false, true])
+    func tombstoneKeepsTheKey(isExpired: Bool) async throws {
         let incomplete = try await interruptedCall()
-        try await incomplete.client.purse("a").confirm()
-        try await incomplete.advance(by: .days(3))
-        let node = try await incomplete.deploy(switchingTo: Payments())
-        try await node.settle()
-        let state: PurseState = try await node.client.purse("a").snapshot().state
-        try #require(state.isConfirmed && state.debits == 1)
-        #expect(try await node.client.payer("p").awaitRun() == "true")
-    }
-
-    @Test("A213: a tombstone keeps the key of an interrupted call, which repeats no turn in a new actor")
-    func tombstoneKeepsTheKey() async throws {
-        let incomplete = try await interruptedCall()
-        try await incomplete.client.purse("a").destroy()
+        if !isExpired { try await incomplete.client.purse("a").destroy() }
         try await incomplete.advance(by: .days(3))
         let node = try await incomplete.deploy(switchingTo: Payments())
         try await node.advance(by: .minutes(1))
-        #expect(try await node.client.payer("p").awaitRun() == "destroyed")
+        await #expect(throws: ActorError.self) { try await node.client.purse("a").snapshot() }
+        let run = try await node.client.payer("p").snapshot().run
+        #expect(run?.error?.message.contains("was interrupted after 1 change") == true)
     }
 }

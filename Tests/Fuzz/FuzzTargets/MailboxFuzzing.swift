@@ -90,28 +90,14 @@ extension FuzzTarget {
             ? nil : "the newest event is not the last"
     }
 
-    private static let waitsOfEachForm: [ActionTurn.Wait] = {
-        let ids: [ActionWaitID] = [
-            .named("a"), .ordinal(1), .located(2, location: 3), .committing(5, turn: 4),
-        ]
-        return ids.map { ActionTurn.Wait(name: $0.encoded, wasMet: false) }
-    }()
-
-    /// Checks that a decoded action turn is unchanged after encoding and decoding again.
+    /// Checks that a stored action turn has no more data than its bytes.
     package static let actionTurn = FuzzTarget(
         "ActionTurn",
-        corpus: [
-            ActionTurn(time: 1 << 50, value: Array("[1]".utf8)).encoded(),
-            ActionTurn(time: 1, value: [], waits: [ActionTurn.Wait(name: [0, 1], wasMet: true)]).encoded(),
-            ActionTurn(time: 1, value: [], waits: waitsOfEachForm).encoded(),
-        ]
+        corpus: [[1, 0xAC, 2, 2, 7, 8], [2, 0xAC, 2, 2, 7, 8, 1, 2, 0, 1, 1], [2, 2, 0x6B, 0, 3]]
     ) { bytes in
+        _ = try? ActionTurn.request(inID: bytes)
         guard let turn = try? ActionTurn.decode(bytes) else { return nil }
-        for id in turn.waits.compactMap({ ActionWaitID(encoded: $0.name) })
-        where ActionWaitID(encoded: id.encoded) != id {
-            return "the identifier of a wait changes when it is encoded again: \(id)"
-        }
-        return (try? ActionTurn.decode(turn.encoded())) == turn ? nil : "a turn changed on its way: \(turn)"
+        return turn.value.count < bytes.count ? nil : "a turn is larger than its encoding: \(turn)"
     }
 
     private static let retainedItem: (id: [UInt8], value: [UInt8]) = {

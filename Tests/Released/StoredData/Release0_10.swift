@@ -391,9 +391,13 @@ enum Release0_10 {
         static func checkGates(_ client: Client<Kinds>) async throws {
             for name in ["called", "planned"] {
                 try await client.gate(name).write("open")
-                try await wait(client.gate(name), lines: "arrived 2 \(name == "planned"), seated 2, open, passed 3 true false true")
+                try await wait(client.gate(name), lines: "arrived 2 \(name == "planned"), seated 2, open")
             }
-            try await wait(client.visitor("v"), .completed); same(try await client.visitor("v").awaitRun(), "passed 3", "the result of an interrupted call")
+            // An action that has committed a turn does not start again.
+            try await until("the interrupted call is in doubt", is: "InDoubt") { try await client.visitor("v").snapshot().run?.error?.type ?? "" }
+            try await ask("POST", "/actors/visitor/v/complete-step", #"{"step":"pass","result":"by hand"}"#)
+            try await wait(client.visitor("v"), .completed); same(try await client.visitor("v").awaitRun(), "by hand", "the result of an interrupted call")
+            try await ask("POST", "/actors/gate/planned/unschedule", #"{"schedule":"pass"}"#)
         }
     }
 }

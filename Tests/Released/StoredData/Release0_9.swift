@@ -194,7 +194,7 @@ enum Release0_9 {
         struct Actions: Declarations {
             let open = Action<NoInput, NoOutput> { turn in turn.state.lines.append("open") }
             let deployed = Query<Int> { _ in deploy }
-            let pass = AsyncAction<Bool, Bool> { context, isPatient in
+            let pass = AsyncAction<Bool, Bool>(idempotent: true) { context, isPatient in
                 if isPatient { try await context.turn { $0.state.lines.append("arrived \(deploy)") } }
                 return try await context.wait(within: isPatient ? centuries : .milliseconds(50)) { $0.lines.contains("open") }
             }
@@ -355,7 +355,7 @@ enum Release0_9 {
             same(try await client.gate("g").pass(false), false, "a wait that ends at its time limit")
             try await client.gate("g").open(); try await wait(client.visitor("v"), .completed)
             same(try await client.visitor("v").awaitRun(), true, "a wait in an action")
-            // This release repeats the turn of an action that was interrupted over 24 hours ago.
+            // An idempotent action executes its turn again.
             same(try await client.gate("g").snapshot().state.lines.filter { $0 != "arrived 3" }, ["arrived 2", "open"], "the turns of an action")
             try await until("the owed rollbacks at the end", is: "") { try await actors("attention=owedRollback") }
         }

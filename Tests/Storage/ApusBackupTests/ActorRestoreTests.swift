@@ -45,6 +45,11 @@ private struct Meter: DurableActor {
         }
         let plan = Action<NoInput, NoOutput> { (turn, _) -> Void in turn.schedule(after: .zero) { $0.tick() }
         }
+        let tickAndWait = AsyncAction<NoInput, NoOutput> { context in
+            try await context.turn { $0.state.ticks += 1 }
+            _ = try await context.wait(within: .seconds(50)) { $0.ticks > 1 }
+        }
+        let planWait = Action<NoInput, NoOutput> { turn in turn.schedule(after: .zero) { $0.tickAndWait() } }
         let ticks = Query<Int> { $0.state.ticks }
     }
 
@@ -394,6 +399,24 @@ final class ActorRestoreTests {
         let warning: String = BackupCommand.Restore.repeatedFiringsWarning
         #expect(!image.summary.contains(warning))
         #expect(try await backUp().summary.contains(warning))
+        try await node.stop()
+    }
+
+    @Test("A11: a restore fails the asynchronous firing that the image has not finished")
+    func restoreFailsUnfinishedFiring() async throws {
+        address = try #require(ActorAddress(path: "meter/a"))
+        let once: ActorReply = .output(Payload("1"))
+        try await performRequest(.action("planWait", input: .null))
+        while try await performRequest(.action("ticks", input: .null)) != once { await Task.yield() }
+        _ = try await restore.apply(try await backUp(), from: "then")
+        var firings: String = ""
+        while !firings.contains("failed") && !firings.contains("completed") {
+            if case .document(let list) = try await performRequest(.read(ListFirings())) {
+                firings = list.text
+            }
+        }
+        #expect(firings.contains("actor.action_interrupted"))
+        #expect(try await performRequest(.action("ticks", input: .null)) == once)
         try await node.stop()
     }
 

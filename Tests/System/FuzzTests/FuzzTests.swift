@@ -116,7 +116,6 @@ struct FuzzTests {
         "ApusActorCore/Mailbox/Queues/MailboxHeader": "QueueIndex",
         "ApusActorCore/Mailbox/RetainedEvents": "RetainedEvents",
         "ApusActorCore/Mailbox/ActionTurn": "ActionTurn",
-        "ApusActorCore/Mailbox/RecordedWaits": "ActionTurn",
         "ApusActorCore/Mailbox/Messages/ActorMessage": "ActorMessage",
         "ApusActorCore/Mailbox/Messages/MessageBatch": "MessageBatch",
         "ApusBase/Identifiers/MessageEra": "MessageStreams",

@@ -115,7 +115,7 @@ struct ProductTests {
     }
 
     /// The outages of random scripts last minutes, so that the features' models need not expire their keys.
-    @Test("A213: a call in progress takes effect once despite an outage of several days", arguments: [1, 3])
+    @Test("A213: an interrupted call repeats no turn after an outage of several days", arguments: [1, 3])
     func longOutageKeepsInvariants(nodes: Int) async throws {
         let scripts = try (UInt64(1)...20).map { try Script(seed: $0, nodes: nodes, only: []) }
         var script = try #require(scripts.first { $0.actors.contains("a") })

@@ -71,13 +71,6 @@ struct ProblemTextTests {
             ])
     }
 
-    @Test("The previews of the commands that repeat an action's turns warn of that")
-    func previewsWarnOfRepeatedTurns() {
-        #expect(Steering.runSchedule(name: "rent").previewWarning.contains("repeats the turns"))
-        #expect(Steering(.resendUndelivered).previewWarning.contains("repeats the turns"))
-        #expect(Steering.pauseSchedule(name: "rent").previewWarning.isEmpty)
-    }
-
     @Test("A history is filtered by text and status")
     func historyIsFiltered() throws {
         func paths(_ text: String?, _ statuses: [String] = []) throws -> [String] {

@@ -216,8 +216,7 @@ export const commands = {
   runSchedule: {
     title: "Run schedule",
     says: "Starts the schedule's action now. The schedule keeps its due time, and a pause continues. " +
-      "An asynchronous action gets a new idempotency key, and repeats the turns and external calls of a " +
-      "failed firing.",
+      "If the last firing failed after a change, only `apus schedules run --repeat` repeats it.",
     fields: ["schedule", "reason", "by"], fits: [],
     perform: (actor, { schedule, ...values }) =>
       actor.call("apus:run-schedule", { ...who(values), schedule }),

@@ -24,7 +24,8 @@ public struct ChatActions<Definition: ChatAgent>: ChatActionGroup {
     }
 
     /// Approves or denies a tool call.
-    public let approve = ActorAsyncAction<Definition, Approval, NoOutput> { context, approval in
+    public let approve: ActorAsyncAction<Definition, Approval, NoOutput> = .init(idempotent: true) {
+        context, approval in
         try await context.decide([approval], as: context.caller)
     }
 
@@ -41,7 +42,7 @@ public struct ChatActions<Definition: ChatAgent>: ChatActionGroup {
     }
 
     let subAgent: ActorAsyncAction<Definition, SubAgentRequest, SubAgentRequest.Status> = .init(
-        name: SubAgentRequest.actionName
+        name: SubAgentRequest.actionName, idempotent: true
     ) { context, request in try await context.perform(request) }
 
     /// Returns a page of the transcript.
@@ -53,7 +54,8 @@ public struct ChatActions<Definition: ChatAgent>: ChatActionGroup {
     public let usage = ActorQuery<Definition, Usage> { view in try view.db.modelUsage() }
 
     /// Streams the answer to the prompt with the given ID, from its start until it is finished.
-    public let follow = ActorStreamAction<Definition, String, AnswerEvent> { context, id, stream in
+    public let follow: ActorStreamAction<Definition, String, AnswerEvent> = .init(idempotent: true) {
+        context, id, stream in
         let reader = AnswerReader(context: context)
         // Send a constant position, which enables the client to reconnect after a failover. The answer is
         // then streamed again from the beginning.
@@ -68,7 +70,8 @@ public struct ChatActions<Definition: ChatAgent>: ChatActionGroup {
     }
 
     /// Streams the assistant message with the given ID as UI message chunks, each as JSON text.
-    public let uiStream = ActorStreamAction<Definition, String, String> { context, id, stream in
+    public let uiStream: ActorStreamAction<Definition, String, String> = .init(idempotent: true) {
+        context, id, stream in
         let reader = AnswerReader(context: context)
         try await reader.followChunks(try await reader.exchange(messageID: id), endsAtPause: false) {
             chunks in

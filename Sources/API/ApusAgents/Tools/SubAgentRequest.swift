@@ -194,7 +194,13 @@ extension ActionContext where Definition: ChatAgent {
         guard let target = ActorAddress(path: path) else {
             throw ActorError.badRequest("\(path) is not an actor's address")
         }
-        return try await call(request.call, at: target)
+        // A call waits for an unavailable actor. Give up before this action times out, so that it can
+        // schedule a retry.
+        let timeout: Duration = definition.options.actionTimeout / 2
+        guard let status = try await call(request.call, at: target, within: timeout) else {
+            throw ActorError.actionTimedOut(SubAgentRequest.actionName, after: "\(timeout)")
+        }
+        return status
     }
 }
 

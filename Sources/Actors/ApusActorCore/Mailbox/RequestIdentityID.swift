@@ -80,4 +80,7 @@ extension RequestIdentityID {
     package static let callKeyPrefix = "\0call "
     /// The reserved key prefix for scheduled asynchronous actions.
     package static let firingKeyPrefix = "\0firing "
+    /// The reserved key prefix for the calls of asynchronous actions. It is followed by the start time of the
+    /// outermost action and by a random number.
+    package static let nestedCallKeyPrefix: String = "\0nested "
 }

@@ -113,7 +113,8 @@ package struct Schedule: Hashable, Sendable {
 /// One execution of a schedule.
 package struct Firing: Hashable, Sendable {
     /// The newest encoding version. Version 2 has the same fields as version 1, and is written when
-    /// `keyIncludesWorkID` is true. Version 4 appends `keySeed`. Version 3 identifies a `ScheduleStatus`.
+    /// `keyIncludesWorkID` is true. Version 4 appends `keySeed` and `hasChanged`. Version 3 identifies a
+    /// `ScheduleStatus`.
     package static let version: UInt8 = 4
     /// The maximum size of a stored output. Larger outputs are dropped.
     package static let outputBytesMax = 1 << 10
@@ -146,6 +147,9 @@ package struct Firing: Hashable, Sendable {
     /// The only bytes from which the idempotency key is derived, besides the actor's address and the action.
     /// Nil for a firing that started before format version 11, whose key also depends on its number.
     package var keySeed: [UInt8]?
+    /// Whether the asynchronous action of a schedule's failed last firing had made a change. Nil if that is
+    /// unknown. It is stored only together with `keySeed`.
+    package var hasChanged: Bool?
 
     var invocation: ScheduleTable.Invocation { .init(action: action, input: input) }
 
@@ -175,6 +179,7 @@ package struct Firing: Hashable, Sendable {
         input = []
         keyIncludesWorkID = false
         keySeed = nil
+        hasChanged = nil
         switch outcome {
         case .completed(let output?) where output.count > Self.outputBytesMax:
             self.outcome = .completed(output: nil)
@@ -205,7 +210,10 @@ package struct Firing: Hashable, Sendable {
             writer.string(text)
         case .skipped: writer.byte(4)
         }
-        if let keySeed { writer.blob(keySeed) }
+        if let keySeed {
+            writer.blob(keySeed)
+            writer.optional(hasChanged) { $0.bool($1) }
+        }
         return writer.bytes
     }
 
@@ -233,7 +241,10 @@ package struct Firing: Hashable, Sendable {
         case 4: firing.outcome = .skipped
         case let tag: throw .unknown(what: "firing outcome", value: UInt64(tag))
         }
-        if version > 3 { firing.keySeed = try reader.blob() }
+        if version > 3 {
+            firing.keySeed = try reader.blob()
+            firing.hasChanged = try reader.optional { reader throws(WireError) in try reader.bool() }
+        }
         try reader.finish()
         return firing
     }

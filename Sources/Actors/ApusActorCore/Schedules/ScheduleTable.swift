@@ -360,6 +360,10 @@ package struct ScheduleTable: Sendable {
         }
         last.end(outcome, at: now)
         last.input = firing.input
+        if let hasChanged = firing.hasChanged {
+            last.keySeed = firing.keySeed
+            last.hasChanged = hasChanged
+        }
         var changes: [Change] = statuses.update(name) { $0.lastFiring = last }
         for old in endedFailures.dropLast(Self.endedFailuresMax) { changes += statuses.remove(old.schedule) }
         return changes
@@ -408,16 +412,23 @@ package struct ScheduleTable: Sendable {
         self[name]?.isOneTime == false ? nil : statuses[name].failedFiring
     }
 
+    /// Returns the failed firing whose action and input `addFiring` would repeat.
+    package func repeatedFailure(of name: String) -> Firing? {
+        guard let failed = statuses[name].failedFiring else { return nil }
+        return repeatableFailure(of: name) != nil || failed.invocation == self[name]?.invocation
+            ? failed : nil
+    }
+
     /// Stores a firing that is due now, with the action and input of `repeatableFailure` or of the schedule.
     /// - Returns: No changes if there is neither, or if an unfinished firing prevents another.
-    package mutating func addFiring(of name: String, at now: Timestamp) -> [Change] {
+    package mutating func addFiring(of name: String, at now: Timestamp, keySeed: [UInt8]? = nil) -> [Change] {
         guard let call = repeatableFailure(of: name)?.invocation ?? self[name]?.invocation else { return [] }
         let runningMax: Int = self[name]?.overlap == .allow ? Self.firingsMax : 1
         let runningCount: Int = firingList.unfinished(of: name).count { !statuses.holds($0) }
         guard runningCount < runningMax else { return [] }
         let firing = Firing(
             number: firingList.nextNumber, schedule: name, action: call.action, input: call.input,
-            dueTime: now, startedAt: now, keyIncludesWorkID: true)
+            dueTime: now, startedAt: now, keyIncludesWorkID: true, keySeed: keySeed)
         firingList.append(firing)
         return markStarted(firing)
     }

@@ -103,6 +103,8 @@ extension LiveActor: StreamingHost {
     func launch(_ action: RunningAction, input: [UInt8]) -> any ActionTask {
         ActionExecution(action, input: input, of: self)
     }
+
+    func holdsBack(_ action: RunningAction) -> Bool { partition.actionHold.takes(action) }
 }
 
 extension LiveActor: StreamHost {
@@ -169,7 +171,10 @@ extension LiveActor: QueueHost {
 
 extension LiveActor: ScheduleHost {
     var originalID: UInt64 { run.record.lineage.origin ?? id.rawValue }
-    var recordedTurns: RecordedTurns { parts.actions.recordedTurns }
+
+    func hasOutcome(_ request: RequestIdentityID) -> Bool {
+        parts.actions.outcomes.exists(for: request, self)
+    }
 
     var mayFireSchedules: Bool {
         // Block schedules if the run is stalled with no wake time, which means that it crashed the process.

@@ -17,7 +17,9 @@ extension LiveActor {
         if replyIfDuplicate(request) { return }
         do {
             try Destruction(actor: self).admit(request.request.operation)
-            try DiskAdmission(shard: shard).check(request, to: kind)
+            // A rejection would tell a duplicate that its running action has had no effect.
+            let joinsAction: Bool = parts.runningRequest(withKeyOf: request.request) != nil
+            if !joinsAction { try DiskAdmission(shard: shard).check(request, to: kind) }
         } catch {
             return request.reply(.failure(error))
         }
@@ -72,7 +74,7 @@ extension LiveActor {
     /// Replies to a request to create an actor that already exists.
     func replyToCreation(_ request: ShardRequest, mustBeNew: Bool) throws {
         parts.retention.markUsed(self)
-        let running = parts.actions.runningRequest(withKeyOf: request.request)
+        let running = parts.runningRequest(withKeyOf: request.request)
         let keyCheck = try parts.deduplication.checkKey(of: request.request, running: running, self)
         if keyCheck == .reused {
             return replyToRead(request, with: .failure(.idempotencyKeyReused))
@@ -108,7 +110,11 @@ extension LiveActor {
 
     /// Handles a duplicate request. Returns false if the request is new.
     func replyIfDuplicate(_ request: ShardRequest) -> Bool {
-        let running = parts.actions.runningRequest(withKeyOf: request.request)
+        do { try parts.actions.outcomes.convertStoredTurns(for: request.request, self) } catch {
+            request.reply(.failure(error))
+            return true
+        }
+        let running = parts.runningRequest(withKeyOf: request.request)
         switch parts.deduplication.replyIfDuplicate(request, running: running, self) {
         case .new:
             // A run can wait for longer than a key lasts, and its request is repeated after each failover.

@@ -37,7 +37,7 @@ extension LiveActor {
 
     func timerFired() {
         armedDeadline = nil
-        guard lifecycle.isActive else { return deactivation.abandonTasks() }
+        guard lifecycle.isActive else { return deactivation.timerFired() }
         guard turnSite == nil else { return slot.queue.afterTurn.append { [self] in timerFired() } }
         if run.isBeingDestroyed, run.record.isReadyForDeletion {
             deactivation.destroy(recording: []) {}

@@ -131,7 +131,7 @@ final class Outbox {
         _ message: ActorMessage, at place: InboxPosition, _ result: Result<ActorReply, ActorError>
     ) -> [TurnOperation] {
         if message.isOneWay || message.isSend, case .success = result { return [] }
-        var reply = ReplyRecord.encode(result)
+        var reply = ReplyRecord.encode(result.mapError { stateChanges(in: $0, answering: message) })
         if case .failure = result, reply.count > ActorMessage.payloadBytesMax {
             reply = ReplyRecord.encode(.failure(.tooLarge("the error", limit: ActorMessage.payloadBytesMax)))
         }
@@ -182,6 +182,17 @@ final class Outbox {
         for (_, replies) in exchange(&heldReplies, with: [:]).sorted(by: { $0.key < $1.key }) {
             for reply in replies { reply.send(false) }
         }
+    }
+
+    /// Distinguishes the error of an awaited call from those of earlier releases, which could follow a change
+    /// without stating it. The caller's history does not show whether the action is asynchronous.
+    private func stateChanges(in failure: ActorError, answering message: ActorMessage) -> ActorError {
+        guard failure.leavesChangesUnknown, !message.isOneWay, !message.isSend,
+            RepeatedActions(kinds: partition.shard.kinds).mayBeAsynchronous(nil, of: message.target)
+        else { return failure }
+        var error: ActorError = failure
+        error.followsChange = false
+        return error
     }
 
     /// Removes the messages of a record that was rejected.

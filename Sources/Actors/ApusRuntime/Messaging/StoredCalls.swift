@@ -13,7 +13,7 @@ import Logging
 /// way.
 ///
 /// A call is stored with the partition until it has a response, so it does not block its stream. A new owner
-/// retries the call as a client would, and committed turns do not run again (A13).
+/// retries the call as a client would (A13).
 final class StoredCalls {
     private static let retryMicros: UInt64 = 1_000_000
 
@@ -220,7 +220,7 @@ final class StoredCalls {
         }
         work.childEnding = child.flatMap { ChildEnding($0.request) }
         (work.parent, work.sender) = (child?.parent, message.sender)
-        work.workID = message.workHash.map { TurnOperation.itemID($0) + (message.isOneWay ? place.id : []) }
+        work.workID = message.workID(at: place)
         work.isOneWay = message.isOneWay || message.isSend
         shard.handle(work)
         if case .getOrCreate = operation {
@@ -307,6 +307,21 @@ final class StoredCalls {
             ?? shard.store.actor(at: address, in: partition.id)?.runRecord()
     }
 
+    /// Adds the facts that `queues resend` needs to the error of a one-way call to an asynchronous action.
+    /// Without them, the call counts as having made a change.
+    private func completing(
+        _ failure: ActorError, of message: ActorMessage, at place: InboxPosition
+    ) -> ActorError {
+        guard message.isOneWay, case .call(let action, _) = message.content,
+            shard.store.formatVersion.supports(.repeatedActionKeys),
+            RepeatedActions(kinds: shard.kinds).mayBeAsynchronous(action, of: message.target)
+        else { return failure }
+        var error: ActorError = failure
+        error.workID = message.workID(at: place)
+        if error.leavesChangesUnknown { error.followsChange = false }
+        return error
+    }
+
     private func end(
         _ message: ActorMessage, _ place: InboxPosition, _ result: Result<ActorReply, ActorError>
     ) {
@@ -342,6 +357,7 @@ final class StoredCalls {
         if message.destroysTarget, case .failure(let error) = result, error.is(.actorNotFound) {
             result = .success(.destroyed)
         }
+        result = result.mapError { completing($0, of: message, at: place) }
         if message.isOneWay, case .success = result { result = .success(.output(.null)) }
         if case .success(.completed(let reply)) = result { result = .success(.output(reply)) }
         if case .success(.created(let isNew, _)) = result {
@@ -366,6 +382,11 @@ extension ActorRequest.Operation {
 }
 
 extension ActorMessage {
+    /// The bytes from which the idempotency key of the called action is derived.
+    fileprivate func workID(at place: InboxPosition) -> [UInt8]? {
+        repeatedWorkID ?? workHash.map { TurnOperation.itemID($0) + (isOneWay ? place.id : []) }
+    }
+
     var isSend: Bool { if case .send = content { true } else { false } }
 
     fileprivate var startsRun: Bool {

@@ -3,9 +3,8 @@ import ApusBase
 import ApusProtocol
 import ApusStorage
 
-/// The stored calls and the firings that the host repeats until they end. Their keys and their recorded turns
-/// outlast the retention period, because an outage, a hold or a parked actor can delay them indefinitely
-/// (A213).
+/// The stored calls and the firings that the host repeats until they end. Their keys outlast the retention
+/// period, because an outage, a hold or a parked actor can delay them indefinitely (A213).
 final class UnfinishedRequests {
     private let partition: OwnedPartition
     private let schedules: () throws -> ScheduleTable
@@ -36,17 +35,6 @@ final class UnfinishedRequests {
         return firingNumbers?.contains(number) ?? true
     }
 
-    /// Returns the unfinished requests that have some of these recorded turns.
-    func requests(with turns: [StoredItem]) throws -> [RequestIdentityID] {
-        var requests: [RequestIdentityID] = []
-        // The turns of one request are adjacent.
-        for turn in turns {
-            let request = try RequestIdentityID.decode(ActionTurn.request(inID: turn.id))
-            if requests.last != request { requests.append(request) }
-        }
-        return requests.filter(contains)
-    }
-
     private func isStored(call number: UInt64, from source: PartitionID) -> Bool {
         let place = InboxPosition(partition: partition, source: source, flow: .request, number: number)
         do {
@@ -72,11 +60,5 @@ extension LiveActor {
 
     func storedCalls(awaiting message: UInt64) -> [RequestIdentityID] {
         slot.queue.senders(of: message).compactMap(\.request.request.hostKey)
-    }
-}
-
-extension DescribedActor {
-    var unfinishedRequests: UnfinishedRequests {
-        liveActor.map(UnfinishedRequests.init(of:)) ?? UnfinishedRequests(ofStored: id, in: partition)
     }
 }

@@ -11,6 +11,9 @@ struct Resend: Sendable {
     let sender: ActorID
     /// The number after the last message that the resend covers.
     let endNumber: UInt64
+    /// Whether calls that failed after a change are sent too. It is not stored, so the partition's next owner
+    /// leaves them undelivered.
+    var repeatsChanges: Bool = false
 
     var message: ActorMessage {
         ActorMessage(

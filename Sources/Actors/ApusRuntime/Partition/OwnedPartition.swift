@@ -57,6 +57,7 @@ final class OwnedPartition: @unchecked Sendable {
     /// The observers, or nil until an actor of the partition is observed.
     private(set) var observersIfUsed: Observers?
     private(set) lazy var handover = Handover(self)
+    private(set) lazy var actionHold: ActionHold = ActionHold(self)
     private(set) lazy var walker: Walker = Walker(self)
     private(set) lazy var hold: PartitionHold = PartitionHold(self)
 
@@ -408,6 +409,7 @@ final class OwnedPartition: @unchecked Sendable {
         shard.partitions.pendingStartCount.subtract(starts, ordering: .relaxed)
         shard.round.withdraw(id)
         actors.abortAll()
+        actionHold.rejectAll(with: .notOwner)
         loader.end()
         outbox.end()
         claims.end()

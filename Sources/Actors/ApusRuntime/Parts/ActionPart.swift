@@ -10,32 +10,38 @@ import ApusWorkflowCore
 protocol ActionHost: TurnHost {
     /// Starts the code of an asynchronous action. The code calls `ActionPart.runTurn` and `finish`.
     func launch(_ action: RunningAction, input: [UInt8]) -> any ActionTask
+    /// Returns true if the partition is being handed over, and takes the action's request for the next owner.
+    func holdsBack(_ action: RunningAction) -> Bool
 }
 
 /// Executes actions. A synchronous action is one turn. An asynchronous action is a task with any number of
-/// turns. Their results are stored until the action succeeds, so that a retried request does not execute
-/// committed turns again (A13).
+/// turns, which starts again for a retried request only until its first change (A11).
 final class ActionPart: ActorPart, ActionOwner {
     /// The running asynchronous actions, in start order, which is also deadline order.
     private(set) var runningActions: [RunningAction] = []
     private var startCount: UInt64 = 0
-    let recordedTurns: RecordedTurns = RecordedTurns()
+    let outcomes: ActionOutcomes
     private let deduplication: DeduplicationPart
     /// Nil until an action waits for a condition.
     private(set) var conditions: ActionConditions?
+    /// The unfinished calls of asynchronous and streaming actions to other actors.
+    var calls: [NestedCall] = []
+    /// The running action whose turn has destroyed the actor. The actor stays in memory until it ends.
+    private(set) var destroyer: RunningAction?
+    /// Called when `destroyer` ends.
+    var onDestroyerEnd: (() -> Void)?
 
-    init(_ deduplication: DeduplicationPart) { self.deduplication = deduplication }
+    init(_ deduplication: DeduplicationPart) {
+        self.deduplication = deduplication
+        outcomes = ActionOutcomes(deduplication)
+    }
 
-    func restore(_ host: any PartHost) { recordedTurns.mayHaveEarlierTurns = true }
+    func restore(_ host: any PartHost) { outcomes.mayHaveStoredTurns = true }
 
     // MARK: Synchronous actions
 
     func perform(_ name: String, _ input: Payload, _ request: ShardRequest, _ host: any ActionHost) {
         guard !host.kind.asyncActions.contains(name) else { return start(name, input, request, host) }
-        if recordedTurns.mayHaveEarlierTurns {
-            let identity: RequestIdentityID? = request.request.identity?.identityInActor
-            recordedTurns.warnIfCommitted(by: identity, beforeSynchronous: name, host)
-        }
         respond(to: request, .action(name), isQuery: host.kind.queries.contains(name), host) { now in
             try call(
                 name, input.bytes, origin: request.inputOrigin, at: now,
@@ -83,10 +89,10 @@ final class ActionPart: ActorPart, ActionOwner {
 
     // MARK: Asynchronous actions
 
-    /// Returns the request that started a running action with the same idempotency key, if any.
+    /// Returns the request that started a running action with the same identity, if any.
     func runningRequest(withKeyOf request: ActorRequest) -> ActorRequest? {
-        guard !runningActions.isEmpty, let key = request.clientKey else { return nil }
-        return runningActions.first { $0.identity == key }?.requests.first?.request
+        guard !runningActions.isEmpty, let identity = request.identity?.identityInActor else { return nil }
+        return runningActions.first { $0.identity == identity }?.requests.first?.request
     }
 
     private func start(_ name: String, _ input: Payload, _ request: ShardRequest, _ host: any ActionHost) {
@@ -111,12 +117,12 @@ final class ActionPart: ActorPart, ActionOwner {
         return startCount
     }
 
-    /// Loads stored turn results, validates the input and binds the idempotency key before an action starts.
-    /// - Returns: `false` if the request was rejected.
-    func admit(_ action: RunningAction, _ input: Payload, _ host: any TurnHost) -> Bool {
+    /// Validates the input and binds the idempotency key before an action starts.
+    /// - Returns: `false` if the request was rejected or held back.
+    func admit(_ action: RunningAction, _ input: Payload, _ host: any ActionHost) -> Bool {
+        if host.holdsBack(action) { return false }
         let request = action.requests[0]
         do {
-            if action.identity != nil { try recordedTurns.load(host) }
             // Validate the input first, so that an invalid request does not consume its idempotency key.
             if action.httpRequest == nil {
                 try host.turns.validate {
@@ -124,23 +130,15 @@ final class ActionPart: ActorPart, ActionOwner {
                 }
             }
             guard host.isActive else { throw ActorError.moved }
-            try bindKey(of: action, host)
+            // The key identifies the action's external calls, even after a failure or a crash.
+            let binding: [TurnOperation] = try deduplication.bindKey(of: request.request, host)
+            if !binding.isEmpty { host.record(binding) {} }
         } catch {
+            action.close(cancelling: false)
             request.reply(.failure(host.turns.publicError(error, of: action.subject)))
             return false
         }
         return true
-    }
-
-    /// Reserves the idempotency key before the action starts. The key identifies the action's turns and
-    /// external calls, even after a failure or a crash.
-    private func bindKey(of action: RunningAction, _ host: any PartHost) throws(ActorError) {
-        let binding = try deduplication.bindKey(of: action.requests[0].request, host)
-        if !binding.isEmpty {
-            host.record(recordedTurns.deleteExpired(of: action.identity, host) + binding) {}
-        }
-        guard let identity = action.identity else { return }
-        action.keyBoundAt = try deduplication.bindingTime(of: identity, host)
     }
 
     func finish(_ action: RunningAction, _ result: Result<[UInt8], any Error>, _ host: any TurnHost) {
@@ -148,73 +146,87 @@ final class ActionPart: ActorPart, ActionOwner {
         switch result {
         case .success(let output) where output.count <= RecordedValue.bytesMax:
             let reply = ActorReply.output(Payload(output))
-            warnOfBypassedTurns(of: action, host)
-            host.didAcceptInput(of: action.requests[0])
+            if host.isActive { host.didAcceptInput(of: action.requests[0]) }
             remove(action, cancelling: false, host)
-            let memory = deduplication.storeOutcome(
-                action.requests[0].request, .result(.success(reply)), host)
-            host.record(memory + recordedTurns.delete(of: action.identity)) { action.reply(.success(reply)) }
+            host.record(outcomes.store(.success(reply), of: action, host)) { action.reply(.success(reply)) }
+            didEnd(action)
         case .success: fail(action, .tooLarge("the action's output", limit: RecordedValue.bytesMax), host)
-        case .failure(let cause):
-            // Keep the stored turn results, so that a retry does not repeat committed turns.
-            let error = host.turns.publicError(cause, of: "action \(action.name)")
-            remove(action, cancelling: false, host)
-            // A timeout may have caused the error, which would then recur in every retry.
-            let timeouts: [TurnOperation] = recordedTurns.removeTimeouts(of: action.identity)
-            if !timeouts.isEmpty {
-                host.recordInBatches(timeouts)
-                host.record([]) {}
-            }
-            for request in action.requests {
-                var reply: ActorError = request.isStoredCall ? error.endingStoredCall : error
-                if request.isStoredCall, reply.isNodeError, let sender = request.sender {
-                    ActionWarnings(action, host).nodeErrorFailedCall(from: sender, with: reply)
-                }
-                if request.scheduledAt != nil, !(cause is ActorError) {
-                    let failure = host.turns.failureRecord(of: cause)
-                    reply.metadata[SchedulePart.causeKey] = "\(failure.type): \(failure.message)"
-                }
-                host.replyToRead(request, with: .failure(reply))
-            }
+        case .failure(let cause): finish(action, throwing: cause, host)
         }
     }
 
-    func warnOfBypassedTurns(of action: RunningAction, _ host: any PartHost) {
-        let bypassed: [ActionTurn.Name] = recordedTurns.names(
-            of: action.identity, notIn: action.progress.turns)
-        ActionWarnings(action, host).retrySucceeded(bypassing: bypassed)
+    private func finish(_ action: RunningAction, throwing cause: any Error, _ host: any TurnHost) {
+        var failure: ActionOutcomes.Failure = outcomes.failure(of: action, throwing: cause, host)
+        if action.scheduledAt != nil, !(cause is ActorError) {
+            let record: FailureRecord = host.turns.failureRecord(of: cause)
+            failure.error.metadata[SchedulePart.causeKey] = "\(record.type): \(record.message)"
+        }
+        remove(action, cancelling: false, host)
+        let error: ActorError = failure.error
+        if failure.operations.isEmpty {
+            for request in action.requests {
+                host.replyToRead(
+                    request, with: .failure(request.isStoredCall ? error.endingStoredCall : error))
+            }
+        } else {
+            host.record(failure.operations) { action.reply(.failure(error)) }
+        }
+        didEnd(action)
     }
 
     func fail(_ action: RunningAction, _ error: ActorError, _ host: any PartHost) {
+        end(action, with: outcomes.failure(of: action, interruptedBy: error, host), host)
+    }
+
+    private func end(_ action: RunningAction, with failure: ActionOutcomes.Failure, _ host: any PartHost) {
         remove(action, cancelling: true, host)
-        host.whenCommitted { action.reply(.failure(error)) }
+        host.recordIfAny(failure.operations) { action.reply(.failure(failure.error)) }
+        didEnd(action)
     }
 
     private func remove(_ action: RunningAction, cancelling: Bool, _ host: any PartHost) {
         if let index = runningActions.firstIndex(where: { $0 === action }) {
             runningActions.remove(at: index)
         }
-        action.close(cancelling: cancelling)
+        close(action, cancelling: cancelling)
         host.touch()
         host.markUsedByAction()
         host.deadlinesChanged()
     }
 
-    /// Ends all actions, and returns their unanswered requests.
-    func abandonAll(cancelling: Bool) -> [ShardRequest] {
-        let actions = exchange(&runningActions, with: [])
-        for action in actions { action.close(cancelling: cancelling) }
-        return actions.flatMap(\.requests)
+    /// Ends an asynchronous or streaming action, and its calls.
+    func close(_ action: RunningAction, cancelling: Bool) {
+        action.close(cancelling: cancelling)
+        for call in calls where call.action === action { call.cancel() }
     }
 
-    /// The timeouts of the actions' calls to other actors.
-    var callTimeouts: [(call: OpenOperation<ActorReply>, at: Timestamp)] = []
+    /// Lets a destroyed actor unload if it waits for this action. Call it after the action's last record.
+    func didEnd(_ action: RunningAction) {
+        guard action === destroyer else { return }
+        destroyer = nil
+        onDestroyerEnd.take()?()
+    }
+
+    /// Ends all actions, and returns them with their unanswered requests.
+    func abandonAll(cancelling: Bool) -> [RunningAction] {
+        let actions = exchange(&runningActions, with: [])
+        for action in actions { close(action, cancelling: cancelling) }
+        return actions
+    }
 
     var deadline: Timestamp? {
-        let actionDeadline: Timestamp? = runningActions.first?.deadline
-        if callTimeouts.isEmpty, conditions == nil { return actionDeadline }
-        return [actionDeadline, callTimeouts.lazy.map(\.at).min(), conditions?.deadline].compactMap { $0 }
-            .min()
+        let actionDeadline: Timestamp? = (destroyer ?? runningActions.first)?.deadline
+        if calls.isEmpty, conditions == nil { return actionDeadline }
+        let callDeadline: Timestamp? = calls.lazy.compactMap(\.deadline).min()
+        return [actionDeadline, callDeadline, conditions?.deadline].compactMap { $0 }.min()
+    }
+
+    /// Whether every running action waits for a later turn or for the clock.
+    var isIdle: Bool {
+        let working: [RunningAction] = runningActions.filter { action in
+            !calls.contains { $0.action === action && $0.awaitsResend }
+        }
+        return conditions?.suspendsAll(working) ?? working.isEmpty
     }
 
     /// Returns the conditions that actions await, which most actors never need.
@@ -226,104 +238,114 @@ final class ActionPart: ActorPart, ActionOwner {
 
     func timerFired(at time: Timestamp, _ host: any PartHost) {
         conditions?.timerFired(at: time, host)
-        for (call, due) in callTimeouts where due <= time { call.resume(.success(.timedOut)) }
-        callTimeouts.removeAll { $0.at <= time }
-        for action in runningActions where action.isOverdue(at: time, host) {
-            let task = action.task
-            fail(action, .actionTimedOut(action.name, after: "\(host.kind.options.actionTimeout)"), host)
-            task?.abandon()
-        }
+        for call in calls { call.timerFired(at: time) }
+        for action in runningActions where action.isOverdue(at: time, host) { timeOut(action, host) }
     }
 
     func isBusy(at time: Timestamp) -> Bool { !runningActions.isEmpty }
 
     func stop(with error: ActorError, _ host: any PartHost) {
         var error: ActorError = error
-        if error.is(.actorDestroyed) {
-            error.message += " before the action returned; the action may have had effects"
+        if error.is(.actorDestroyed) { error.message += " before the action returned" }
+        for action in runningActions where !outlives(error, action) {
+            end(action, with: ActionOutcomes.Failure(error: action.error(forStopWith: error)), host)
         }
-        for action in runningActions { fail(action, error, host) }
     }
 
-    func epochEnded() { _ = abandonAll(cancelling: true) }
+    /// Whether an action continues although the actor stops with `error`.
+    func outlives(_ error: ActorError, _ action: RunningAction) -> Bool {
+        action === destroyer && error.is(.actorDestroyed)
+    }
 
-    // MARK: Turns of asynchronous actions
+    func epochEnded() {
+        _ = abandonAll(cancelling: true)
+        destroyer = nil
+        onDestroyerEnd = nil
+    }
 
-    /// Runs a turn, or returns its stored result. Calls `resume` after the commit.
+    // MARK: Changes of asynchronous actions
+
+    /// Throws if the action can no longer use its actor.
+    func requireActor(for action: RunningAction) throws {
+        guard !action.hasEnded else { throw CancellationError() }
+        guard action !== destroyer else { throw UseAfterDestruction() }
+    }
+
+    private func requireChangeIsAllowed(by action: RunningAction, _ host: any PartHost) throws {
+        try requireActor(for: action)
+        // A duplicate runs beside the streamed body of a handler that has made no change yet.
+        if action.httpRequest != nil, action.changeCount == 0, let identity = action.identity,
+            try deduplication.lookUp(identity, host) != .new
+        {
+            throw ActorError(.actionInterrupted, "a duplicate of this request has already made a change")
+        }
+        guard action.isResumed, !action.isIdempotent else { return }
+        throw ActorError(
+            .actionInterrupted,
+            """
+            \(action.subject) was resumed, so a turn or a call could repeat an earlier change; declare it \
+            with `idempotent: true` if that is safe, or make changes only while `stream.position` is nil
+            """)
+    }
+
+    /// Counts a call to another action. Returns the operations that must commit before the call is sent.
+    func beginCall(by action: RunningAction, _ host: any PartHost) throws -> [TurnOperation] {
+        try requireChangeIsAllowed(by: action, host)
+        action.countCall()
+        guard action.hasFinalChange, action.changeCount == 1 else { return [] }
+        StepAttempt.allowHandoverDelay(host.kind.options.actionTimeout)
+        return outcomes.mark(action, host)
+    }
+
+    /// Runs a turn, and calls `resume` after the commit.
     func runTurn(
-        _ name: String?, of action: RunningAction, _ body: (Timestamp) throws -> (RecordedValue, TurnEffects),
-        _ host: any TurnHost, _ resume: @escaping (Result<OperationResult, any Error>) -> Void
+        _ name: String?, of action: RunningAction, _ body: (Timestamp) throws -> (any Sendable, TurnEffects),
+        _ host: any TurnHost, _ resume: @escaping (Result<any Sendable, any Error>) -> Void
     ) {
         guard !action.hasEnded else { return resume(.failure(CancellationError())) }
         do {
-            let id: ActionTurn.Name = try action.progress.turns.next(name, of: "turn")
-            if let turn = recordedTurn(id, of: action) {
-                if name == nil, action.identity.map(recordedTurns.wasLoaded) == true {
-                    ActionWarnings(action, host).retryMatchedStoredUnnamedTurn()
-                }
-                host.whenCommitted { resume(.success(.recorded(turn.value))) }
-                return
-            }
-            try performTurn(id, of: action, body, host) { resume(.success(.fresh($0))) }
+            try performTurn(name, of: action, body, host) { resume(.success($0)) }
         } catch { host.whenCommitted { resume(.failure(error)) } }
     }
 
-    private func recordedTurn(_ id: ActionTurn.Name, of action: RunningAction) -> ActionTurn? {
-        action.identity.flatMap { recordedTurns.turn(id, of: $0) }
-    }
-
-    /// Runs a new turn, and records it together with the waits that have led to it.
+    /// Runs a turn, and records it together with the interruption that a retry would receive.
     private func performTurn(
-        _ id: ActionTurn.Name, of action: RunningAction,
-        _ body: (Timestamp) throws -> (RecordedValue, TurnEffects), _ host: any TurnHost,
-        committed: @escaping (any Sendable) -> Void
+        _ name: String?, of action: RunningAction, _ body: (Timestamp) throws -> (any Sendable, TurnEffects),
+        _ host: any TurnHost, committed: @escaping (any Sendable) -> Void
     ) throws {
-        var site: TurnSite = .ofAction(action.name)
-        if case .given(let name) = id { site = .turn(name) }
+        try requireChangeIsAllowed(by: action, host)
+        let site: TurnSite = name.map { .turn($0) } ?? .ofAction(action.name)
         let isOneWay = action.requests.first?.isOneWay == true
         let now = host.now
         let (value, turn) = try host.turns.perform(site, in: action.trace, mayExceedOutboxLimit: isOneWay) {
-            try body(now)
+            let (value, effects) = try body(now)
+            return (TurnValue(value: value), effects)
         }
-        if turn.destroysActor, action.scheduledAt == nil { ActionWarnings(action, host).turnDestroyedActor() }
-        // Use the time at which the idempotency key was bound, so that the result expires with the key.
-        let time = action.keyBoundAt ?? host.now.rawValue
-        let result = ActionTurn(time: time, value: value.bytes, waits: action.progress.takeEndedWaits())
-        let extra: [TurnOperation] =
-            action.identity.map { [recordedTurns.add(result, named: id, to: $0)] } ?? []
+        action.countTurn(named: name)
+        if action.mustFinish { StepAttempt.allowHandoverDelay(host.kind.options.actionTimeout) }
+        if turn.destroysActor, !action.hasEnded {
+            destroyer = action
+            // A stream has no deadline of its own, and must not keep the address occupied.
+            if action.stream != nil { action.renewDeadline(host) }
+        }
+        // Even an idempotent action cannot start again in a destroyed actor.
+        let needsMark: Bool = action.hasFinalChange || turn.destroysActor
         host.touch()
-        host.record(turn, also: extra) { committed(value.value) }
+        host.record(turn, also: needsMark ? outcomes.mark(action, host) : []) { committed(value.value) }
     }
 
-    /// Begins a wait, or returns the outcome that an earlier execution of the request has recorded.
     func begin(
         _ wait: ActionConditions.Wait, _ host: any TurnHost,
         _ resume: @escaping (Result<Bool, any Error>) -> Void
     ) throws {
-        let action: RunningAction = wait.action
-        guard !action.hasEnded else { throw CancellationError() }
-        if action.progress.recordedWaits == nil {
-            action.progress.recordedWaits = try recordedTurns.waits(of: action.identity)
-        }
-        let reached: ActionProgress.ReachedWait = try action.progress.reach(wait.request)
-        var outcome: Bool? = reached.outcome
+        try requireActor(for: wait.action)
         var commit: ActionConditions.Commit?
-        if let body = wait.request.commit, let turn = reached.turn {
-            commit = { committed in try self.performTurn(turn, of: action, body, host) { _ in committed() } }
-            // Only the turn shows success, because a deploy can add `commit` to a recorded wait.
-            if outcome == true { outcome = nil }
-            if recordedTurn(turn, of: action) != nil { outcome = true }
-        }
-        if let outcome {
-            host.whenCommitted { resume(.success(outcome)) }
-            return
-        }
-        makeConditions().begin(wait, commit: commit, host) { result in
-            if let id = reached.id, case .success(let wasMet) = result {
-                action.progress.waitEnded(id, wasMet: wasMet)
+        if let body = wait.request.commit {
+            commit = { committed in
+                try self.performTurn(wait.request.name, of: wait.action, body, host) { _ in committed() }
             }
-            resume(result)
         }
+        makeConditions().begin(wait, commit: commit, host, resume: resume)
     }
 
     func read(
@@ -332,18 +354,28 @@ final class ActionPart: ActorPart, ActionOwner {
     ) {
         guard !action.hasEnded else { return resume(.failure(CancellationError())) }
         host.touch()
-        let rows = Result { try host.turns.rows(sql, in: .ofAction(action.name)) }
+        let rows = Result<[SQLRow], any Error> {
+            try requireActor(for: action)
+            return try host.turns.rows(sql, in: .ofAction(action.name))
+        }
         host.whenCommitted { resume(rows) }
     }
 
     // MARK: Retention
 
-    static func expiryBlocker(on actor: DescribedActor) throws -> ExpiryBlocker? {
-        if actor.liveActor?.parts.actions.isBusy(at: actor.now) == true { return .request(at: actor.now) }
-        // An interrupted call can wait for a deploy or for the release of a hold.
-        let interrupted = try actor.unfinishedRequests.requests(with: actor.storedItems(.actionTurn))
-        return interrupted.isEmpty ? nil : .request(at: actor.now)
+    static func expiryBlocker(on actor: DescribedActor) -> ExpiryBlocker? {
+        actor.liveActor?.parts.actions.isBusy(at: actor.now) == true ? .request(at: actor.now) : nil
     }
+}
+
+/// Hides the result of a turn from `TurnRunner`, which would count it as stored data.
+private struct TurnValue {
+    let value: any Sendable
+}
+
+/// The error for an action that uses its actor or calls an action after it has destroyed the actor.
+private struct UseAfterDestruction: Error, CustomStringConvertible {
+    var description: String { "the action has destroyed its actor; make the destroying turn its last change" }
 }
 
 extension ActorError {

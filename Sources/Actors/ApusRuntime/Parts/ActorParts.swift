@@ -101,6 +101,16 @@ final class ActorParts {
         refreshTimes()
     }
 
+    /// The running asynchronous actions, streaming actions and `onRequest` handlers.
+    var runningActions: [RunningAction] { actions.runningActions + streaming.runningActions }
+
+    func owner(of action: RunningAction) -> any ActionOwner { action.stream == nil ? actions : streaming }
+
+    /// Returns the request that started the action which a duplicate would join.
+    func runningRequest(withKeyOf request: ActorRequest) -> ActorRequest? {
+        actions.runningRequest(withKeyOf: request) ?? streaming.runningRequest(withKeyOf: request)
+    }
+
     func stop(with error: ActorError, _ host: any PartHost) { visit { $0.stop(with: error, host) } }
 
     func isBusy(at time: Timestamp) -> Bool {

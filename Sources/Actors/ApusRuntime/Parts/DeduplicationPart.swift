@@ -1,3 +1,4 @@
+import Apus
 import ApusActorCore
 import ApusActorData
 import ApusBase
@@ -173,7 +174,7 @@ final class DeduplicationPart: ActorPart {
         guard let key = request.clientKey else { return .accepted }
         _ = try lookUp(key, host)
         if let running {
-            return request.repeats(running.fingerprint(numbers: .byValue)) ? .accepted : .reused
+            return request.repeats(running.fingerprint(numbers: .byValueExceptStrings)) ? .accepted : .reused
         }
         return IdempotencyKeyCheck(request, against: core, at: host.now)
     }
@@ -193,6 +194,8 @@ final class DeduplicationPart: ActorPart {
                 host.replyToRead(request, with: .failure(.idempotencyKeyReused))
                 return .answered
             }
+            // The stored outcome of a running action is provisional, so the duplicate joins that action.
+            if running != nil { return .new }
             if case .message = identity, let call = request.request.hostKey,
                 case .known(let outcome) = try lookUp(call, host)
             {
@@ -200,11 +203,23 @@ final class DeduplicationPart: ActorPart {
             }
             switch try lookUp(identity, host) {
             case .new: return .new
+            case .known(let outcome) where startsAgain(request.request, after: outcome, host): return .new
             case .known(let outcome): return repeatResponse(outcome, to: request, host)
             case .expired: request.reply(.failure(.sessionExpired))
             }
         } catch { request.reply(.failure(error)) }
         return .answered
+    }
+
+    /// Whether the request is for an idempotent action that other code, a restore or an earlier release has
+    /// marked as interrupted.
+    private func startsAgain(
+        _ request: ActorRequest, after outcome: DeduplicationCore.Outcome, _ host: any PartHost
+    ) -> Bool {
+        guard case .action(let name, _) = request.operation, host.kind.idempotentActions.contains(name),
+            case .reply(let bytes) = outcome, case .failure(let error)? = try? ReplyRecord.decode(bytes)
+        else { return false }
+        return error.is(.actionInterrupted)
     }
 
     private func repeatResponse(
@@ -221,7 +236,7 @@ final class DeduplicationPart: ActorPart {
         case .reply(let bytes):
             do {
                 let reply = try ReplyRecord.decode(bytes)
-                host.whenCommitted { request.reply(reply) }
+                host.whenCommitted { request.repeatResponse(reply) }
             } catch {
                 host.logger.error("cannot read a stored response of \(host.address): \(error)")
                 request.reply(.failure(.internalError))
@@ -272,7 +287,7 @@ final class DeduplicationPart: ActorPart {
         let outcome: DeduplicationCore.Outcome = outcome()
         let changes = core.record(
             identity, outcome, acknowledged: request.identity?.acknowledgedSequence ?? 0,
-            fingerprint: isMessageKey ? nil : request.storableFingerprint, at: host.now.rawValue
+            fingerprint: isMessageKey ? nil : request.storableFingerprint(host), at: host.now.rawValue
         ) { host.isUnfinished($0) }
         if identity.isKey { unloadIfFull(host) }
         guard isMessageKey else { return changes.map(TurnOperation.init) }
@@ -297,7 +312,7 @@ final class DeduplicationPart: ActorPart {
     /// Returns the operations that reserve the request's idempotency key, so that no different request can
     /// use it. No response is stored.
     func bindKey(of request: ActorRequest, _ host: any PartHost) throws(ActorError) -> [TurnOperation] {
-        guard let key = request.clientKey, let fingerprint = request.storableFingerprint else {
+        guard let key = request.clientKey, let fingerprint = request.storableFingerprint(host) else {
             return []
         }
         try load(key, host)
@@ -311,12 +326,6 @@ final class DeduplicationPart: ActorPart {
         return changes.map(TurnOperation.init)
     }
 
-    /// When the key of an unfinished request was bound; nil if it is not bound.
-    func bindingTime(of identity: RequestIdentityID, _ host: any PartHost) throws(ActorError) -> UInt64? {
-        try load(identity, host)
-        return core.entry(for: identity).flatMap { $0.outcome == nil ? $0.recordedAt : nil }
-    }
-
     // MARK: Retention
 
     /// The keys outlive the actor in its tombstone.
@@ -325,8 +334,10 @@ final class DeduplicationPart: ActorPart {
 
 extension ActorRequest {
     /// The fingerprint to store with the request's idempotency key, or nil if it has no key.
-    fileprivate var storableFingerprint: RequestFingerprint? {
-        clientKey == nil ? nil : fingerprint(numbers: .byValue)
+    fileprivate func storableFingerprint(_ host: any PartHost) -> RequestFingerprint? {
+        guard clientKey != nil else { return nil }
+        let keepsStrings: Bool = host.admission.version.supports(.literalStringFingerprints)
+        return fingerprint(numbers: keepsStrings ? .byValueExceptStrings : .byValue)
     }
 }
 

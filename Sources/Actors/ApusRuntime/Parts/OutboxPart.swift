@@ -89,6 +89,11 @@ final class OutboxPart: ActorPart {
     /// Returns the operations that store a message as undelivered.
     func storeUndelivered(_ message: UndeliveredMessage, _ host: any PartHost) -> [TurnOperation] {
         host.increment(\.messagesUndelivered)
+        return appendUndelivered(message, host)
+    }
+
+    /// Returns the operations that store a message as the newest undelivered one.
+    func appendUndelivered(_ message: UndeliveredMessage, _ host: any PartHost) -> [TurnOperation] {
         var messages = undeliveredMessages(host)
         unappliedMessages[messages.numbers.upperBound] = message
         let operations = messages.add(message)

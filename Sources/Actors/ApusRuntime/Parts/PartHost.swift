@@ -93,6 +93,15 @@ extension PartHost {
         }
     }
 
+    /// Writes a record only if there are operations, and calls `then` after the commit.
+    func recordIfAny(_ operations: [TurnOperation], _ then: @escaping () -> Void) {
+        if operations.isEmpty {
+            whenCommitted(then)
+        } else {
+            record(operations, then)
+        }
+    }
+
     func flushIfOverLimit() {
         if pendingByteCount > ActorCommit.pendingBytesMax { record([]) {} }
     }

@@ -17,7 +17,7 @@ protocol ActionTask: AnyObject {
 protocol ActionOwner: AnyObject {
     /// Replies to the requests of an action whose code has returned.
     func finish(_ action: RunningAction, _ result: Result<[UInt8], any Error>, _ host: any TurnHost)
-    /// Cancels an action and fails its requests, without waiting for its code.
+    /// Cancels an action and fails its requests, without waiting for its code. Call it between turns.
     func fail(_ action: RunningAction, _ error: ActorError, _ host: any PartHost)
 }
 
@@ -25,16 +25,20 @@ protocol ActionOwner: AnyObject {
 ///
 /// `@unchecked Sendable`: the mutable state is used only on the actor's shard.
 final class RunningAction: @unchecked Sendable {
+    private static let turnNameBytesMax: Int = 128
+
     let name: String
     /// A sequence number that is unique within this activation of the actor.
     let number: UInt64
     /// The identity for deduplication; nil if a retry of the request cannot be recognized.
     let identity: RequestIdentityID?
-    /// When the idempotency key was bound, in microseconds since 1970; nil if no key is bound.
-    var keyBoundAt: UInt64?
+    /// Whether a retry starts the action again even after a change.
+    let isIdempotent: Bool
+    /// When this action began, or else the outermost action whose nested calls have led to it.
+    let outermostStart: Timestamp
     let scheduledAt: Timestamp?
     private(set) var deadline: Timestamp
-    private let originalDeadline: Timestamp
+    private var originalDeadline: Timestamp
     /// The values of `HostSettings.pauseBaseline` and `PartHost.readWaitTime` at the start.
     private let pauseBaseline: UInt64
     private let readBaseline: Duration
@@ -52,7 +56,13 @@ final class RunningAction: @unchecked Sendable {
     var span: TraceSpan?
     /// Whether the action has ended. If its code is still running, it can no longer change the actor.
     private(set) var hasEnded = false
-    var progress: ActionProgress = ActionProgress()
+    /// The number of turns that the action has committed, and of actions that it has called (A11).
+    private(set) var changeCount: Int = 0
+    private var lastTurn: String?
+    /// Whether `onRequest` has returned, so that only its response remains to be sent.
+    var hasResponded: Bool = false
+    /// Whether that response is complete, so that no later change may replace it with an interruption.
+    var hasCompleteResponse: Bool = false
 
     init(
         _ name: String, for request: ShardRequest, number: UInt64, stream: StreamStart? = nil,
@@ -71,9 +81,10 @@ final class RunningAction: @unchecked Sendable {
             case .http(let raw): raw
             default: nil
             }
-        // Disable deduplication when a client resumes a streamed reply. The handler then skips earlier turns,
-        // so its turns would not match the stored results.
+        // A resumed stream is a new request, whose key may have the outcome of the interrupted one.
         identity = stream?.position == nil ? request.request.identity?.identityInActor : nil
+        isIdempotent = httpRequest == nil && host.kind.idempotentActions.contains(name)
+        outermostStart = identity?.startOfOutermostAction ?? host.now
         scheduledAt = request.scheduledAt
         requests = [request]
     }
@@ -82,7 +93,40 @@ final class RunningAction: @unchecked Sendable {
     var subject: String { httpRequest == nil ? "action \(name)" : name }
     /// The parent trace context for the action's turns and calls.
     var trace: TraceContext? { span?.trace }
-    var hasTurns: Bool { !progress.turns.isEmpty }
+    var isStreamAction: Bool { stream != nil && httpRequest == nil }
+    var isResumed: Bool { isStreamAction && stream?.position != nil }
+    /// Whether the action has made a change that a retry must not repeat.
+    var hasFinalChange: Bool { changeCount > 0 && !isIdempotent }
+    /// Whether an interruption would be final, because the action has such a change and has not returned.
+    var mustFinish: Bool { hasFinalChange && !hasResponded }
+
+    func countCall() { changeCount += 1 }
+
+    func countTurn(named name: String?) {
+        changeCount += 1
+        lastTurn = name?.prefix(bytes: Self.turnNameBytesMax)
+    }
+
+    func interruption(by cause: ActorError.Code = .actorMoved) -> ActorError {
+        .actionInterrupted(subject, by: cause, changeCount: changeCount, lastTurn: lastTurn)
+    }
+
+    /// Returns the error for the action's requests when the actor stops with `error`.
+    ///
+    /// A caller that retries after a node's error keeps that error. Its retry finds out whether the last
+    /// change was committed.
+    func error(forStopWith error: ActorError) -> ActorError {
+        guard mustFinish else { return error }
+        let progress: StreamProgress = requests[0].request.stream?.progress ?? .none
+        let canRetry: Bool = progress == .resumable || identity != nil && progress != .unresumable
+        return error.isNodeError && canRetry ? error : interruption(by: error.typedCode)
+    }
+
+    /// Gives the action a full timeout from now on.
+    func renewDeadline(_ host: any PartHost) {
+        deadline = host.now + host.kind.options.actionTimeout
+        originalDeadline = deadline
+    }
 
     /// Returns whether the action has timed out, after extending its deadline by pauses and waits for reads.
     func isOverdue(at time: Timestamp, _ host: any PartHost) -> Bool {
@@ -103,4 +147,19 @@ final class RunningAction: @unchecked Sendable {
     }
 
     func reply(_ result: Result<ActorReply, ActorError>) { for request in requests { request.reply(result) } }
+}
+
+extension RequestIdentityID {
+    /// The start of the outermost action if this is the key of a nested call, and otherwise nil.
+    var startOfOutermostAction: Timestamp? {
+        numbers(after: Self.nestedCallKeyPrefix).map { Timestamp(rawValue: $0.0) }
+    }
+}
+
+extension ActionOwner {
+    func timeOut(_ action: RunningAction, _ host: any PartHost) {
+        let task: (any ActionTask)? = action.task
+        fail(action, .actionTimedOut(action.name, after: "\(host.kind.options.actionTimeout)"), host)
+        task?.abandon()
+    }
 }

@@ -14,7 +14,8 @@ protocol ScheduleHost: TurnHost {
     var mayFireSchedules: Bool { get }
     /// The actor's original ID. Unlike `id`, it is preserved when a destroyed actor is restored.
     var originalID: UInt64 { get }
-    var recordedTurns: RecordedTurns { get }
+    /// Whether an asynchronous action may have stored an outcome for a request.
+    func hasOutcome(_ request: RequestIdentityID) -> Bool
     /// Prepares a request from the actor to itself, and returns a closure that performs it. `done` is called
     /// between turns.
     func prepareOwnRequest(
@@ -268,11 +269,14 @@ final class SchedulePart: ActorPart {
         case .pass(let changes): host.record(changes.operations) {}
         case .fire(let firing, let changes):
             host.increment(\.firings)
-            if host.kind.asyncActions.contains(firing.action) {
+            // A deploy can have made the action synchronous after an earlier attempt. Only a stored firing,
+            // which does not advance its schedule, has one.
+            let hasOutcome: () -> Bool = {
+                changes.isEmpty && host.hasOutcome(.key(self.key(of: firing, host)))
+            }
+            if host.kind.asyncActions.contains(firing.action) || hasOutcome() {
                 begin(firing, changes.operations, host)
             } else {
-                host.recordedTurns.warnIfCommitted(
-                    by: .key(key(of: firing, host)), beforeSynchronous: firing.action, host)
                 perform(firing, changes.operations, host)
             }
         }
@@ -310,26 +314,40 @@ final class SchedulePart: ActorPart {
     }
 
     /// Records the start of an asynchronous action, and performs it as a request with an idempotency key.
-    /// After a crash, the action therefore continues after its completed turns (A13).
+    /// After a crash, the action therefore starts again only if it has made no change (A11).
     private func begin(_ firing: Firing, _ advance: [TurnOperation], _ host: any ScheduleHost) {
         let key: String = key(of: firing, host)
         let request = ActorRequest(
             target: host.address, operation: .action(firing.action, input: Payload(firing.input)),
             identity: .key(key))
-        let work = firing.keySeed ?? firing.workID.map { $0 + key.utf8 }
+        let work: [UInt8]? = workID(of: firing, host)
         let perform = host.prepareOwnRequest(request, scheduledAt: firing.dueTime, workID: work) {
             self.handleResult(firing, $0, host)
         }
         host.record(advance + table.markStarted(firing).operations, perform)
     }
 
-    private func key(of firing: Firing, _ host: any ScheduleHost) -> String {
+    /// The bytes from which the idempotency key of a firing's action is derived.
+    private func workID(of firing: Firing, _ host: any ScheduleHost) -> [UInt8]? {
+        firing.keySeed ?? firing.workID.map { $0 + key(of: firing, host).utf8 }
+    }
+
+    /// Returns the seed that gives a new firing the idempotency key of a failed one, if it can be stored.
+    func keySeed(repeating failed: Firing, _ host: any ScheduleHost) -> [UInt8]? {
+        guard host.admission.version.supports(.repeatedActionKeys) else { return nil }
+        // Before format version 11, a failed firing kept only the fields from which its key was derived.
+        var original: Firing = failed
+        original.keyIncludesWorkID = true
+        return workID(of: original, host)
+    }
+
+    func key(of firing: Firing, _ host: any ScheduleHost) -> String {
         let actor: UInt64 = firing.keyIncludesWorkID ? host.originalID : host.id.rawValue
         return "\(RequestIdentityID.firingKeyPrefix)\(actor) \(firing.number)"
     }
 
     private func handleResult(
-        _ firing: Firing, _ result: Result<ActorReply, ActorError>, _ host: any PartHost
+        _ firing: Firing, _ result: Result<ActorReply, ActorError>, _ host: any ScheduleHost
     ) {
         guard host.isActive else { return table.interrupt(firing) }
         switch result {
@@ -340,11 +358,20 @@ final class SchedulePart: ActorPart {
         where error.isMoveOrReload || error == .stopping || error == .stoppingBeforeStart:
             table.interrupt(firing)
         case .failure(let error):
-            let reason: String =
-                error.metadata[Self.causeKey] ?? "\(error.group).\(error.code): \(error.message)"
-            host.record(end(firing, .failed(reason), host)) {}
+            var failed: Firing = firing
+            if host.admission.version.supports(.repeatedActionKeys), let seed = workID(of: firing, host) {
+                failed.keySeed = seed
+                failed.hasChanged = error.followsChange == true || error.is(.actionInterrupted)
+            }
+            host.record(end(failed, .failed(Self.reason(for: error)), host)) {}
         }
         host.deadlinesChanged()
+    }
+
+    private static func reason(for error: ActorError) -> String {
+        let text: String = "\(error.group).\(error.code): \(error.message)"
+        guard let cause = error.metadata[causeKey] else { return text }
+        return error.is(.actionInterrupted) ? "\(text); \(cause)" : cause
     }
 
     func end(_ firing: Firing, _ outcome: Firing.Outcome, _ host: any PartHost) -> [TurnOperation] {

@@ -15,8 +15,8 @@ protocol StreamingHost: ActionHost {
 /// Runs handlers with streamed replies: streaming actions and `onRequest`.
 ///
 /// A handler runs like an asynchronous action, and `ActionPart` performs its turns. Unlike an action, it has
-/// no timeout once its reply has started, it is cancelled when the reader disconnects, and its reply is not
-/// stored. A retried request runs the handler again, reusing the stored turn results.
+/// no timeout once its reply has started, and it is cancelled when the reader disconnects. Until `onRequest`
+/// returns, it is an ordinary action: it outlasts a disconnect, and a duplicate joins it.
 final class StreamingPart: ActorPart, ActionOwner {
     typealias Resume = (Result<Void, any Error>) -> Void
 
@@ -24,6 +24,7 @@ final class StreamingPart: ActorPart, ActionOwner {
         let action: RunningAction
         var credit: Int
         var hasStarted = false
+        var hasLostReader: Bool = false
         /// The reply parts that wait for flow-control credit, each with the closure that resumes its task.
         var blockedParts: Deque<(part: ReplyPart, resume: Resume)> = []
 
@@ -36,9 +37,8 @@ final class StreamingPart: ActorPart, ActionOwner {
     private var streams: [UInt64: Stream] = [:]
     /// The streams whose replies have not started, in deadline order. Started streams are removed lazily.
     private var unstartedStreams: Deque<Stream> = []
+    /// The streaming actions, and the `onRequest` handlers that have not returned.
     private var actionsByIdentity: [RequestIdentityID: RunningAction] = [:]
-    /// Finished requests whose stored turn results must be deleted after the retention period, oldest first.
-    private var finishedRequests: Deque<(identity: RequestIdentityID, time: Timestamp)> = []
     private let actions: ActionPart
 
     init(_ actions: ActionPart) { self.actions = actions }
@@ -48,11 +48,26 @@ final class StreamingPart: ActorPart, ActionOwner {
 
     // MARK: Starting
 
+    /// Returns the request that started an `onRequest` handler with the same identity, until it returns.
+    func runningRequest(withKeyOf request: ActorRequest) -> ActorRequest? {
+        joinableHandler(for: request)?.requests[0].request
+    }
+
+    private func joinableHandler(for request: ActorRequest) -> RunningAction? {
+        guard !actionsByIdentity.isEmpty, let identity = request.identity?.identityInActor,
+            let action = actionsByIdentity[identity], action.httpRequest != nil
+        else { return nil }
+        return action
+    }
+
     func start(_ name: String, _ input: Payload, _ request: ShardRequest, _ host: any StreamingHost) {
         guard let reply = request.request.stream else { return request.reply(.failure(.streamRequired)) }
         guard reply.progress != .unresumable else { return request.reply(.failure(.streamInterrupted)) }
+        if let handler = joinableHandler(for: request.request) {
+            handler.requests.append(request)
+            return
+        }
         guard streams.count < host.settings.waitersMax else { return request.reply(.failure(.overloaded)) }
-        expireTurnResults(host)
         let number = actions.takeNumber()
         let start = reply.attach(host.onShard { self.handle($0, for: number, host) })
         let action = RunningAction(name, for: request, number: number, stream: start, host)
@@ -60,8 +75,8 @@ final class StreamingPart: ActorPart, ActionOwner {
         if let identity = action.identity,
             let earlier = actionsByIdentity.updateValue(action, forKey: identity)
         {
-            // Replace the earlier attempt. A retry cannot join it, because it would miss the parts already
-            // sent.
+            // Replace the earlier attempt, which is idempotent or has made no change. A retry cannot join it,
+            // because it would miss the parts already sent.
             fail(earlier, .streamInterrupted, host)
         }
         let stream = Stream(action, credit: start.credit)
@@ -81,13 +96,31 @@ final class StreamingPart: ActorPart, ActionOwner {
             })
     }
 
-    private func expireTurnResults(_ host: any PartHost) {
-        while let first = finishedRequests.first,
-            first.time.rawValue &+ DeduplicationCore.retentionMicros < host.now.rawValue
-        {
-            finishedRequests.removeFirst()
-            host.recordInBatches(actions.recordedTurns.delete(of: first.identity))
+    /// Stores the response that `onRequest` has returned, and passes it to the duplicates that have joined.
+    /// The handler's task then sends it to the first request.
+    /// - Parameter response: Nil if the body is streamed, which only the first request can receive.
+    func didRespond(with response: RecordedResponse?, _ action: RunningAction, _ host: any StreamingHost) {
+        guard let stream = streams[action.number] else { return }
+        let duplicates: [ShardRequest] = Array(action.requests.dropFirst())
+        action.requests.removeLast(duplicates.count)
+        forgetIdentity(of: action)
+        let hasChanged: Bool = action.mustFinish
+        action.hasResponded = true
+        action.hasCompleteResponse = response != nil
+        var operations: [TurnOperation] = []
+        let isStored: Bool = hasChanged && action.identity != nil
+        if isStored, host.admission.version.supports(.recordedResponses), let reply = response?.storedReply {
+            operations = actions.outcomes.store(.success(reply), of: action, host)
         }
+        if let response {
+            host.recordIfAny(operations) { for request in duplicates { response.send(to: request) } }
+        } else if hasChanged {
+            let error: ActorError = action.interruption(by: .streamInterrupted)
+            host.whenCommitted { for request in duplicates { request.reply(.failure(error)) } }
+        } else {
+            for request in duplicates { start(action.name, .null, request, host) }
+        }
+        if stream.hasLostReader { fail(action, .streamInterrupted, host) }
     }
 
     // MARK: Flow control
@@ -111,6 +144,8 @@ final class StreamingPart: ActorPart, ActionOwner {
         case .credit(let credit):
             stream.credit += credit
             send(stream, host)
+        case .closed where stream.action.httpRequest != nil && !stream.action.hasResponded:
+            stream.hasLostReader = true
         case .closed: fail(stream.action, .streamInterrupted, host)
         }
     }
@@ -130,37 +165,44 @@ final class StreamingPart: ActorPart, ActionOwner {
 
     func finish(_ action: RunningAction, _ result: Result<[UInt8], any Error>, _ host: any TurnHost) {
         guard !action.hasEnded else { return }
-        if case .success = result { actions.warnOfBypassedTurns(of: action, host) }
-        let reply = result.map { ActorReply.output(Payload($0)) }
-            .mapError { host.turns.publicError($0, of: action.subject) }
-        end(action, reply, cancelling: false, host)
+        switch result {
+        case .success(let output): end(action, .success(.output(Payload(output))), cancelling: false, host)
+        case .failure(let cause):
+            let failure: ActionOutcomes.Failure = actions.outcomes.failure(of: action, throwing: cause, host)
+            end(action, .failure(failure.error), recording: failure.operations, cancelling: false, host)
+        }
     }
 
     func fail(_ action: RunningAction, _ error: ActorError, _ host: any PartHost) {
-        end(action, .failure(error), cancelling: true, host)
+        guard !action.hasEnded else { return }
+        let failure: ActionOutcomes.Failure = actions.outcomes.failure(of: action, interruptedBy: error, host)
+        end(action, .failure(failure.error), recording: failure.operations, cancelling: true, host)
     }
 
     private func end(
-        _ action: RunningAction, _ reply: Result<ActorReply, ActorError>, cancelling: Bool,
-        _ host: any PartHost
+        _ action: RunningAction, _ reply: Result<ActorReply, ActorError>,
+        recording operations: [TurnOperation] = [], cancelling: Bool, _ host: any PartHost
     ) {
         guard remove(action, cancelling: cancelling) else { return }
-        if let identity = action.identity, action.hasTurns { finishedRequests.append((identity, host.now)) }
         host.touch()
         host.markUsedByAction()
         host.deadlinesChanged()
-        host.whenCommitted { action.reply(reply) }
+        host.recordIfAny(operations) { action.reply(reply) }
+        actions.didEnd(action)
     }
 
     private func remove(_ action: RunningAction, cancelling: Bool) -> Bool {
         guard let stream = streams.removeValue(forKey: action.number) else { return false }
-        if let identity = action.identity, actionsByIdentity[identity] === action {
-            actionsByIdentity[identity] = nil
-        }
-        action.close(cancelling: cancelling)
+        forgetIdentity(of: action)
+        actions.close(action, cancelling: cancelling)
         trimUnstarted()
         for blocked in stream.blockedParts { blocked.resume(.failure(CancellationError())) }
         return true
+    }
+
+    private func forgetIdentity(of action: RunningAction) {
+        guard let identity = action.identity, actionsByIdentity[identity] === action else { return }
+        actionsByIdentity[identity] = nil
     }
 
     private func trimUnstarted() {
@@ -175,9 +217,7 @@ final class StreamingPart: ActorPart, ActionOwner {
 
     func timerFired(at time: Timestamp, _ host: any PartHost) {
         while let action = unstartedStreams.first?.action, action.isOverdue(at: time, host) {
-            let task = action.task
-            fail(action, .actionTimedOut(action.name, after: "\(host.kind.options.actionTimeout)"), host)
-            task?.abandon()
+            timeOut(action, host)
         }
     }
 
@@ -186,7 +226,10 @@ final class StreamingPart: ActorPart, ActionOwner {
     func stop(with error: ActorError, _ host: any PartHost) {
         // Replace `nodeStopping` with `moved`, so that readers resume at the next owner. `nodeStopping` would
         // wrongly imply that the request never ran.
-        for action in runningActions { fail(action, error.is(.nodeStopping) ? .moved : error, host) }
+        let cause: ActorError = error.is(.nodeStopping) ? .moved : error
+        for action in runningActions where !actions.outlives(error, action) {
+            end(action, .failure(action.error(forStopWith: cause)), cancelling: true, host)
+        }
     }
 
     func epochEnded() { for action in runningActions { _ = remove(action, cancelling: true) } }

@@ -68,6 +68,13 @@ struct Deactivation: ActorProcedure {
     func beginUnload() {
         run.close(isCancelled: !run.isWaiting)
         let tasks = run.tasks
+        guard parts.actions.destroyer != nil else { return unload(after: tasks) }
+        // The action that has destroyed the actor can still return its answer.
+        parts.actions.onDestroyerEnd = { unload(after: tasks) }
+        actor.deadlinesChanged()
+    }
+
+    private func unload(after tasks: [Task<Void, Never>]) {
         actor.whenCommitted {
             guard !tasks.isEmpty else { return partition.actors.unload(actor) }
             actor.partition.timers.schedule(actor.id, at: shard.reading.wall.rawValue + Self.timeoutMicros)
@@ -78,10 +85,24 @@ struct Deactivation: ActorProcedure {
         }
     }
 
+    /// Handles the timer of an actor that is no longer active.
+    func timerFired() {
+        guard let action = parts.actions.destroyer else { return abandonTasks() }
+        let now: Timestamp = actor.now
+        parts.actions.timerFired(at: now, actor)
+        if !action.hasEnded, action.isOverdue(at: now, actor) {
+            parts.owner(of: action).timeOut(action, actor)
+        }
+        guard !action.hasEnded, let next = parts.actions.deadline else { return }
+        let time: UInt64 = partition.clock.wallTime(of: next.rawValue)
+        actor.armedDeadline = time
+        partition.timers.schedule(actor.id, at: time)
+    }
+
     /// Cancels the remaining tasks of an actor that is being unloaded, and unloads it without waiting for
     /// them.
     func abandonTasks() {
-        guard case .leaving = actor.lifecycle else { return }
+        guard case .leaving = actor.lifecycle, parts.actions.destroyer == nil else { return }
         run.tasks.forEach(actor.cancel)
         // Unload only after the commit, because pending responses use the actor's `ActorSlot` until then.
         shard.whenCommitted(partition, .call { partition.actors.unload(actor) })
@@ -155,9 +176,11 @@ struct Deactivation: ActorProcedure {
         if !isByHand { shard.counters.quarantines += 1 }
         actor.lifecycle.leave(.unload)
         // Do not cancel quarantined code: its cancellation handlers could trap or block too.
-        for request in parts.actions.abandonAll(cancelling: isByHand) where !partition.calls.suspend(request)
-        {
-            actor.whenCommitted { request.reply(.failure(rejection)) }
+        for action in parts.actions.abandonAll(cancelling: isByHand) {
+            let error: ActorError = action.error(forStopWith: rejection)
+            for request in action.requests where action.mustFinish || !partition.calls.suspend(request) {
+                actor.whenCommitted { request.reply(.failure(error)) }
+            }
         }
         parts.stop(with: rejection, actor)
         rejectSenders(rejection)
@@ -254,23 +277,14 @@ struct Deactivation: ActorProcedure {
 
     func outcomesOfRunningActions() -> [TurnOperation] {
         var extra: [TurnOperation] = []
-        // Store a `destroyed` outcome for each running action, so that a retry receives the same error.
-        for action in parts.actions.runningActions + parts.streaming.runningActions {
-            if let identity = action.identity {
+        // Store a `destroyed` outcome for each running action, so that a retry receives the same error. An
+        // action with changes already has its outcome.
+        for action in parts.runningActions where action !== parts.actions.destroyer {
+            if let identity = action.identity, !action.mustFinish, !action.hasResponded {
                 extra += parts.deduplication.storeOutcome(identity, .destroyed, actor)
             }
         }
-        for call in interruptedCalls() { extra += parts.deduplication.storeOutcome(call, .destroyed, actor) }
-        return extra
-    }
-
-    /// Returns the stored calls that have committed turns and no outcome. They are not running if the actor
-    /// is parked or has just been loaded, but must not repeat those turns in a new actor.
-    private func interruptedCalls() -> [RequestIdentityID] {
-        // A failed read must not prevent the deletion of a damaged actor.
-        let turns: [StoredItem] = (try? actor.storage.items(in: .actionTurn)) ?? []
-        let calls: [RequestIdentityID] = (try? UnfinishedRequests(of: actor).requests(with: turns)) ?? []
-        return calls.filter { (try? parts.deduplication.lookUp($0, actor)) == .new }
+        return extra + parts.actions.outcomes.marksForTombstone(actor)
     }
 
     /// Writes a tombstone as the first record of an actor that was never created. It stores that `request`

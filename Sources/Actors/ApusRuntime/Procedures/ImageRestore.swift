@@ -1,3 +1,4 @@
+import Apus
 import ApusActorCore
 import ApusActorData
 import ApusBase
@@ -87,6 +88,7 @@ struct ImageRestore: ActorProcedure {
                 item.space == .message
                 ? parts.queues.adopt(try QueuedMessage.decode(item.body), actor)
                 : [.put(item.space, id: item.id, item.body)]
+            if item.space == .schedule { operations += try interruptFiring(in: item) }
         }
         // Undelivered messages are not part of an image, so the actor keeps its own and their mark.
         operations.removeAll { $0 == UndeliveredMessages.attentionMark }
@@ -109,6 +111,23 @@ struct ImageRestore: ActorProcedure {
         partition.actors.unreadableActors[actor.id] = nil
         actor.lifecycle.leave()
         unloadWhenCommitted()
+    }
+
+    /// Returns the operations that fail an unfinished asynchronous firing. The image lacks the outcome of its
+    /// request, which would show whether its action had made a change.
+    private func interruptFiring(in item: ActorImage.Item) throws -> [TurnOperation] {
+        var table = ScheduleTable()
+        try table.restore(id: item.id, value: item.body)
+        guard let firing = table.firings.first, firing.outcome == .running,
+            actor.kind.asyncActions.contains(actor.kind.storedNames.action(firing.action))
+        else { return [] }
+        var error = ActorError(
+            .actionInterrupted,
+            "action \(firing.action) had not finished when the backup was made, and may have made changes",
+            metadata: ["cause": "restore"])
+        error.followsChange = true
+        let request: RequestIdentityID = .key(parts.schedules.key(of: firing, actor))
+        return parts.deduplication.storeOutcome(request, .result(.failure(error)), actor)
     }
 
     /// Restores the state, input and run record from a backup image's header, and deletes the items that the

@@ -128,7 +128,7 @@ struct ManagementCommand {
             try requireRunnableCode()
             let actions = RepeatedActions(kinds: actor.shard.kinds)
             return try RecoveryCommands(commands: commands).recover(
-                warningOf: actions, resume: resume, retryLater: retryInLaterRound)
+                checking: actions, resume: resume, retryLater: retryInLaterRound)
         case .retry: return try commands.retryNow()
         case .failStep(let name): return try steps.fail(name)
         case .completeStep(let name, let result): return try steps.complete(name, with: result)
@@ -137,7 +137,8 @@ struct ManagementCommand {
         case .resendUndelivered:
             return try result {
                 try undelivered.resend(
-                    request, noteCommand: noteCommand, deferUntilApplied: deferUntilApplied)
+                    request, repeatsChanges: steering.options.contains(.repeatChanges),
+                    noteCommand: noteCommand, deferUntilApplied: deferUntilApplied)
             }
         case .discardUndelivered where steering.isPreview: return try messages.previewDiscard()
         case .discardUndelivered: return try result(of: undelivered.discard)

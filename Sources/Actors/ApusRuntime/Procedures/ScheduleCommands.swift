@@ -87,7 +87,16 @@ struct ScheduleCommands {
     func run() throws -> RunCommandResult {
         guard part.table[name] != nil || hasEndedWithFailure else { return try reportAbsence() }
         let now: Timestamp = actor.now
-        let operations: [TurnOperation] = part.update { $0.addFiring(of: name, at: now) }
+        var seed: [UInt8]?
+        if let failed = part.table.repeatedFailure(of: name) {
+            let isAsynchronous: Bool = actor.kind.asyncActions.contains(failed.action)
+            if failed.hasChanged ?? isAsynchronous, !steering.options.contains(.repeatChanges) {
+                throw ActorError.repeatRequired(
+                    "the last firing of \(subject)", isCertain: failed.hasChanged != nil)
+            }
+            if isAsynchronous { seed = part.keySeed(repeating: failed, actor) }
+        }
+        let operations: [TurnOperation] = part.update { $0.addFiring(of: name, at: now, keySeed: seed) }
         return record(operations, runDetail, otherwise: "a firing of \(subject) has not finished yet")
     }
 
@@ -96,11 +105,6 @@ struct ScheduleCommands {
         if part.table.repeatableFailure(of: name) != nil { detail += " with the input of the failed firing" }
         detail += "; `apus schedules show` lists its outcome"
         if part.table[name]?.isOneTime == true { detail += "; the schedule also fires at its due time" }
-        if let failed = part.table.statuses[name].failedFiring,
-            actor.kind.asyncActions.contains(failed.action)
-        {
-            detail += Remedy.newFiringWarning
-        }
         return detail
     }
 

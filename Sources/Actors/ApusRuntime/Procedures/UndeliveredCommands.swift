@@ -1,4 +1,5 @@
 import ApusActorCore
+import ApusActorData
 import ApusBase
 import ApusProtocol
 
@@ -12,6 +13,15 @@ struct UndeliveredCommands {
         case sending(Resend)
         /// A command that is repeated after the last batch, and then responds with `detail`.
         case awaitingEnd(detail: String)
+    }
+
+    /// The oldest undelivered messages, for one record.
+    private struct Batch {
+        var messages: [ActorMessage] = []
+        /// The calls that failed after a change. They return to the list, as if they had failed again.
+        var refusedCalls: [UndeliveredMessage] = []
+
+        var count: Int { messages.count + refusedCalls.count }
     }
 
     private static let nothingToDo: String = "the actor has no undelivered messages"
@@ -30,11 +40,13 @@ struct UndeliveredCommands {
     /// - Parameter deferUntilApplied: Repeats the command later, unless the state store is up to date.
     /// - Parameter noteCommand: Adds the command to the run record, without a response.
     func resend(
-        _ request: ShardRequest, noteCommand: (_ detail: String) -> Void, deferUntilApplied: () -> Bool
+        _ request: ShardRequest, repeatsChanges: Bool, noteCommand: (_ detail: String) -> Void,
+        deferUntilApplied: () -> Bool
     ) throws -> String? {
         try outbox.loadUndelivered(actor)
         switch request.resendStage {
-        case nil: return try beginResend(request, noteCommand, deferUntilApplied)
+        case nil:
+            return try beginResend(request, repeatsChanges: repeatsChanges, noteCommand, deferUntilApplied)
         case .sending(let resend): try continueResend(resend, request, deferUntilApplied)
         case .awaitingEnd(let detail): actor.record(recordCommand(detail))
         }
@@ -42,7 +54,8 @@ struct UndeliveredCommands {
     }
 
     private func beginResend(
-        _ request: ShardRequest, _ noteCommand: (String) -> Void, _ deferUntilApplied: () -> Bool
+        _ request: ShardRequest, repeatsChanges: Bool, _ noteCommand: (String) -> Void,
+        _ deferUntilApplied: () -> Bool
     ) throws -> String? {
         let hasEarlierResend = try resends.resumeResend(of: actor.id)
         if hasEarlierResend {
@@ -53,20 +66,29 @@ struct UndeliveredCommands {
         }
         let numbers = outbox.undeliveredMessages(actor).numbers
         guard !numbers.isEmpty else { return Self.nothingToDo }
-        guard let batch = try oldestBatch(of: numbers, deferUntilApplied) else { return nil }
-        try actor.checkRoom(for: batch)
+        guard let batch = try oldestBatch(of: numbers, repeatsChanges: repeatsChanges, deferUntilApplied)
+        else {
+            return nil
+        }
+        guard batch.refusedCalls.count < numbers.count else {
+            let isCertain: Bool = batch.refusedCalls.allSatisfy { $0.failure?.followsChange == true }
+            throw ActorError.repeatRequired("each undelivered call", isCertain: isCertain)
+        }
+        try actor.checkRoom(for: batch.messages)
         let posted = post(batch)
-        // The later batches are not read yet.
-        let mayRepeatTurns: Bool = batch.count < numbers.count || batch.contains(where: callsAsyncAction)
-        let warning: String = mayRepeatTurns ? Remedy.resentActionWarning : ""
-        let detail: String = "\(Self.subject(numbers.count)) sent again" + warning
+        var detail: String = "\(Self.subject(numbers.count - batch.refusedCalls.count)) sent again"
+        if !batch.refusedCalls.isEmpty {
+            detail += "; calls that failed after a change stay undelivered unless you pass --repeat"
+        }
         guard batch.count < numbers.count else {
             actor.record(RunChange(operations: posted.operations) + recordCommand(detail))
             return nil
         }
         // The request may end before the last batch, so record its author now.
         noteCommand("began to resend \(numbers.count) messages")
-        let resend = Resend(address: actor.address, sender: actor.id, endNumber: numbers.upperBound)
+        let resend = Resend(
+            address: actor.address, sender: actor.id, endNumber: numbers.upperBound,
+            repeatsChanges: repeatsChanges)
         actor.record(posted.operations + resends.insertion(of: resend)) {}
         guard !actor.commit.isDiscarded else { return nil }
         request.resendStage = .awaitingEnd(detail: detail)
@@ -77,9 +99,10 @@ struct UndeliveredCommands {
         return nil
     }
 
-    private func callsAsyncAction(_ message: ActorMessage) -> Bool {
-        guard case .call(let action, _) = message.content else { return false }
-        return RepeatedActions(kinds: actor.shard.kinds).mayBeAsynchronous(action, of: message.target)
+    private func followsChange(_ message: UndeliveredMessage) -> Bool {
+        guard case .call(let action, _) = message.content, let error = message.failure else { return false }
+        return RepeatedActions(kinds: actor.shard.kinds).followsChange(
+            error, calling: action, of: message.target)
     }
 
     private func continueResend(
@@ -87,7 +110,9 @@ struct UndeliveredCommands {
     ) throws {
         guard resend.sender == actor.id else { throw ActorError.destroyed(actor.address) }
         let numbers = outbox.undeliveredMessages(actor).numbers.clamped(to: 0..<resend.endNumber)
-        guard let batch = try oldestBatch(of: numbers, deferUntilApplied) else { return }
+        guard
+            let batch = try oldestBatch(of: numbers, repeatsChanges: resend.repeatsChanges, deferUntilApplied)
+        else { return }
         let posted = post(batch)
         guard batch.count < numbers.count else {
             actor.record(posted.operations + [resends.deletion(of: resend)]) {
@@ -105,12 +130,13 @@ struct UndeliveredCommands {
 
     /// Moves the oldest messages to the outbox, and returns the last number of each stream.
     private func post(
-        _ batch: [ActorMessage]
+        _ batch: Batch
     ) -> (operations: [TurnOperation], lastNumbers: [PartitionID: UInt64]) {
-        let posts = batch.map(actor.partition.outbox.post)
-        let deletions = batch.isEmpty ? [] : outbox.removeUndelivered(batch.count)
+        let posts = batch.messages.map(actor.partition.outbox.post)
+        let deletions = batch.count == 0 ? [] : outbox.removeUndelivered(batch.count)
+        let returns: [TurnOperation] = batch.refusedCalls.flatMap { outbox.appendUndelivered($0, actor) }
         let lastNumbers = Dictionary(posts.map { ($0.destination, $0.number) }, uniquingKeysWith: max)
-        return (posts.map(\.operation) + deletions, lastNumbers)
+        return (posts.map(\.operation) + deletions + returns, lastNumbers)
     }
 
     func discard() throws(ActorError) -> String? {
@@ -124,9 +150,9 @@ struct UndeliveredCommands {
 
     /// Returns the messages for one record, or nil if the command must wait for the state store.
     private func oldestBatch(
-        of numbers: Range<UInt64>, _ deferUntilApplied: () -> Bool
-    ) throws -> [ActorMessage]? {
-        var batch: [ActorMessage] = []
+        of numbers: Range<UInt64>, repeatsChanges: Bool, _ deferUntilApplied: () -> Bool
+    ) throws -> Batch? {
+        var batch = Batch()
         var bytes = 0
         for number in numbers.prefix(UndeliveredMessages.batchCountMax) {
             guard bytes < UndeliveredMessages.batchBytesMax else { break }
@@ -135,8 +161,16 @@ struct UndeliveredCommands {
                 guard isDeferred else { throw WireError.invalid("an undelivered message is missing") }
                 return nil
             }
-            let message = actor.unawaitedMessage(kept.content, to: kept.target, in: nil)
-            batch.append(message)
+            var message = actor.unawaitedMessage(kept.content, to: kept.target, in: nil)
+            if actor.admission.version.supports(.repeatedActionKeys) {
+                message.repeatedWorkID = kept.failure?.workID
+            }
+            if repeatsChanges || !followsChange(kept) {
+                batch.messages.append(message)
+            } else {
+                batch.refusedCalls.append(kept)
+                bytes += kept.error.count
+            }
             bytes += message.byteCount
         }
         return batch
@@ -144,5 +178,12 @@ struct UndeliveredCommands {
 
     private static func subject(_ count: Int) -> String {
         count == 1 ? "1 message was" : "\(count) messages were"
+    }
+}
+
+extension UndeliveredMessage {
+    fileprivate var failure: ActorError? {
+        guard case .failure(let failure)? = try? ReplyRecord.decode(error) else { return nil }
+        return failure
     }
 }

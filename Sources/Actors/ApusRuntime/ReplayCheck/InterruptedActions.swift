@@ -4,16 +4,16 @@ import ApusActorData
 import ApusBase
 import ApusStorage
 
-/// The actions of an actor's unfinished calls and firings that have committed turns. A client's request is
-/// omitted, because the name of its action is not stored.
+/// An actor's unfinished calls and firings whose turns a release up to 0.11 has stored. This release fails
+/// them with `actor.action_interrupted`. A client's request is omitted, because its action is not stored.
 struct InterruptedActions {
     private var names: Set<String> = []
 
     /// Skips unreadable data, which must not end the check of the other actors.
     init(of actor: ActorID, in file: StateStoreCopy) {
-        let turns: [StoredItem] = (try? file.items(of: actor, space: .actionTurn)) ?? []
-        let requests: Set<[UInt8]> = Set(turns.compactMap { try? ActionTurn.request(inID: $0.id) })
-        names = Set(requests.compactMap { try? Self.action(of: .decode($0), to: actor, in: file) })
+        let turns: [StoredTurns] = StoredTurns.grouping(
+            (try? file.items(of: actor, space: .actionTurn)) ?? [])
+        names = Set(turns.compactMap { try? Self.action(of: $0.request, to: actor, in: file) })
     }
 
     private static func action(
@@ -33,18 +33,15 @@ struct InterruptedActions {
         return action
     }
 
-    /// Reports the actions that are synchronous in `kind`, whose retries therefore ignore those turns.
+    /// Reports the actions that do not start again in `kind`.
     func findings(in kind: any ActorKindDefinition) -> [DeployFinding] {
-        names.map(kind.storedNames.action).sorted().compactMap { name in
-            let isAsynchronous: Bool = kind.asyncActions.contains(name) || kind.streamActions.contains(name)
-            guard kind.actions.contains(name), !isAsynchronous, !kind.queries.contains(name) else {
-                return nil
-            }
-            return DeployFinding(
+        let failing: Set<String> = Set(names.map(kind.storedNames.action)).subtracting(kind.idempotentActions)
+        return failing.sorted().map { name in
+            DeployFinding(
                 """
-                action "\(name)" is synchronous, but an unfinished call or firing has committed turns, whose \
-                changes its retry can repeat
-                """, .undecided(name), advice: "keep it an `AsyncAction` with the same turns")
+                an unfinished call or firing of action "\(name)" has committed turns, and will fail with \
+                actor.action_interrupted
+                """, .undecided(name), advice: "let it finish before you upgrade")
         }
     }
 }

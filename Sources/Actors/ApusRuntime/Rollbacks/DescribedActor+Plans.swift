@@ -251,7 +251,7 @@ extension ReadAdvice: ActorReader {
         var advice = Output()
         let recovery: RunPlan = run.plan(.recover(by: ""))
         advice.canRetryRollback = !recovery.awaited.isEmpty
-        advice.repeatsActionTurns = actions.areRepeated(by: recovery, in: run.history).nilIfFalse
+        advice.changedCalls = actions.changedCalls(in: recovery, of: run.history).map(\.description).nonEmpty
         advice.mayBeReplaced = run.record.mayBeReplaced.nilIfFalse
         if run.record.closer != .parent {
             addRepetitions(of: run, kind, given: recovery, to: &advice)

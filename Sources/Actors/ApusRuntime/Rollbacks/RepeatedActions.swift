@@ -5,10 +5,7 @@ import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
-/// Finds the failed calls whose repetition can make their target do the same work twice.
-///
-/// `recover` and `resend` send a new message. The turns of an asynchronous action are recorded only for the
-/// old message.
+/// Finds the calls that failed after a change, which a command repeats only with `--repeat` (A11).
 struct RepeatedActions {
     let kinds: [String: any ActorKindDefinition]
 
@@ -20,18 +17,38 @@ struct RepeatedActions {
         return kind.asyncActions.contains(kind.storedNames.action(action))
     }
 
-    /// Whether the plan of `recover` repeats such a call, in the workflow or in a rollback.
-    func areRepeated(by plan: RunPlan, in history: WorkflowCore) -> Bool {
-        let rollbacks = Rollbacks(in: history)
-        let reopened: [WorkflowCore.Node] = (plan.recovery?.reopenedPaths ?? []).compactMap(history.node(at:))
-        let retried: [Rollbacks.Call] = plan.awaited.compactMap(rollbacks.node).flatMap(rollbacks.calls)
-        return (reopened + retried.map(\.node)).contains { node in
+    /// Whether a call has failed after its action had made a change, or may have.
+    func followsChange(_ error: ActorError, calling action: String?, of target: ActorAddress) -> Bool {
+        error.followsChange ?? (error.leavesChangesUnknown && mayBeAsynchronous(action, of: target))
+    }
+
+    /// Returns the operations for which the plan of `recover` repeats such a call, in the workflow or in
+    /// their rollbacks.
+    func changedCalls(in plan: RunPlan, of history: WorkflowCore) -> [HistoryPath] {
+        func isChanged(_ node: WorkflowCore.Node) -> Bool {
             guard case .call(let sent, _, .answered(let reply))? = history.recordedOperation(at: node),
-                ReplyRecord.isFailure(reply), !ReplyRecord.isRunFailure(reply),
+                case .failure(let error)? = try? ReplyRecord.decode(reply),
                 let target = ActorAddress(path: sent.target)
             else { return false }
-            return mayBeAsynchronous(sent.request?.name, of: target)
+            return followsChange(error, calling: sent.request?.name, of: target)
         }
+        let rollbacks = Rollbacks(in: history)
+        let reopened: [HistoryPath] = (plan.recovery?.reopenedPaths ?? []).filter {
+            history.node(at: $0).map(isChanged) == true
+        }
+        let retried: [RollbackReference] = plan.awaited.filter { reference in
+            rollbacks.node(of: reference).map(rollbacks.calls)?.contains { isChanged($0.node) } == true
+        }
+        return reopened + retried.map(\.operation)
+    }
+}
+
+extension CallState {
+    /// The error of a call that failed after a change. Its rollback does not send such a call again.
+    var changedFailure: ActorError? {
+        guard case .answered(let reply) = self, case .failure(let error)? = try? ReplyRecord.decode(reply)
+        else { return nil }
+        return error.followsChange == true ? error : nil
     }
 }
 

@@ -1,13 +1,32 @@
+import Apus
 import ApusProtocol
 
-/// Stops a shard in two stages: waits for running steps, and then records the status of every run.
+/// Stops a shard in three stages: waits for running actions, waits for running steps, and then records the
+/// status of every run.
 final class GracefulStop {
+    /// Whether new asynchronous actions are held back.
+    private(set) var holdsActions: Bool = false
     /// Whether new steps are prevented from starting. Turns still run.
     private(set) var defersSteps = false
     /// Whether the shard rejects new work.
     var isStopping = false
-    private var workingActors = WorkingActors()
+    private var workingActors = WorkingActors(awaitsUnchangedActions: false)
     private var onStepsEnded: (@Sendable () -> Void)?
+
+    /// Holds back new asynchronous actions, and returns the time from the first call that the running ones
+    /// need. An action without changes gets `gracePeriod`.
+    func holdActions(on shard: Shard, gracePeriod: Duration) -> Duration {
+        holdsActions = true
+        var needed: Duration = .zero
+        for partition in shard.partitions.values {
+            let hold: ActionHold = partition.actionHold
+            hold.begin()
+            if hold.hasRunningActions { needed = max(needed, gracePeriod) }
+            // An action's own timeout must end it, so that the cause of its interruption is stored.
+            if let time = hold.timeForChangedActions() { needed = max(needed, time + .seconds(1)) }
+        }
+        return min(needed, StepAttempt.handoverDelayMax)
+    }
 
     /// Blocks new steps. `done` is called once, when running steps finish or `stopWaitingForSteps` is called.
     func endSteps(_ done: @escaping @Sendable () -> Void) {
@@ -39,6 +58,9 @@ final class GracefulStop {
             actor.whenOutsideTurn { actor.run.close() }
             actor.parts.stop(with: .stopping, actor)
         }
+        for actor in shard.liveActors.values where actor.parts.actions.destroyer != nil {
+            actor.parts.stop(with: .stopping, actor)
+        }
         for slot in shard.partitions.values.flatMap(\.actors.allSlots).sorted(by: { $0.address < $1.address })
         {
             slot.queue.failSenders(.stopping, isPending: { _ in true })
@@ -47,6 +69,7 @@ final class GracefulStop {
             for work in exchange(&slot.queue.afterUnload, with: []) { work() }
         }
         for partition in shard.partitions.values {
+            partition.actionHold.rejectAll(with: .stoppingBeforeStart)
             partition.loader.end()
             partition.outbox.abandonReplies()
         }

@@ -145,7 +145,10 @@ extension Shard {
         switch try known ?? partition.actors.find(address, isAbsent: request.isTargetAbsent) {
         case .actor(let found): actor = found
         case .none(let tombstone):
-            if let known = try tombstone?.storedResponse(to: request.request) { return request.reply(known) }
+            if let known = try tombstone?.storedResponse(to: request.request) {
+                request.repeatResponse(known)
+                return
+            }
             if try partition.actors.recordFailedDeletion(request, replacing: tombstone) { return }
             guard creates, request.request.createsAbsentActor else { throw ActorError.notFound(address) }
             try DiskAdmission(shard: self).checkCreation(by: request)

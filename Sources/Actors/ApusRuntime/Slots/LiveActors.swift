@@ -50,7 +50,10 @@ final class LiveActors {
 
 /// Tracks which actors have running work that a stop or a handover would interrupt.
 struct WorkingActors {
+    private let awaitsUnchangedActions: Bool
     private var busySlots: [ActorSlot] = []
+
+    init(awaitsUnchangedActions: Bool = true) { self.awaitsUnchangedActions = awaitsUnchangedActions }
 
     /// The longest grace period that any running step of these actors has requested.
     var requestedDelay: Duration { busySlots.reduce(.zero) { max($0, $1.actor?.run.handoverDelay ?? .zero) } }
@@ -58,8 +61,16 @@ struct WorkingActors {
     /// Returns whether no actor in `group` is running user code. To stay cheap, it calls `group` again only
     /// after the actors that were busy have finished.
     mutating func haveFinished(among group: () -> [LiveActor]) -> Bool {
-        busySlots.removeAll { $0.actor?.isRunningUserCode != true }
-        if busySlots.isEmpty { busySlots = group().filter(\.isRunningUserCode).map(\.slot) }
+        busySlots = busySlots.filter { $0.actor.map(isWorking) == true }
+        if busySlots.isEmpty { busySlots = group().filter(isWorking).map(\.slot) }
         return busySlots.isEmpty
+    }
+
+    private func isWorking(_ actor: LiveActor) -> Bool {
+        guard actor.isRunningUserCode else { return false }
+        if awaitsUnchangedActions || actor.turnSite != nil || actor.run.runningAttemptCount > 0 {
+            return true
+        }
+        return actor.parts.runningActions.contains { $0.mustFinish && !$0.isStreamAction }
     }
 }

@@ -12,13 +12,10 @@ import Synchronization
 ///
 /// `@unchecked Sendable`: the variables are used only on the shard.
 final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Sendable {
-    private let key: String
-    private let hasReadKey: Atomic<Bool> = Atomic(false)
+    let idempotencyKey: String
     private let actor: LiveActor
     private let action: RunningAction
     private var task: Task<Void, Never>?
-    /// The hash of the action's own task, which distinguishes that task from its children.
-    private let taskHash: Atomic<Int> = Atomic(0)
     private var hasTrapped: Bool = false
     /// Whether the actor is running one of this action's closures. It remains true after a trap.
     private let ownsTurn: Atomic<Bool> = Atomic(false)
@@ -39,7 +36,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         // restore changes the ID.
         let id = work == nil ? actor.id : .partition
         let run = LiveActor.runName(actor.shard.store.identity, actor.address, id)
-        key = StableNames.idempotencyKey(run: run + own, path: HistoryPath([.name(action.name)]))
+        idempotencyKey = StableNames.idempotencyKey(run: run + own, path: HistoryPath([.name(action.name)]))
         let instance = actor.instance
         let span = TraceSpan.start(
             "execute \(actor.address.kind).\(action.name)", tracer: actor.settings.tracer,
@@ -48,7 +45,6 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         action.span = span
         action.marker = actor.settings.exits?.markSuspended(actor.exitMark)
         task = Task(executorPreference: self) { [self] in
-            taskHash.store(Self.currentTaskHash, ordering: .relaxed)
             let result: Result<[UInt8], any Error>
             do {
                 result = .success(try await span.enclosing { try await execute(input, instance) })
@@ -72,11 +68,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         return Payload.null.bytes
     }
 
-    private static var currentTaskHash: Int { withUnsafeCurrentTask { $0.hashValue } }
-
-    private var warnings: ActionWarnings { ActionWarnings(action, actor) }
-
-    private var owner: any ActionOwner { action.stream == nil ? actor.parts.actions : actor.parts.streaming }
+    private var owner: any ActionOwner { actor.parts.owner(of: action) }
 
     func cancel() {
         assert(actor.shard.isOnShard)
@@ -92,10 +84,6 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
 
     // MARK: ActionDriver
 
-    var idempotencyKey: String {
-        hasReadKey.store(true, ordering: .relaxed)
-        return key
-    }
     var scheduledAt: Timestamp? { action.scheduledAt }
     var caller: RequestContext? { action.caller }
     var streamPosition: String? { action.stream?.position }
@@ -143,22 +131,27 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         }
     }
 
-    @concurrent func runTurn(
-        _ name: String?, _ body: @escaping ActionTurnBody
-    ) async throws -> OperationResult {
+    @concurrent func runTurn(_ name: String?, _ body: @escaping ActionTurnBody) async throws -> any Sendable {
         let turn: ActionTurnBody = turnOwningTraps(body)
-        let isInChildTask: Bool = Self.currentTaskHash != taskHash.load(ordering: .relaxed)
-        return try await onShard { [self, actor, action] call in
-            if name == nil, isInChildTask { warnings.childTaskBeganUnnamedTurn() }
+        return try await onShard { [actor, action] (call: OpenOperation<any Sendable>) in
             actor.whenOutsideTurn { actor.parts.actions.runTurn(name, of: action, turn, actor, call.resume) }
         }
     }
 
-    @concurrent func yield(_ part: ReplyPart) async throws {
-        try await onShard { [self, actor, action] (call: OpenOperation<Void>) in
-            if case .value(_, position: _?) = part, action.hasTurns || hasReadKey.load(ordering: .relaxed) {
-                warnings.streamWithEffectsBecameResumable()
+    @concurrent func didRespond(status: Int, headers: [RawHeader], body: [UInt8]?) async throws {
+        let response: RecordedResponse? = body.map {
+            RecordedResponse(status: status, headers: headers, body: $0)
+        }
+        try await onShard { [actor, action] (call: OpenOperation<Void>) in
+            actor.whenOutsideTurn {
+                actor.parts.streaming.didRespond(with: response, action, actor)
+                call.succeed()
             }
+        }
+    }
+
+    @concurrent func yield(_ part: ReplyPart) async throws {
+        try await onShard { [actor, action] (call: OpenOperation<Void>) in
             actor.whenOutsideTurn { actor.parts.streaming.yield(part, of: action, actor, call.resume) }
         }
     }
@@ -179,7 +172,12 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
                     case .abort: true
                     default: false
                     }
-                guard isAbort || !action.hasEnded else { return call.failAtEpochEnd() }
+                do {
+                    if !isAbort { try actor.parts.actions.requireActor(for: action) }
+                } catch {
+                    call.resume(.failure(error))
+                    return
+                }
                 BlobService.perform(withStableID(request), at: address, for: actor, call)
             }
         }
@@ -194,7 +192,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         if let hash = write.fingerprint.take(), write.isLast, action.identity != nil {
             blobCounts[hash, default: 0] += 1
             write.fingerprint = XXH64.hash(
-                Array("\(key) \(blobCounts[hash] ?? 0)".utf8), seed: hash)
+                Array("\(idempotencyKey) \(blobCounts[hash] ?? 0)".utf8), seed: hash)
         }
         return .write(write)
     }
@@ -208,47 +206,13 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
 
     @concurrent func call(_ outgoing: OutgoingCall, within timeout: Duration?) async throws -> [UInt8]? {
         let reply: ActorReply = try await onShard { [actor, action] call in
-            guard !actor.lifecycle.isLost, !action.hasEnded else { return call.failAtEpochEnd() }
-            // A streaming action has no overall deadline, so each of its calls gets the full action timeout.
-            let limit = action.stream == nil ? action.deadline : actor.now + actor.kind.options.actionTimeout
-            let now = actor.now.rawValue
-            let deadline = limit.rawValue
-            if let timeout {
-                actor.parts.actions.callTimeouts.append((call, actor.now + timeout))
-                actor.deadlinesChanged()
-            }
-            var request = ActorRequest(
-                target: outgoing.target, operation: .action(outgoing.action, input: Payload(outgoing.input)),
-                timeLeftMillis: deadline > now ? (deadline - now) / 1_000 : 0)
-            request.actorTrace = action.trace
-            if actor.shard.store.formatVersion.supports(.orderedResponses) {
-                request.callingActor = actor.address
-            }
-            let executor = actor.shard.executor
-            actor.shard.sendRequest(request) { result in
-                executor.perform { self.callEnded(call, to: outgoing, with: result) }
+            actor.whenOutsideTurn {
+                NestedCall(outgoing, within: timeout, by: action, of: actor, resuming: call).start()
             }
         }
         if case .timedOut = reply { return nil }
         guard case .output(let output) = reply else { throw ActorError.internalError }
         return output.bytes
-    }
-
-    private func callEnded(
-        _ call: OpenOperation<ActorReply>, to outgoing: OutgoingCall,
-        with result: Result<ActorReply, ActorError>
-    ) {
-        actor.parts.actions.callTimeouts.removeAll { $0.call === call }
-        // This node's stop has interrupted the callee, and is about to interrupt this action too. The error
-        // would otherwise become the final response to a stored call (A214).
-        let isInterruptedByStop: Bool = actor.shard.gracefulStop.defersSteps && result == .failure(.stopping)
-        if isInterruptedByStop, actor.isActive, !action.hasEnded { return }
-        let isQuery: Bool =
-            actor.shard.kinds[outgoing.target.kind.name]?.queries.contains(outgoing.action) == true
-        if case .failure(let error) = result, error.is(.actorMoved), !isQuery {
-            warnings.callHasUnknownOutcome(outgoing.action, of: outgoing.target)
-        }
-        call.resume(result.mapError { $0 })
     }
 
     @concurrent func search(_ search: ActorSearch) async throws -> SearchResult {
@@ -285,9 +249,9 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
 
     /// Returns the action whose code was running in the turn that has just lost its thread, if any.
     static func owningLostTurn(of actor: LiveActor) -> ActionExecution? {
-        let actions: [RunningAction] =
-            actor.parts.actions.runningActions + actor.parts.streaming.runningActions
-        let executions: [ActionExecution] = actions.compactMap { $0.task as? ActionExecution }
+        let executions: [ActionExecution] = actor.parts.runningActions.compactMap {
+            $0.task as? ActionExecution
+        }
         return executions.first { $0.ownsTurn.load(ordering: .acquiring) }
     }
 
@@ -302,7 +266,9 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         actor.logger.critical("\(reason)")
         // Count a trap toward quarantine even if the action timed out while the trap was being symbolized.
         guard !action.hasEnded || loss.isTrap else { return }
-        failAsTrapped()
-        actor.whenOutsideTurn { self.actor.faults.addStrike(reason) }
+        actor.whenOutsideTurn {
+            self.failAsTrapped()
+            self.actor.faults.addStrike(reason)
+        }
     }
 }

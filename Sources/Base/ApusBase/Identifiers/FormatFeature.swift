@@ -24,6 +24,12 @@ package enum FormatFeature: Hashable, Sendable, CaseIterable {
     case countedEntries
     /// A destroyed actor remains until its due rollbacks have ended.
     case postponedDestruction
+    /// The complete response of an `onRequest` handler that has made a change is stored for retries.
+    case recordedResponses
+    /// A failed firing and a resent call keep the idempotency key of their action.
+    case repeatedActionKeys
+    /// A request's fingerprint distinguishes strings that spell the same number.
+    case literalStringFingerprints
 
     /// The oldest format version that supports the feature.
     package var firstVersion: FormatVersion { .v11 }

@@ -83,8 +83,9 @@ package enum ActorCommand: Hashable, Sendable {
         case .cancel, .failStep, .completeStep, .resolveRollback, .cancelMessage, .purge, .discardUndelivered,
             .cancelSchedule:
             .preview
-        case .pause, .resume, .retry, .resendUndelivered, .pauseSchedule, .resumeSchedule, .runSchedule,
-            .park, .release, .keep, .unkeep, .readImage, .restore:
+        case .resendUndelivered, .runSchedule: .repeatChanges
+        case .pause, .resume, .retry, .pauseSchedule, .resumeSchedule, .park, .release, .keep, .unkeep,
+            .readImage, .restore:
             []
         }
     }

@@ -44,7 +44,8 @@ extension Steering {
         // An older node would ignore `body`, so the CLI and other nodes send a correction under this name.
         define(
             "redeliver-corrected", "Move a dead letter back with another body",
-            #"{"queue":"failed","message":1,"to":"orders","body":1}"#, repetition: .needsIdentity, redelivery),
+            #"{"queue":"failed","message":1,"to":"orders","body":1}"#, repetition: .needsIdentity,
+            redelivery),
         define(
             "resend-undelivered", "Resend undelivered messages", repetition: .needsIdentity
         ) {
@@ -121,6 +122,7 @@ extension Steering {
             "abandon": options.contains(.abandon).nilIfFalse,
             "acceptInputs": options.contains(.acceptInputs).nilIfFalse,
             "repeat": repeats.nonEmpty,
+            "repeatChanges": options.contains(.repeatChanges).nilIfFalse,
         ]
         if options.contains(.rollback) { members = members + ["rollback": Self.requiredOption] }
         if case .rewind = actorCommand { return ["preview": isPreview.nilIfFalse] + members }
@@ -131,6 +133,7 @@ extension Steering {
     private mutating func readOptions(_ arguments: OperationArguments) throws {
         let names: KeyValuePairs<String, Options> = [
             "preview": .preview, "rollback": .rollback, "abandon": .abandon, "acceptInputs": .acceptInputs,
+            "repeatChanges": .repeatChanges,
         ]
         for (name, option) in names where actorCommand.supportedOptions.contains(option) {
             if arguments.readNames?.contains(name) == true { continue }

@@ -65,7 +65,7 @@ package struct ProblemExample: Sendable {
         case .undelivered:
             return [
                 remedy(
-                    "Fix the cause, then resend the messages" + Remedy.resentActionWarning, "queues resend"),
+                    "Fix the cause, then resend the messages", "queues resend"),
                 remedy("Or delete them", "queues discard"),
             ]
         case .setAsideValues: return [remedy("Read the values in $apusSetAside", "actors show")]
@@ -83,8 +83,10 @@ package struct ProblemExample: Sendable {
         if let steps = advice?.uncertainRecoverySteps {
             text += Remedy.unknownOutcomeWarning(for: steps, keepsKey: true)
         }
-        if advice?.repeatsActionTurns == true { text += Remedy.repeatedTurnsWarning }
-        return remedy(text, "runs recover", [:], at: address)
+        let changedCalls: [String] = advice?.changedCalls ?? []
+        if !changedCalls.isEmpty { text += "; check first that the called action can repeat its changes" }
+        let options: [String] = changedCalls.flatMap { Remedy.option("--repeat", $0) }
+        return remedy(text, "runs recover", [:], at: address).adding(options: options)
     }
 
     /// The clauses for every command that continues or repeats the workflow.
@@ -209,7 +211,7 @@ package struct ProblemExample: Sendable {
     }
 
     private func newFiring(_ purpose: String, of schedule: String) -> Remedy {
-        remedy(purpose + Remedy.newFiringWarning, "schedules run", ["--name": schedule])
+        remedy(purpose, "schedules run", ["--name": schedule])
     }
 
     private func remedies(for subject: Subject) -> [Remedy] {

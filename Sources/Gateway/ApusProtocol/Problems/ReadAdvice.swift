@@ -11,8 +11,8 @@ package struct ReadAdvice: ReadOperation {
         package var canContinue: Bool = false
         /// Whether `recover` retries a failed rollback.
         package var canRetryRollback: Bool = false
-        /// Whether `recover` repeats a call that may be for an asynchronous action.
-        package var repeatsActionTurns: Bool?
+        /// The operations whose calls failed after a change, which `recover` repeats only with `--repeat`.
+        package var changedCalls: [String]?
         /// The quoted paths of the steps with an unknown outcome that `recover` repeats.
         package var uncertainRecoverySteps: String?
         /// Whether the failed run would process requests whose senders may have received an error.

@@ -1,11 +1,5 @@
 /// A call of the `apus` tool that helps with a problem.
 package struct Remedy: Codable, Hashable, Sendable {
-    /// The clause for a command that repeats a failed call.
-    package static let repeatedTurnsWarning: String =
-        "; a called asynchronous action repeats the turns that it has already committed"
-    /// The clause for `queues resend`, whose messages are not retries of the undelivered ones.
-    package static let resentActionWarning: String =
-        repeatedTurnsWarning + ", and its external calls with a new idempotency key"
     /// The clause for a command that lets the target of a failed request process it.
     package static let failedRequestWarning: String = """
         ; a request whose sender has received an error takes effect even if that sender has rolled back, and \
@@ -20,11 +14,6 @@ package struct Remedy: Codable, Hashable, Sendable {
     /// The clause for `queues redeliver`. The history may no longer have the work of a dead letter.
     package static let redeliveryWarning: String =
         "; the handler starts over, and repeats any work that was not rolled back"
-    /// The clause for `schedules run`, whose firing is not a retry of the failed one.
-    package static let newFiringWarning: String = """
-        ; an asynchronous action gets a new idempotency key, and repeats the turns and external calls of a \
-        failed firing, so check or reverse their effects
-        """
 
     /// Returns the clause for a command that repeats steps whose outcome is unknown.
     /// - Parameters:

@@ -200,8 +200,11 @@ struct QueuesCommand: AsyncParsableCommand {
 
         @OptionGroup var target: ManagementArguments
         @OptionGroup var unconfirmed: UnconfirmedCommand
+        @OptionGroup var repetition: RepeatFlag
 
-        func run() async throws { try await unconfirmed.send(.resendUndelivered, to: target) }
+        func run() async throws {
+            try await unconfirmed.send(.resendUndelivered, options: repetition.options, to: target)
+        }
     }
 
     struct Discard: AsyncParsableCommand {

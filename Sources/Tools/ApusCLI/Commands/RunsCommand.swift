@@ -65,7 +65,7 @@ struct RunsCommand: AsyncParsableCommand {
         @Option(
             name: .customLong("repeat"),
             help: ArgumentHelp(
-                "Attempt the operation in doubt with this name or path again, even if it has taken effect.",
+                "Repeat this operation, which is in doubt or whose called action failed after a change.",
                 valueName: "name"))
         var repeats: [String] = []
 

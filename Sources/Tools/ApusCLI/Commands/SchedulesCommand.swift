@@ -99,17 +99,18 @@ struct SchedulesCommand: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
             abstract: "Fire a schedule now, or repeat a one-time schedule that failed.",
             discussion: """
-                The schedule keeps its due time, and a paused schedule stays paused. The firing is not a \
-                retry: an asynchronous action gets a new idempotency key, and repeats the turns and external \
-                calls of a failed firing.
+                The schedule keeps its due time, and a paused schedule stays paused. After a failed \
+                firing, an asynchronous action gets that firing's idempotency key.
                 """)
 
         @OptionGroup var target: ManagementArguments
         @OptionGroup var unconfirmed: UnconfirmedCommand
         @OptionGroup var schedule: ScheduleName
+        @OptionGroup var repetition: RepeatFlag
 
         func run() async throws {
-            try await unconfirmed.send(request: .runSchedule(name: schedule.name), to: target)
+            let command: Steering = .runSchedule(name: schedule.name)
+            try await unconfirmed.send(request: command.with(options: repetition.options), to: target)
         }
     }
 

@@ -36,7 +36,7 @@ struct UnconfirmedCommand: ParsableArguments {
         for target in targets {
             let status: String = target.status.map { "; its run is \($0)" } ?? ""
             let detail: String =
-                "would receive the \(steering.name) command" + status + steering.previewWarning
+                "would receive the \(steering.name) command" + status
             if arguments.common.json {
                 Console.print(json: Payload.object(target.address.members + ["detail": detail]).bytes)
             } else {
@@ -53,13 +53,12 @@ struct UnconfirmedCommand: ParsableArguments {
     }
 }
 
-extension Steering {
-    /// The warning in the preview of a command for which a node has no plan.
-    var previewWarning: String {
-        switch actorCommand {
-        case .runSchedule: Remedy.newFiringWarning
-        case .resendUndelivered: Remedy.resentActionWarning
-        default: ""
-        }
-    }
+/// The option of a command that executes a failed asynchronous action again.
+struct RepeatFlag: ParsableArguments {
+    @Flag(
+        name: .customLong("repeat"),
+        help: "Also execute an action that failed after a change. All its turns and calls run again.")
+    var repeatsChanges: Bool = false
+
+    var options: Steering.Options { repeatsChanges ? .repeatChanges : [] }
 }

@@ -262,27 +262,17 @@ struct DeduplicationCoreTests {
         #expect(heir.check(.key("large"), at: 0) == .known(.destroyed))
     }
 
-    @Test("A11: action turns have a stable encoding, and identifiers within their request's range")
+    @Test("A11: the action turns of earlier releases stay readable")
     func actionTurnEncodingIsStable() throws {
-        #expect(ActionTurn(time: 300, value: [7, 8]).encoded() == [1, 0xAC, 2, 2, 7, 8])
-        #expect(try ActionTurn.decode([1, 0xAC, 2, 2, 7, 8]) == ActionTurn(time: 300, value: [7, 8]))
-        let afterWait = ActionTurn(time: 300, value: [7, 8], waits: [.init(name: [0, 1], wasMet: true)])
-        #expect(afterWait.encoded() == [2, 0xAC, 2, 2, 7, 8, 1, 2, 0, 1, 1])
-        #expect(try ActionTurn.decode(afterWait.encoded()) == afterWait)
+        for bytes: [UInt8] in [[1, 0xAC, 2, 2, 7, 8], [2, 0xAC, 2, 2, 7, 8, 1, 2, 0, 1, 1]] {
+            let turn: ActionTurn = try ActionTurn.decode(bytes)
+            #expect(turn.committedAt == 300 && turn.value == [7, 8])
+        }
         #expect(throws: WireError.self) { try ActionTurn.decode([3, 0xAC, 2, 2, 7, 8, 0]) }
         #expect(throws: WireError.self) { try ActionTurn.decode([1, 0xAC, 2, 2, 7, 8, 9]) }
         let key = RequestIdentityID.key("k")
-        #expect(ActionTurn.id(key, .ordinal(3)) == [2, 2, 0x6B, 0, 3])
-        #expect(ActionTurn.id(key, .given("é")) == [2, 2, 0x6B, 1, 0xC3, 0xA9])
-        let range = ActionTurn.range(of: key)
-        for name in [ActionTurn.Name.ordinal(1), .ordinal(.max), .given(""), .given("\u{10FFFF}")] {
-            for (other, isInside) in [(key, true), (.key("kk"), false), (.key("j"), false)] {
-                let id = ActionTurn.id(other, name)
-                let isFound =
-                    !id.lexicographicallyPrecedes(range.from) && !range.through.lexicographicallyPrecedes(id)
-                #expect(isFound == isInside)
-            }
-        }
+        #expect(try ActionTurn.request(inID: [2, 2, 0x6B, 0, 3]) == key)
+        #expect(try ActionTurn.request(inID: [2, 2, 0x6B, 1, 0xC3, 0xA9]) == key)
         var core = DeduplicationCore()
         #expect(core.record(key, .destroyed, at: 1) == [.put(id: [2, 0x6B], [1, 1, 2])])
         try core.restore(id: [2, 0x6C], value: [1, 1, 2])

@@ -53,12 +53,21 @@ struct MessageCodingTests {
             }
             #expect(throws: WireError.self) { try ActorMessage.decode(whole + [0]) }
         }
-        #expect(throws: WireError.version(what: "actor message", found: 7, newest: 6)) {
-            try ActorMessage.decode([7])
+        #expect(throws: WireError.version(what: "actor message", found: 8, newest: 7)) {
+            try ActorMessage.decode([8])
         }
         #expect(throws: WireError.unknown(what: "message content", value: 6)) {
             try ActorMessage.decode(Self.headerBytes + [6])
         }
+    }
+
+    @Test("A resent call has its work ID before the bytes of an ordinary message")
+    func repeatedWorkIDPrecedesMessage() throws {
+        let plain: [UInt8] = Self.headerBytes + [2, 1, 0x61, 0]
+        var message: ActorMessage = try ActorMessage.decode(plain)
+        message.repeatedWorkID = [8, 9]
+        #expect(message.encoded() == [7, 2, 8, 9] + plain)
+        #expect(try ActorMessage.decode([7, 2, 8, 9] + plain) == message)
     }
 
     private static let link: ParentLink = ParentLink(actor: [1], run: [2], path: HistoryPath([.name("a")]))

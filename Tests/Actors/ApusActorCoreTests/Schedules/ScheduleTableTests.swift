@@ -77,7 +77,8 @@ struct ScheduleTableTests {
             number: 1, schedule: "s", action: "a", input: [], dueTime: Timestamp(rawValue: 2),
             startedAt: Timestamp(rawValue: 3), keyIncludesWorkID: true)
         firing.keySeed = [9]
-        let bytes: [UInt8] = [4, 1, 1, 115, 1, 97, 0, 2, 3, 0, 1, 1, 9]
+        firing.hasChanged = true
+        let bytes: [UInt8] = [4, 1, 1, 115, 1, 97, 0, 2, 3, 0, 1, 1, 9, 1, 1]
         #expect(firing.encoded() == bytes)
         #expect(try Firing.decode(bytes) == firing)
     }

@@ -79,7 +79,9 @@ struct CallOutageTests {
         try node.run(for: .seconds(10))
         try node.run(for: .seconds(10))
         let place: Comment = "\(route), with a crash after \(records) records"
-        #expect(try node.status(of: "buyer/b") == "completed", place)
+        let isInDoubt: Bool = try node.json("run", "error", of: "buyer/b")?.contains("interrupted") == true
+        let isAction: Bool = route == .action || route == .destroyingAction
+        #expect(try node.status(of: "buyer/b") == "completed" || isAction && isInDoubt, place)
         #expect(try node.json("state", "debits", of: "ledger/l") == "1", place)
         return hasCrashed
     }

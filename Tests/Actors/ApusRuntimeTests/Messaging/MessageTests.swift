@@ -286,16 +286,15 @@ struct MessageTests {
             let none = try await workflow.call("none", \Lab.lab, "e", within: .zero) { $0.slow(5) }
             try await Self.appendNote("\(some) \(code) \(none == nil)", "note", &workflow)
         }
-        try await inAllModes(expecting: ["completed", #"["4 unlucky true"]"#, #"["1"]"#], script) { node in
+        try await withoutCrashes(expecting: ["completed", #"["4 unlucky true"]"#, #"["1"]"#], script) {
+            node in
             try await node.create()
             let status = try await node.settledStatus()
             try await node.waitFor("the abandoned call has ended") {
                 try await node.call("lab", "e", "count") == "222"
             }
             try await node.waitFor("no stored call remains") {
-                // This request makes the harness notice a simulated crash.
-                _ = try await node.call("lab", "e", "count")
-                return (0..<4).allSatisfy {
+                (0..<4).allSatisfy {
                     node.store.items(of: .partition, in: PartitionID($0), space: .call).isEmpty
                 }
             }

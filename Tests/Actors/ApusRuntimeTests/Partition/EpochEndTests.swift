@@ -313,8 +313,8 @@ struct EpochEndTests {
             })
         await node.settle()
         #expect(node.store.lateAppendCount == 0)
-        #expect(try await node.perform(act, kind: "slow", as: identity) == "3")
-        #expect(try await node.perform(act, kind: "slow", as: identity) == "3")
+        #expect(try await node.perform(act, kind: "slow", as: identity) == "actor.action_interrupted")
+        #expect(node.effectCount("first turn") == 1)
         try await node.host.stop()
     }
 

@@ -70,7 +70,8 @@ struct InstalmentTests {
     }
 
     private func runSchedule() throws -> String {
-        let reply: ActorReply = try node.perform(.steer(.runSchedule(name: "rent")), on: Self.path)
+        let command: Steering = .runSchedule(name: "rent").with(options: .repeatChanges)
+        let reply: ActorReply = try node.perform(.steer(command), on: Self.path)
         guard case .output(let document) = reply else { return "" }
         return document["detail"]?.string ?? ""
     }
@@ -128,26 +129,15 @@ struct InstalmentTests {
         #expect(node.logLines(with: "no longer listed").isEmpty)
     }
 
-    @Test("The output of `run` warns of repeated turns only after a failure, and of a second firing")
+    @Test("The output of `run` warns of a second firing")
     func runWarns() throws {
         try fail("jan")
-        #expect(try runSchedule().contains("new idempotency key"))
+        #expect(try !runSchedule().contains("also fires"))
         try node.run(for: .hours(1))
         #expect(try list("began") == #"["jan","jan"]"#)
         try plan("feb", in: 60)
         let detail: String = try runSchedule()
-        #expect(!detail.contains("new idempotency key"))
         #expect(detail.contains("also fires at its due time"))
-    }
-
-    @Test(
-        "The advice to run a schedule warns of repeated turns",
-        arguments: [ProblemExample.Subject.schedule("s"), .endedSchedule("s"), .pausedSchedule("s")])
-    func adviceWarns(subject: ProblemExample.Subject) throws {
-        let address = try #require(ActorAddress(path: Self.path))
-        let example = ProblemExample(address, status: .completed, subject: subject)
-        let run: Remedy? = example.remedies(for: .failedSchedule).first { $0.arguments[1] == "run" }
-        #expect(run?.purpose.contains("new idempotency key") == true)
     }
 
     @Test("The log names a failure that the next one's outcome replaces")

@@ -19,9 +19,9 @@ struct ActionPartTests {
     /// Runs the first turn of the host's running action, and returns whether its code was executed.
     private func runsFirstTurn(in host: FakeHost) throws -> Bool {
         var hasRun = false
-        let body = { (_: Timestamp) -> (RecordedValue, TurnEffects) in
+        let body = { (_: Timestamp) -> (any Sendable, TurnEffects) in
             hasRun = true
-            return (RecordedValue(bytes: Array("1".utf8), value: 1), TurnEffects())
+            return (1, TurnEffects())
         }
         host.parts.actions.runTurn("first", of: try #require(host.tasks.last).action, body, host) { _ in }
         host.commit()
@@ -64,16 +64,18 @@ struct ActionPartTests {
         #expect(!host.parts.isBusy(at: host.now))
     }
 
-    @Test("Turns are not repeated after a crash and are deleted on success")
-    func turnsAreNotRepeatedAfterACrashAndAreDeletedOnSuccess() throws {
+    @Test("A11: a turn stores an interruption, which a duplicate receives only after a crash")
+    func turnStoresInterruption() throws {
         host.result(of: "slow", "1", key: "k")
         #expect(try runsFirstTurn(in: host))
         let next = try host.reactivated()
-        next.result(of: "slow", "1", key: "k")
-        #expect(try !runsFirstTurn(in: next))
-        next.parts.actions.finish(next.tasks[0].action, .success(Array("1".utf8)), next)
-        next.commit()
-        #expect(next.fakeStorage.items(in: .actionTurn).isEmpty)
+        #expect(next.result(of: "slow", "1", key: "k") == "actor.action_interrupted")
+        #expect(next.tasks.isEmpty)
+        let duplicate: FakeRequest = host.call("slow", "1", key: "k")
+        host.parts.actions.finish(host.tasks[0].action, .success(Array("7".utf8)), host)
+        host.commit()
+        #expect(duplicate.outcome == "7")
+        #expect(try host.reactivated().result(of: "slow", "1", key: "k") == "7")
     }
 
     @Test("Actions time out at their own deadlines")

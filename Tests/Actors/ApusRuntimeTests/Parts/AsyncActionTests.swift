@@ -52,15 +52,6 @@ private struct Fetcher: DurableActor {
                 return turn.state.log.count
             }
         }
-        let refuse = AsyncAction<NoInput, NoOutput> { context in
-            try await context.turn { $0.state.log.append("refuse") }
-            throw ActorError("no", "not today")
-        }
-        let end = AsyncAction<NoInput, NoOutput> { context in
-            context.definition.log.record("end")
-            try await context.turn { $0.destroy() }
-            return NoOutput()
-        }
         let log = Query<[String]> { $0.state.log }
     }
     let log: EffectLog
@@ -76,9 +67,9 @@ private struct Fetchers: Registry {
 
 @Suite("Asynchronous actions")
 struct AsyncActionTests {
-    @Test("A11 A13: an action retried after a crash keeps its idempotency key and does not repeat turns")
+    @Test("A11 A13: a retry after a crash receives the recorded answer")
     func retryDoesNotRepeatTurns() async throws {
-        let (outputs, effects) = try await WorkflowHarness { Fetchers($0) }.run { node in
+        let (outputs, effects, _) = try await WorkflowHarness { Fetchers($0) }.run(.live) { node in
             var outputs: [String] = []
             for name in ["x", "y"] {
                 let fetch = ActorRequest.Operation.action("fetch", input: Payload(#""\#(name)""#))
@@ -142,47 +133,11 @@ struct AsyncActionTests {
             try await node.waitFor("the end") { node.effects.names.count == 2 }
             return [rejectionCode ?? "", try await node.call("fetcher", "a", "log")] + node.effects.names
         }
-        #expect(seen == ["actor.action_timed_out", #"["begin x"]"#, "cancelled x", "refused x"])
+        #expect(seen == ["actor.action_interrupted", #"["begin x"]"#, "cancelled x", "refused x"])
     }
 
-    @Test("A11 A14: a failed action returns its error and keeps its turns, which a retry skips")
-    func failedActionKeepsTurns() async throws {
-        let (seen, _) = try await WorkflowHarness { Fetchers($0) }.run { node in
-            let refuse = ActorRequest.Operation.action("refuse", input: .null)
-            var seen: [String?] = []
-            for _ in 0..<3 {
-                seen.append(try await node.errorCode("fetcher", "a", refuse, as: .key("r")))
-                node.crash()
-            }
-            seen.append(
-                try await node.errorCode("fetcher", "a", .action("fetch", input: Payload("7")), as: .key("f"))
-            )
-            return seen + [try await node.call("fetcher", "a", "log")]
-        }
-        #expect(seen == ["user.no", "user.no", "user.no", "actor.validation_error", #"["refuse"]"#])
-    }
-
-    @Test("A11 A13 A2: an action that destroys its actor runs once, and retries get the same error")
-    func destroyingActionRunsOnce() async throws {
-        let (seen, _) = try await WorkflowHarness { Fetchers($0) }.run { node in
-            var seen: [String?] = []
-            for _ in 0..<3 {
-                let end = ActorRequest.Operation.action("end", input: .null)
-                seen.append(try await node.errorCode("fetcher", "a", end, as: .key("end")))
-                seen.append(try await node.errorCode("fetcher", "a", .describe))
-                node.crash()
-            }
-            _ = try await node.call("fetcher", "a", "log")
-            seen.append(
-                try await node.errorCode("fetcher", "a", .action("end", input: .null), as: .key("end")))
-            return seen + [try await node.errorCode("fetcher", "a", .describe)]
-        }
-        let gone: [String?] = ["actor.destroyed", "actor.not_found"]
-        #expect(seen == gone + gone + gone + ["actor.destroyed", nil])
-    }
-
-    @Test("A7 A11: a graceful stop fails the request, and a retry resumes after the completed turns")
-    func retryResumesAfterStop() async throws {
+    @Test("A7 A11: a graceful stop fails the request, and a retry learns of the interruption")
+    func retryIsInterruptedAfterStop() async throws {
         let gates = Gates()
         let (seen, _, _) = try await WorkflowHarness { Fetchers($0, gates: gates) }.run(.live) { node in
             let wait = ActorRequest.Operation.action("wait", input: Payload(#""x""#))
@@ -191,12 +146,9 @@ struct AsyncActionTests {
             try await node.restart()
             let rejectionCode = try await refusal
             gates.allow("x")
-            let reply = try await node.perform("fetcher", "a", wait, as: .key("slow"))
-            return [
-                rejectionCode ?? "", "\(reply == .output(Payload("2")))",
-                try await node.call("fetcher", "a", "log"),
-            ]
+            let retryCode = try await node.errorCode("fetcher", "a", wait, as: .key("slow"))
+            return [rejectionCode ?? "", retryCode ?? "", try await node.call("fetcher", "a", "log")]
         }
-        #expect(seen == ["node.stopping", "true", #"["begin x","end x"]"#])
+        #expect(seen == ["node.stopping", "actor.action_interrupted", #"["begin x"]"#])
     }
 }

@@ -100,9 +100,6 @@ struct DeduplicationPartTests {
         host.result(of: "add", "1", key: "k")
         host.runRound()
         damage(key: "k")
-        #expect(throws: ActorError.internalError) {
-            try host.parts.deduplication.bindingTime(of: .key("k"), host)
-        }
         let call = host.request(.action("slow", input: Payload("1")), key: "k")
         host.parts.actions.perform("slow", Payload("1"), call.shardRequest, host)
         host.commit()

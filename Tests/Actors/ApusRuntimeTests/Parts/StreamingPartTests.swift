@@ -31,7 +31,9 @@ struct StreamingPartTests {
         var request = ActorRequest(target: host.address, operation: operation, identity: key.map { .key($0) })
         request.stream = channel
         let call = FakeRequest(request)
-        host.parts.streaming.start("onRequest", .null, call.shardRequest, host)
+        if host.lookUp(call) == .new {
+            host.parts.streaming.start("onRequest", .null, call.shardRequest, host)
+        }
         host.runRound()
         host.commit()
         return (call, channel)
@@ -41,6 +43,7 @@ struct StreamingPartTests {
     func partsWaitForCreditAndForTheCommit() throws {
         let (call, channel) = start()
         let action = try #require(host.tasks.last).action
+        host.parts.streaming.didRespond(with: nil, action, host)
         var resumed: [Bool] = []
         for _ in 0..<4 {
             host.parts.streaming.yield(.bytes([1]), of: action, host) {
@@ -68,46 +71,71 @@ struct StreamingPartTests {
         #expect(host.tasks.isEmpty)
     }
 
-    @Test("A retry replaces the running attempt")
-    func aRepetitionReplacesTheRunningAttempt() {
-        let (first, _) = start(key: "k")
+    private func commitTurn() throws -> RunningAction {
+        let action: RunningAction = try #require(host.tasks.last).action
+        let body = { (_: Timestamp) -> (any Sendable, TurnEffects) in (1, TurnEffects()) }
+        host.parts.actions.runTurn(nil, of: action, body, host) { _ in }
+        host.commit()
+        return action
+    }
+
+    @Test("A11: a handler outlasts a disconnect, and its duplicates receive its response")
+    func duplicateJoinsHandler() throws {
+        let (_, channel) = start(key: "k")
+        let action: RunningAction = try commitTurn()
+        channel.close()
         let (second, _) = start(key: "k")
-        #expect(first.outcome == "stream.interrupted" && second.outcome == nil)
-        #expect(host.tasks.map(\.events) == [["cancel"], []])
+        #expect(host.tasks.map(\.events) == [[]] && second.outcome == nil)
+        let headers: [RawHeader] = [RawHeader("x-receipt", "7")]
+        let response = RecordedResponse(status: 201, headers: headers, body: [0, 255])
+        host.parts.streaming.didRespond(with: response, action, host)
+        host.commit()
+        let (third, _) = start(key: "k")
+        #expect([second.outcome, third.outcome] == ["null", "null"] && host.tasks.count == 1)
+        let parts: [ReplyPart] = [.head(status: 201, headers: headers), .bytes([0, 255])]
+        #expect(reader.parts.withLock { $0 } == parts + parts)
+    }
+
+    @Test(
+        "A11: a retry receives an interruption if the response after a change was not stored",
+        arguments: ["streamed", "large", "old format"])
+    func unstoredResponseIsNotRepeated(reason: String) throws {
+        if reason == "old format" { host.admission = RecordAdmission(version: .v10) }
+        _ = start(key: "k")
+        let body = [UInt8](repeating: 0, count: reason == "large" ? RecordedValue.bytesMax + 1 : 1)
+        let response = RecordedResponse(status: 200, headers: [], body: body)
+        let action: RunningAction = try commitTurn()
+        host.parts.streaming.didRespond(with: reason == "streamed" ? nil : response, action, host)
+        host.parts.streaming.finish(action, .success(Payload.null.bytes), host)
+        #expect(start(key: "k").0.outcome == "actor.action_interrupted")
+        #expect(host.tasks.count == 1)
+    }
+
+    @Test("A11: of a streamed body and its duplicate, only one makes changes")
+    func streamedBodyChangesOnce() throws {
+        var turnCount: Int = 0
+        for _ in 0..<2 {
+            _ = start(key: "k")
+            host.parts.streaming.didRespond(with: nil, try #require(host.tasks.last).action, host)
+        }
+        try #require(host.tasks.count == 2)
+        let body = { (_: Timestamp) -> (any Sendable, TurnEffects) in
+            turnCount += 1
+            return (1, TurnEffects())
+        }
+        for task in host.tasks { host.parts.actions.runTurn(nil, of: task.action, body, host) { _ in } }
+        #expect(turnCount == 1)
     }
 
     @Test("Another request under an expired key runs its turns")
     func anotherRequestUnderAnExpiredKeyRunsItsTurns() throws {
-        var turns = 0
         for target in ["/one", "/two"] {
             _ = start(key: "k", target: target)
-            let action = try #require(host.tasks.last).action
-            let body = { (_: Timestamp) in
-                turns += 1
-                return (RecordedValue(bytes: [49], value: 1), TurnEffects())
-            }
-            // Delay the turn by two hours, so that its stored result expires after the idempotency key does.
-            host.now = host.now + .hours(2)
-            host.parts.actions.runTurn(nil, of: action, body, host) { _ in }
+            let action: RunningAction = try commitTurn()
+            #expect(action.changeCount == 1)
             host.parts.streaming.finish(action, .success(Payload.null.bytes), host)
-            host.now = host.now + .hours(23)
+            host.now = host.now + .hours(25)
         }
-        #expect(turns == 2)
-    }
-
-    @Test("The results of turns expire without hibernation")
-    func theResultsOfTurnsExpireWithoutHibernation() throws {
-        _ = start(key: "k")
-        let action = try #require(host.tasks.last).action
-        let body = { (_: Timestamp) in (RecordedValue(bytes: [49], value: 1), TurnEffects()) }
-        host.parts.actions.runTurn(nil, of: action, body, host) { _ in }
-        host.parts.streaming.finish(action, .success(Payload.null.bytes), host)
-        _ = start()
-        #expect(host.fakeStorage.items(in: .actionTurn).count == 1)
-        host.now = host.now + .hours(25)
-        _ = start()
-        host.record([]) {}
-        host.commit()
-        #expect(host.fakeStorage.items(in: .actionTurn).isEmpty)
+        #expect(host.tasks.count == 2)
     }
 }

@@ -39,6 +39,7 @@ struct Teller: DurableActor {
         let interrupted = diaries.flatMap { work, diary -> [Scenario] in
             let stored = Move.expect("completed | +payout | \(diary.joined())", kind: "teller")
             let lines = (diary + ["booked"]).joined(separator: " ")
+            guard work != "changed" else { return interruptedScenarios(stored: stored) }
             let finished = Move.expect("completed | +payout =+payout | \(lines)", kind: "teller")
             return [
                 Scenario(
@@ -60,24 +61,54 @@ struct Teller: DurableActor {
                     .expect("completed | +payout | signed debited", kind: "teller"),
                 ],
                 check: [
-                    .expect("completed | +payout =+payout | "),
-                    .expect("completed | +payout =+payout | signed debited booked", kind: "teller"),
+                    .custom(awaitDoubt), .command("complete-step", #"{"step":"transfer"}"#),
+                    .expect("completed | +payout | "),
+                    .expect("completed | +payout | signed debited", kind: "teller"),
                 ]),
             // The check does not retry this request, because its key expires.
             Scenario(
                 "teller", "requested", fill: [.custom(requestWithoutWaiting), requested], check: [requested]),
             Scenario(
                 "caller", "failing", fill: [.create, .expect("failed |  | ")],
-                check: [.command("recover"), .expect("completed | +payout | "), repeated]),
+                check: [
+                    .command("recover", #"{"repeat":["transfer"]}"#), .expect("completed | +payout | "),
+                    repeated,
+                ]),
             Scenario(
                 "teller", "fired-failing",
                 fill: [.action("fire", "failing"), .expect("completed |  | debited | failed schedule")],
-                check: [.command("run-schedule", #"{"schedule":"transfer"}"#), repeated]),
+                check: [
+                    .command("run-schedule", #"{"schedule":"transfer","repeatChanges":true}"#), repeated,
+                ]),
             Scenario(
                 "teller", "posted-failing",
                 fill: [.action("post", "failing"), .expect("completed |  | debited | 1 undelivered")],
-                check: [.command("resend-undelivered"), repeated]),
+                check: [.command("resend-undelivered", #"{"repeatChanges":true}"#), repeated]),
         ]
+    }
+
+    /// An action that has committed a turn does not start again, and its caller reports that.
+    private static func interruptedScenarios(stored: Move) -> [Scenario] {
+        [
+            Scenario(
+                "caller", "changed", fill: [.create, stored],
+                check: [
+                    .custom(awaitDoubt), .command("complete-step", #"{"step":"transfer"}"#),
+                    .expect("completed | +payout | "), stored,
+                ]),
+            Scenario(
+                "teller", "fired-changed", fill: [.action("fire", "changed"), stored],
+                check: [.expect("completed | +payout | debited | failed schedule")]),
+            Scenario(
+                "teller", "posted-changed", fill: [.action("post", "changed"), stored],
+                check: [.expect("completed | +payout | debited | 1 undelivered")]),
+        ]
+    }
+
+    @Sendable private static func awaitDoubt(_ driver: Driver, _ key: String) async throws {
+        try await driver.wait(for: "InDoubt") {
+            try await driver.request("GET", "caller/\(key)")["run"]?["error"]?["type"]?.string ?? ""
+        }
     }
 
     @Sendable private static func requestWithoutWaiting(_ driver: Driver, _ key: String) {

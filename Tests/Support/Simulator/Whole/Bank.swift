@@ -30,6 +30,8 @@ struct Account: DurableActor {
         var sent = 0
         /// Padding that makes some states large enough to be stored as deltas.
         var terms = ""
+        /// The idempotency keys of `slowDeposit`, which starts again after a crash.
+        var slowDeposits: [String] = []
     }
     struct Queues: Declarations { let deposits = Queue<Int>(capacity: 3) }
     struct Transfer: Codable, Sendable {
@@ -51,9 +53,13 @@ struct Account: DurableActor {
             turn.state.balance += amount
             return turn.state.balance
         }
-        let slowDeposit = AsyncAction<Int, Int> { context, amount in
-            try await context.turn("add") { turn in
-                turn.state.balance += amount
+        let slowDeposit = AsyncAction<Int, Int>(idempotent: true) { context, amount in
+            let key: String = context.idempotencyKey
+            return try await context.turn("add") { turn in
+                if !turn.state.slowDeposits.contains(key) {
+                    turn.state.slowDeposits.append(key)
+                    turn.state.balance += amount
+                }
                 return turn.state.balance
             }
         }

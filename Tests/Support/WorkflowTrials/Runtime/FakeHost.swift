@@ -95,7 +95,7 @@ final class FakeHost: TurnHost {
     }
 
     func lookUp(_ call: FakeRequest) -> DeduplicationPart.DuplicateCheck {
-        let running = parts.actions.runningRequest(withKeyOf: call.shardRequest.request)
+        let running = parts.runningRequest(withKeyOf: call.shardRequest.request)
         return parts.deduplication.replyIfDuplicate(call.shardRequest, running: running, self)
     }
 
@@ -177,7 +177,10 @@ extension FakeHost: QueueHost {
 }
 
 extension FakeHost: ActionHost, ScheduleHost {
-    var recordedTurns: RecordedTurns { parts.actions.recordedTurns }
+    func hasOutcome(_ request: RequestIdentityID) -> Bool {
+        parts.actions.outcomes.exists(for: request, self)
+    }
+    func holdsBack(_ action: RunningAction) -> Bool { false }
 
     func launch(_ action: RunningAction, input: [UInt8]) -> any ActionTask {
         let task = FakeTask(action)

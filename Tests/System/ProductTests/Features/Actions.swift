@@ -16,11 +16,9 @@ struct Actions: Feature {
         /// and the next two operations, because the action would time out.
         case beginCall(Int)
         case appendAndWait(Int)
-        /// Lets the waiting action return.
+        /// Deletes that call, which a crash has interrupted after its turn.
         case endCall
     }
-
-    fileprivate static let endedCalls: String = "endedCalls"
 
     private var expectedValues: [Int] = []
 
@@ -35,7 +33,14 @@ struct Actions: Feature {
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         switch operation {
-        case .endCall: _ = try await actor.call(Self.self, operation)
+        case .endCall:
+            let sender = try await actor.world.get(actor.path)
+            try verify(
+                sender.body["undelivered"]?.description.contains("action_interrupted") == true,
+                "an interrupted call is undelivered", "\(sender)")
+            let resend = try await actor.post("resend-undelivered", "{}")
+            try verify(resend.errorCode == "not_recoverable", "a resend repeats no change", "\(resend)")
+            _ = try await actor.post("discard-undelivered", "{}")
         case .append(let id), .beginCall(let id), .appendAndWait(let id):
             if try await actor.call(Self.self, operation) { expectedValues.append(id) }
         case .appendAsync(let id):
@@ -90,7 +95,7 @@ struct Actions: Feature {
         case .beginCall(let id):
             let call = try Call(Self.self, .appendAndWait(id))
             turn.call(\Program.subject, turn.key) { $0.performAsync(call) }
-        case .endCall: turn.append(0, to: endedCalls)
+        case .endCall: break
         case .appendAndThrow(let id):
             turn.append(id, to: name)
             throw ActorError("expected", "the action fails on purpose")
@@ -100,9 +105,9 @@ struct Actions: Feature {
 }
 
 extension Call {
-    /// Keeps the action of `Actions.Operation.appendAndWait` in progress until `endCall`.
+    /// Keeps the action of `Actions.Operation.appendAndWait` in progress until a crash.
     func waitIfHeld(in context: ActionContext<Subject>) async throws {
         guard feature == Actions.name, case .appendAndWait = try decoded(for: Actions.self) else { return }
-        _ = try await context.wait(within: .seconds(50)) { $0.lists[Actions.endedCalls] != nil }
+        _ = try await context.wait(within: .seconds(50)) { _ in false }
     }
 }

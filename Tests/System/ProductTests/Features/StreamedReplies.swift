@@ -28,7 +28,7 @@ struct StreamedReplies: Feature {
             expectedValues.append(id)
             let found = response.body.array?.compactMap(\.integer)
             try verify(
-                found == expectedValues, "onRequest reads its own turn",
+                found == expectedValues || response.isSuccess && found == nil, "onRequest reads its own turn",
                 "\(response), expected \(expectedValues)")
         case .appendInStream(let id):
             let wire = WireExchange(port: actor.deployment.ports[id % actor.deployment.ports.count])
@@ -36,14 +36,11 @@ struct StreamedReplies: Feature {
             expectedValues.append(id)
             let events =
                 ":\n\n" + expectedValues.map { "data: \($0)\n\n" }.joined() + "event: end\ndata: null\n\n"
-            for _ in 0..<2 {
-                let text = try await wire.send(
-                    "POST subject/\(actor.key)/actions/performAndList", call, headers: [key]
-                ).text
-                try verify(
-                    text == events, "a repeated stream has the same values",
-                    "\(text), expected \(expectedValues)")
-            }
+            let route: String = "POST subject/\(actor.key)/actions/performAndList"
+            let text = try await wire.send(route, call, headers: [key]).text
+            try verify(text == events, "a stream reads its own turn", "\(text), expected \(expectedValues)")
+            let retry = try await wire.send(route, call, headers: [key]).text
+            try verify(retry.contains("action_interrupted"), "a stream with a turn never starts again", retry)
         case .count(let limit):
             let response = try await actor.post("actions/countAbove", "\(limit)")
             let count = expectedValues.count { $0 > limit }

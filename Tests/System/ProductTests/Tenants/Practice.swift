@@ -41,11 +41,6 @@ struct Clinic: DurableActor {
             try turn.db.execute("DELETE FROM invoice WHERE rowid = 2")
         }
         let remind = Action<String, String> { turn, _ in marker("firing", of: turn.key) }
-        let interrupt = AsyncAction<NoInput, NoOutput> { context, _ in
-            _ = try await context.turn { marker("actionTurn", of: $0.key) }
-            try await Task.sleep(for: .seconds(600))
-            return NoOutput()
-        }
     }
 
     let options: ActorOptions = ActorOptions(actionTimeout: .days(1), uploadBytesMax: 1 << 20)

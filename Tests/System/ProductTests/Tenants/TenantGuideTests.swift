@@ -13,7 +13,7 @@ struct TenantGuideTests {
         .path
     private static let exported: Set<String> = [
         "input", "state", "attribute", "row", "blob", "message", "undelivered", "event", "stream", "schedule",
-        "firing", "actionTurn", "connection", "connectionEvent", "history", "loop", "owed", "rollbackError",
+        "firing", "connection", "connectionEvent", "history", "loop", "owed", "rollbackError",
         "failure",
     ]
     /// The markers that a backup has in addition.
@@ -137,15 +137,12 @@ struct TenantGuideTests {
             connect.context = RequestContext(connection: ConnectionID(rawValue: 1))
             connect.stream = ReplyChannel(StreamStart(credit: 1 << 30, position: nil)) { _ in }
             host.submit(connect) { _ in }
-            let action = ActorRequest(
-                target: address, operation: .action("interrupt", input: .null), identity: .key("k"))
-            host.submit(action) { _ in }
         }
-        try await waitUntil("the turn of the action", every: .milliseconds(200)) {
+        try await waitUntil("the connection", every: .milliseconds(200)) {
             let path = "/v2/actors/\(address)/export/contents"
             let next = try #require(try await world.get(path).body["next"]?.string)
             return try await world.get("\(path)?after=\(ActorKey.percentEncoded(next))").description
-                .contains("actionTurn")
+                .contains("connectionEvent")
         }
     }
 

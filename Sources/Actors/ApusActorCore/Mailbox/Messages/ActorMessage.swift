@@ -6,8 +6,9 @@ import ApusWorkflowCore
 package struct ActorMessage: Hashable, Sendable {
     /// The newest encoding version. Version 2 appends the trace context, and version 3 the work hash. Version
     /// 4 has the layout of version 3, and marks a one-way call. Version 5 marks `hasUnregisteredTarget`, and
-    /// version 6 `followsMessages`. A message is written in the oldest version that can represent it.
-    package static let version: UInt8 = 6
+    /// version 6 `followsMessages`. Version 7 puts `repeatedWorkID` before a message of another version. A
+    /// message is written in the oldest version that can represent it.
+    package static let version: UInt8 = 7
     /// The maximum size of a body, input or output.
     package static let payloadBytesMax = 1 << 20
 
@@ -54,6 +55,8 @@ package struct ActorMessage: Hashable, Sendable {
     /// A hash of the calling operation and its input. Unlike the message number, it stays the same when a
     /// restored run repeats the call.
     package var workHash: UInt64?
+    /// For a resent one-way call, the bytes from which the idempotency key of the failed call was derived.
+    package var repeatedWorkID: [UInt8]?
     /// Whether the caller expects no response. If a one-way call fails, the sender receives a `returned`
     /// message.
     package var isOneWay: Bool = false
@@ -119,6 +122,10 @@ package struct ActorMessage: Hashable, Sendable {
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: byteCount)
+        if let repeatedWorkID {
+            writer.byte(7)
+            writer.blob(repeatedWorkID)
+        }
         if followsMessages {
             writer.byte(6)
         } else if hasUnregisteredTarget {
@@ -162,7 +169,12 @@ package struct ActorMessage: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ActorMessage {
         var reader = ByteReader(bytes)
-        let first = try reader.byte()
+        var first: UInt8 = try reader.byte()
+        var repeatedWorkID: [UInt8]?
+        if first == 7 {
+            repeatedWorkID = try reader.blob()
+            first = try reader.byte()
+        }
         let version = first == 5 || first == 6 ? try reader.byte() : first
         guard 1...4 ~= version else {
             throw .version(what: "actor message", found: UInt64(version), newest: UInt64(Self.version))
@@ -193,6 +205,7 @@ package struct ActorMessage: Hashable, Sendable {
         var message = ActorMessage(sender: sender, target: target, actorID: actorID, content: content)
         (message.isOneWay, message.hasUnregisteredTarget) = (version == 4, first == 5)
         message.followsMessages = first == 6
+        message.repeatedWorkID = repeatedWorkID
         guard message.isAnswer || !message.followsMessages else {
             throw .invalid("only an answer can follow messages")
         }

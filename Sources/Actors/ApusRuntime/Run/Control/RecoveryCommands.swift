@@ -1,5 +1,6 @@
 import Apus
 import ApusActorCore
+import ApusActorData
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
@@ -25,11 +26,11 @@ struct RecoveryCommands {
     /// Ends a quarantine, retries the failed rollbacks that a replay can reach, and then retries the
     /// operation that stopped the run.
     /// - Parameters:
-    ///   - actions: Lets the command warn of the calls that it repeats.
+    ///   - actions: Finds the calls that the command may repeat only with `--repeat`.
     ///   - resume: Records a change, ends any quarantine, and replays the run.
     ///   - retryLater: Repeats the command after the replay has advanced.
     func recover(
-        warningOf actions: RepeatedActions, resume: (RunChange) -> Void, retryLater: @escaping () -> Void
+        checking actions: RepeatedActions, resume: (RunChange) -> Void, retryLater: @escaping () -> Void
     ) throws -> RunCommandResult {
         if status.hasEnded { try RunExecution(run: run).loadHistory() }
         let stored: StoredRun = try run.plans.storedRun()
@@ -54,21 +55,51 @@ struct RecoveryCommands {
             guard case .inDoubt? = plan.refusal, request.steering.isBulk else { throw refusal }
             return .skipped(reason: "an operation is in doubt, and --repeat does not name it")
         }
-        if retriesOnlyDeferredRollbacks(plan) { return retryDeferredRollbacks(plan, actions) }
+        if let refusal = refusalOfChangedCalls(in: plan, actions) {
+            guard request.steering.isBulk else { throw refusal }
+            return .skipped(reason: "a call failed after a change, and --repeat does not name it")
+        }
+        if retriesOnlyDeferredRollbacks(plan) { return retryDeferredRollbacks(plan) }
         let clauses: [String] = releaseClauses + describe(plan)
         guard !clauses.isEmpty else { return try finishWithoutReopening(plan) }
         let detail: String =
             clauses.joined(separator: "; ") + UncertainSteps(of: stored).warning(for: plan)
-            + consequences(of: plan, actions) + requestWarning(for: plan)
+            + consequences(of: plan) + requestWarning(for: plan)
         // Like a restart, a retry must not interrupt a step that has only one attempt.
         let check = { if !plan.awaited.isEmpty { try commands.requireInterruptibleSteps() } }
         if isPreview { return commands.preview(detail, of: plan, check: check) }
         try check()
-        let operations: [TurnOperation] = try plan.recovery.map(apply) ?? []
+        var operations: [TurnOperation] = try plan.recovery.map(apply) ?? []
+        operations += allowChangedCalls(of: plan.awaited)
         if !plan.awaited.isEmpty { retry(plan.awaited) }
         if acceptsInputs { shared.core.acceptRecordedInputs() }
         resume(request.recordCommand(detail) + RunChange(operations: operations))
         return .recorded
+    }
+
+    private func refusalOfChangedCalls(in plan: RunPlan, _ actions: RepeatedActions) -> ActorError? {
+        let unnamed: [HistoryPath] = actions.changedCalls(in: plan, of: shared.core.history).filter { path in
+            !request.steering.repeats.contains(where: ["*", path.description, path.name].contains)
+        }
+        guard let first = unnamed.first else { return nil }
+        return .notRecoverable(
+            """
+            the action that \(PlanText.list(unnamed)) called may have made changes before it failed; check \
+            its effects, and use `recover --repeat \(Remedy.quoted(first.description))` to execute all of it \
+            again
+            """)
+    }
+
+    /// Returns the operations that let rollbacks resend the calls that failed after a change.
+    private func allowChangedCalls(of retried: [RollbackReference]) -> [TurnOperation] {
+        let recorder = RunRecorder(host, shared)
+        let calls: [Rollbacks.Call] = retried.compactMap(rollbacks.node).flatMap(rollbacks.calls)
+        return calls.compactMap { call in
+            guard var error = call.state.changedFailure else { return nil }
+            error.followsChange = false
+            let reply: [UInt8] = ReplyRecord.encode(.failure(error))
+            return recorder.addEntry(.call(call.sent, deadline: nil, .answered(reply)), at: call.node)
+        }
     }
 
     private func retriesOnlyDeferredRollbacks(_ plan: RunPlan) -> Bool {
@@ -78,10 +109,10 @@ struct RecoveryCommands {
     }
 
     /// Ends the delay of the background retries, which neither interrupts nor blocks the workflow.
-    private func retryDeferredRollbacks(_ plan: RunPlan, _ actions: RepeatedActions) -> RunCommandResult {
+    private func retryDeferredRollbacks(_ plan: RunPlan) -> RunCommandResult {
         let detail: String =
             "the rollback of \(PlanText.list(plan.awaited.map(\.operation))) \(will) be retried in the "
-            + "background" + consequences(of: plan, actions)
+            + "background" + consequences(of: plan)
         if isPreview { return .previewed(detail: detail, PlanText(plan).totals) }
         run.deferrals.retryNow()
         host.record(request.recordCommand(detail))
@@ -170,10 +201,9 @@ struct RecoveryCommands {
             + "; their next attempts use the same keys"
     }
 
-    private func consequences(of plan: RunPlan, _ actions: RepeatedActions) -> String {
-        let repeatsTurns: Bool = actions.areRepeated(by: plan, in: shared.core.history)
+    private func consequences(of plan: RunPlan) -> String {
         let continuesChild: Bool = plan.recovery != nil && shared.core.record.mayBeReplaced
-        return PlanText(plan).recoveryConsequences + (repeatsTurns ? Remedy.repeatedTurnsWarning : "")
+        return PlanText(plan).recoveryConsequences
             + (continuesChild ? Remedy.replacedChildWarning : "")
     }
 

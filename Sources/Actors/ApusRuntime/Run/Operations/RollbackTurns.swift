@@ -98,8 +98,9 @@ struct RollbackTurns {
             host.record(set(.completed(value: Payload.null.bytes)), then: proceed)
             return
         }
-        if progress.state == .started {
-            fail(with: rejection)
+        let hasChanged: Bool = sent.contains { $0.state.changedFailure != nil }
+        if progress.state == .started || hasChanged {
+            fail(with: rejection, isFinal: hasChanged)
         } else if let retryTime {
             awaitRetry(at: retryTime)
         } else {
@@ -164,8 +165,9 @@ struct RollbackTurns {
     }
 
     /// Makes the rollback owed, and ends it or schedules its next attempt.
-    private func fail(with failure: FailureRecord) {
-        if table.retriesEveryError(node) {
+    /// - Parameter isFinal: Whether only `recover --repeat` may attempt it again.
+    private func fail(with failure: FailureRecord, isFinal: Bool = false) {
+        if !isFinal, table.retriesEveryError(node) {
             ledger.owe([node], because: failure)
             let delay: Duration = RetryPolicy.default.delay(after: progress.attempts, chance: host.random())
             let subject: String = "the rollback of \"\(recorder.path(of: operation))\" of \(host.address)"

@@ -278,7 +278,7 @@ extension ReplyRecord {
     /// Returns the message of a reply which reports that an action was interrupted after a change.
     fileprivate static func interruption(in reply: [UInt8]) -> String? {
         guard isFailure(reply), case .failure(let error)? = try? decode(reply) else { return nil }
-        return error.group == "actor" && error.code == "action_interrupted" ? error.message : nil
+        return error.is(.actionInterrupted) ? error.message : nil
     }
 }
 
