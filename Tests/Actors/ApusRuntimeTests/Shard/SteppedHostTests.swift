@@ -7,12 +7,12 @@ import Logging
 import Synchronization
 import Testing
 
+@testable import WorkflowTrials
+
 #if canImport(Glibc)
 import Glibc
 #elseif canImport(Darwin)
 import Darwin
-
-@testable import WorkflowTrials
 #endif
 
 @Suite("A host without threads") struct SteppedHostTests {
