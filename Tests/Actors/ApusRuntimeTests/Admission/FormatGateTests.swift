@@ -96,7 +96,7 @@ private struct Shelves<Box: Defaulted>: Registry { let shelf = Shelf<Box>() }
                 try await node.errorCode("ledger", "l", .getOrCreate(input: nil)) == "cluster.upgrade_pending"
             )
             try await node.create("depot", "a")
-            try await node.waitFor("the call is stored") { node.store.usedSpaces.contains(.call) }
+            try await node.waitFor("the call is stored") { node.storedItems(in: .call) == 1 }
             #expect(try await node.describe("depot", "a").status == "waiting")
             node.store.formatVersion = .current
             try await node.pollUntilStatus("completed")

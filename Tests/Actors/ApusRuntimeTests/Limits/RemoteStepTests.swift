@@ -72,7 +72,7 @@ struct RemoteStepTests {
                 if disruption == "restart" { try await node.restart(after: .hours(1)) }
                 // A new epoch wakes the run once, to compare its code with the job.
                 try await node.advance(seconds: 2)
-                try await node.advance(seconds: 18)
+                try await node.advanceOnOneHost(seconds: 18)
                 #expect(try await node.send("beat", job).text == "{}")
                 let description = try await node.describe("lab", "a")
                 #expect(
@@ -105,7 +105,7 @@ struct RemoteStepTests {
             _ = try await node.perform(
                 "lab", "a", .steer(Steering(performing: .completeStep("step-0", result: Payload("3")))))
             #expect(try await node.send("finish", job, #""output":7"#).text == Self.lost)
-            #expect(worker.cancelled == [job.lease])
+            #expect(try await node.hasCancelled(job, of: worker))
             #expect(try await node.notes() == #"["3"]"#)
             #expect(try await node.task().text.contains(#""waiting":0,"running":0"#))
             #expect(node.storedItems(in: .claim) == 0)
@@ -176,10 +176,13 @@ struct RemoteStepTests {
             let id: String = try #require(blob["id"]?.string)
             let reply = try await node.perform(
                 "lab", "a", .steer(Steering(performing: .completeStep("work", result: blob))))
-            #expect(reply.blobOutput.text.contains(id) == hasFailed)
+            let isDeleted: Bool = reply.blobOutput.text.contains(id)
+            // A crash before the command also ends a local attempt.
+            let mayBeInterrupted: Bool = !isRemote && !hasFailed && node.incarnationCount > 1
+            #expect(isDeleted == hasFailed || mayBeInterrupted)
             try await node.expect("a", "completed")
             let list = try await node.perform("lab", "a", .blob(.list(after: ""))).blobOutput.text
-            #expect(list.contains(id) == !hasFailed)
+            #expect(list.contains(id) == !isDeleted)
             return true
         }
     }
@@ -193,7 +196,8 @@ struct RemoteStepTests {
                 let worker = try await TestWorker("w\(attempt)", at: node)
                 let job = try #require(worker.offers.first)
                 #expect(try await node.send("start", job, declining)["attempt"]?.integer == attempt)
-                try await node.advance(seconds: 30)
+                worker.freeze()
+                try await node.advanceOnOneHost(seconds: 30)
             }
             let worker = try await TestWorker("last", at: node)
             let job = try #require(worker.offers.first)
@@ -210,11 +214,13 @@ struct RemoteStepTests {
             let id = String(repeating: "a", count: 32)
             try await node.send("blob", old, #""op":"write","id":"\#(id)","bytes":"aGk=","size":2"#)
             try await node.send("beat", old, #""values":[1],"offset":0,"checkpoint":{"page":3}"#)
-            try await node.advance(seconds: 29)
+            frozen.freeze()
+            try await node.advanceOnOneHost(seconds: 29)
             #expect(frozen.cancelled.isEmpty)
-            try await node.advance(seconds: 1)
-            #expect(frozen.cancelled == [old.lease] && frozen.hasEnded && frozen.offers == [old])
-            #expect(frozen.reasons == ["workerLost"])
+            #expect(try await node.task()["running"]?.integer == 1)
+            try await node.advanceOnOneHost(seconds: 1, period: 30)
+            #expect(try await node.hasCancelled(old, of: frozen, as: "workerLost"))
+            #expect(frozen.hasEnded && frozen.offers == [old])
             let (_, job, second) = try await node.take(as: "healthy")
             #expect(second["attempt"]?.integer == 2 && second["checkpoint"]?.text == #"{"page":3}"#)
             #expect(second["idempotencyKey"] == first["idempotencyKey"])
@@ -254,7 +260,9 @@ struct RemoteStepTests {
             switch end {
             case "error": try await node.send("finish", first, #""error":{}"#)
             case "released": try await node.send("finish", first, #""released":true"#)
-            case "silence": try await node.advance(seconds: 30)
+            case "silence":
+                worker.freeze()
+                try await node.advanceOnOneHost(seconds: 30)
             case "recover": try await node.send("finish", first, #""error":{"type":"Fatal"}"#)
             default: try await command(end)
             }
@@ -317,8 +325,10 @@ struct RemoteStepTests {
         try await withSteps(retry: .upTo(retries)) { node in
             try await node.create()
             for _ in 0..<(retries == 0 ? 1 : 10) {
-                #expect(try await node.take(as: "w").start["attempt"] != nil)
-                try await node.advance(seconds: 30)
+                let (worker, _, start) = try await node.take(as: "w")
+                #expect(start["attempt"] != nil)
+                worker.freeze()
+                try await node.advanceOnOneHost(seconds: 30)
             }
             #expect(try await node.describe("lab", "a").failure.contains("stopped responding"))
             let recovery = try await node.perform("lab", "a", .steer(Steering(performing: .recover)))
@@ -336,7 +346,8 @@ struct RemoteStepTests {
                 #expect(try await node.send("beat", job, members).text == "{}")
             }
             try await node.advance(seconds: 6)
-            #expect(worker.cancelled == [job.lease] && worker.reasons == ["timedOut"] && !worker.hasEnded)
+            #expect(try await node.hasCancelled(job, of: worker, as: "timedOut"))
+            #expect(!worker.hasEnded)
             #expect(try await node.describe("lab", "a").failure.contains("timed out"))
         }
     }
@@ -345,8 +356,8 @@ struct RemoteStepTests {
     func silentWorkerDoesNotTimeOut(seconds: Int) async throws {
         try await withSteps(timeout: .seconds(seconds)) { node in
             try await node.create()
-            _ = try await node.take(as: "dead")
-            try await node.advance(seconds: seconds)
+            try await node.take(as: "dead").worker.freeze()
+            try await node.advanceOnOneHost(seconds: seconds)
             #expect(try await node.take(as: "w").start["attempt"]?.integer == 2)
         }
     }
@@ -359,22 +370,31 @@ struct RemoteStepTests {
             node.crash()
             try await node.create()
             var spans: [RecordingTracer.Record] { tracer.spans(named: "step lab.step-0") }
-            let (_, first, start) = try await node.take(as: "w")
+            var endedSpans: [RecordingTracer.Record] { spans.filter { $0.endCount > 0 } }
+            let incarnation: Int = node.incarnationCount
+            let (worker, first, start) = try await node.take(as: "w")
             let span = try #require(spans.first)
-            #expect(start["traceparent"]?.string == "00-\(span.traceID)-\(span.id)-01")
-            try await node.advance(seconds: 20)
+            try await node.advanceOnOneHost(seconds: 20)
             let isAwake = try await node.describe("lab", "a").isAwake
-            #expect(!isAwake && spans.map(\.endCount) == [0])
+            #expect(!isAwake && endedSpans.isEmpty)
             try await node.send("finish", first, #""error":{"type":"ValueError"}"#)
-            let second = try await node.take(as: "w").job
+            #expect(endedSpans.map(\.isError) == [true])
+            // A span does not outlast its process. The next host creates another one for the outcome.
+            if node.incarnationCount == incarnation {
+                #expect(start["traceparent"]?.string == "00-\(span.traceID)-\(span.id)-01")
+                #expect(spans.map(\.endCount) == [1])
+            }
+            let second = try #require(worker.offers.last)
+            try await node.send("start", second)
+            worker.close()
             node.crash()
             try await node.send("finish", second, #""error":{"type":"Fatal"}"#)
             try await node.expect("a", "failed")
-            #expect(spans.count == 3 && [spans[0], spans[2]].allSatisfy { $0.isError && $0.endCount == 1 })
 
             try await node.create("b")
             try await node.send("finish", node.take(as: "w").job, #""output":1"#)
-            #expect(spans.dropFirst(3).map { !$0.isError && $0.endCount == 1 } == [true])
+            #expect(endedSpans.map(\.isError) == [true, true, false])
+            #expect(endedSpans.allSatisfy { $0.endCount == 1 })
         }
     }
 
@@ -387,6 +407,7 @@ struct RemoteStepTests {
             }
             let silent = try await TestWorker("silent", slots: 2, at: node)
             #expect(silent.offers.map(\.key) == ["urgent", "a"])
+            silent.freeze()
             try await node.advance(seconds: 10)
             let (worker, job, start) = try await node.take(as: "w")
             #expect(silent.hasEnded && job.key != "b" && start["attempt"]?.integer == 1)
@@ -415,8 +436,7 @@ struct RemoteStepTests {
                 calling: "apus:" + (command == "rollback" ? "cancel" : command),
                 input: Payload(command == "rollback" ? #"{"rollback":true}"# : "{}"))
             _ = try await node.perform("lab", "a", command == "destroy" ? .destroy : operation)
-            try await node.idle()
-            #expect(worker.cancelled == [job.lease] && worker.reasons == ["cancelled"])
+            #expect(try await node.hasCancelled(job, of: worker))
             #expect(try await node.send("finish", job, #""output":1"#).text == Self.lost)
             if let status = ["cancel": "cancelled", "rollback": "cancelled", "pause": "retrying"][command] {
                 let step = try await Payload(node.history("lab", "a"))["entries"]?.elements?.first
@@ -484,8 +504,7 @@ struct RemoteStepTests {
             let forged = TestJob(lease: Lease(task: "other", secret: job.lease.secret, worker: "w"), key: "a")
             #expect(try await node.send("beat", forged).text == Self.lost)
             try await node.send("lab", "a", "numbers", "1")
-            try await node.idle()
-            #expect(worker.cancelled == [job.lease])
+            #expect(try await node.hasCancelled(job, of: worker))
             return true
         }
     }

@@ -46,6 +46,10 @@ struct Depot: DurableActor {
                 turn.schedule(after: .days(1), named: "\(number)") { $0.ignore(fillerText(63 << 10)) }
             }
         }
+        let plan = Action<String, NoOutput> { (turn, name) -> Void in
+            turn.state.count += 1
+            turn.schedule(every: .days(1), named: name) { $0.add(100) }
+        }
     }
 
     let log: EffectLog

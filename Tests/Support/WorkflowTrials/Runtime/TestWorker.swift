@@ -20,6 +20,8 @@ final class TestWorker: Sendable {
     private final class Log: Sendable {
         let events = Mutex<[Payload]>([])
         let hasEnded = Atomic<Bool>(false)
+        let isFrozen = Atomic<Bool>(false)
+        let hasReconnected = Atomic<Bool>(false)
     }
 
     private struct Connection {
@@ -41,10 +43,10 @@ final class TestWorker: Sendable {
         try await node.idle()
     }
 
-    /// Whether an injected crash has ended the stream.
-    fileprivate var isDisconnected: Bool {
-        !hasEnded && connection.withLock { $0?.store.hasReachedCrashPoint == true }
-    }
+    private var isCutOffByCrash: Bool { connection.withLock { $0?.store.hasReachedCrashPoint == true } }
+    fileprivate var needsReconnection: Bool { isCutOffByCrash && !hasEnded }
+    /// Whether an injected crash has interrupted the stream. A node does not repeat the events of that time.
+    var mayHaveMissedEvents: Bool { isCutOffByCrash || log.hasReconnected.load(ordering: .relaxed) }
 
     fileprivate func connect(to node: HarnessNode<Lab>) {
         let store: MemoryStore = node.store
@@ -54,6 +56,7 @@ final class TestWorker: Sendable {
             // A new stream repeats the open offers.
             log.events.withLock { if !$0.contains(event) { $0.append(event) } }
         }
+        if isCutOffByCrash { log.hasReconnected.store(true, ordering: .relaxed) }
         connection.withLock { $0 = Connection(channel: channel, store: store) }
         var request: ActorRequest = request
         request.stream = channel
@@ -62,10 +65,15 @@ final class TestWorker: Sendable {
         }
     }
 
-    var hasEnded: Bool { log.hasEnded.load(ordering: .relaxed) }
+    var hasEnded: Bool {
+        log.hasEnded.load(ordering: .relaxed) || (log.isFrozen.load(ordering: .relaxed) && isCutOffByCrash)
+    }
     var offers: [TestJob] { jobs("offer") }
     var cancelled: [Lease] { jobs("cancel").map(\.lease) }
     var reasons: [String] { log.events.withLock { $0 }.compactMap { $0["reason"]?.string } }
+
+    /// Leaves the stream open, but never reconnects.
+    func freeze() { log.isFrozen.store(true, ordering: .relaxed) }
 
     func close() { connection.withLock { $0.take() }?.channel.close() }
 
@@ -82,7 +90,7 @@ extension HarnessNode where R == Lab {
     /// Waits until all work that needs no time to pass is done, and all workers are connected.
     func idle(exceptAttempts blockedCount: () -> Int? = { 0 }) async throws {
         try await waitForQuiescence(exceptAttempts: blockedCount)
-        while let worker = workers.withLock({ $0.first(where: \.isDisconnected) }) {
+        while let worker = workers.withLock({ $0.first(where: \.needsReconnection) }) {
             worker.connect(to: self)
             try await waitForQuiescence(exceptAttempts: blockedCount)
         }
@@ -112,6 +120,28 @@ extension HarnessNode where R == Lab {
         try await idle()
         clock.advance(by: .seconds(seconds))
         try await idle()
+    }
+
+    /// Advances the clock until `seconds` have passed on one host. The next host restarts the periods of
+    /// leases, timeouts and hibernation, so an injected crash makes `period` pass again.
+    /// - Parameter period: The default is `seconds`.
+    func advanceOnOneHost(seconds: Int, period: Int? = nil) async throws {
+        try await idle()
+        let incarnation: Int = incarnationCount
+        try await advance(seconds: seconds)
+        if incarnationCount != incarnation { try await advance(seconds: period ?? seconds) }
+    }
+
+    /// Returns whether `job` is the only job that the worker was told to stop. A worker that was disconnected
+    /// learns that from its next heartbeat instead.
+    func hasCancelled(
+        _ job: TestJob, of worker: TestWorker, as reason: String = "cancelled"
+    ) async throws -> Bool {
+        try await idle()
+        if worker.cancelled.isEmpty, worker.mayHaveMissedEvents {
+            return try await send("beat", job).text == "lease.lost"
+        }
+        return worker.cancelled == [job.lease] && worker.reasons == [reason]
     }
 
     /// Sends a job's request as JSON, and returns the output or the error code.
