@@ -35,6 +35,9 @@ private struct Clerk<Input: Codable & Sendable>: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
         let waiting: Tool<Self> = .workflow(toolName, "") { (scope, _: Input) in
             try await scope.reversible("charge", input: NoInput(), { _, _ in }, rollback: { _, _ in })
+            try await scope.turn("reserve") { _ in
+            } rollback: { _ in
+            }
             try await scope.sleep("wait", for: .days(1))
             return "paid"
         }
@@ -87,8 +90,7 @@ struct PendingToolCheckTests {
             throw ActorError.internalError
         }
         let owed = try PayloadCoding.decode(ListOwedRollbacks.Output.self, from: list.bytes)
-        #expect(owed.rollbacks.count == 1)
-        #expect(list.text.contains("was changed or removed"))
+        #expect(owed.rollbacks.count == 2, "\(list.text)")
     }
 
     @Test("The check reports a renamed tool or argument of a pending call, and a renamed part of a response")

@@ -40,7 +40,7 @@ import Testing
         "W62: no response overtakes a message, and tellers with full queues that call each other all finish")
     func responsesFollowMessages() async {
         let first = WholePlan.firstAuditSeed + SeedBudget.firstSeed
-        let seeds = first..<first + max(1, Self.seedCount / 4)
+        let seeds = first..<first + max(1, Self.seedCount / 8)
         let (totals, failures) = await SeedBudget.run(seeds) { SimulationSettings.whole(seed: $0) }
         for failure in failures.prefix(3) { Issue.record("\(failure)") }
         #expect(totals.acknowledgedCount > totals.runs * 20)

@@ -1,4 +1,5 @@
 import ApusBase
+import TestTiers
 import Testing
 
 @testable import ApusActorCore
@@ -86,7 +87,7 @@ private struct Side {
 struct AnswerOrderTests {
     @Test(
         "W62: answers keep their order, and full streams in both directions drain",
-        arguments: 0..<2 as Range<UInt64>)
+        arguments: 0..<TestTier.choose(quick: 1 as UInt64, system: 4))
     func fullStreamsDrain(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         var sides: [Side] = [Side(1, peer: 2), Side(2, peer: 1)]

@@ -144,9 +144,11 @@ struct ResponseOrderTests {
         #expect(try ask(way, count: Self.lineCount, on: node) == "[0]")
     }
 
-    @Test("W62: the order survives a crash after each record", arguments: ["call", "request", "child"])
+    @Test(
+        "W62: the order survives a crash while the lines are in transit",
+        arguments: ["call", "request", "child"])
     func orderSurvivesCrashes(way: String) throws {
-        for records in 1...16 {
+        for records in stride(from: 1, through: 16, by: TestTier.choose(quick: 5, system: 1)) {
             let node = try SteppedNode(Peers())
             node.restart(crashingAfter: records)
             #expect(

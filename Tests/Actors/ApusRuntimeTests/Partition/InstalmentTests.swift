@@ -17,6 +17,8 @@ private struct Lease: DurableActor {
     struct State: DurableState {
         var began: [String] = []
         var paid: [String] = []
+        /// The idempotency keys of the firings that have begun.
+        var keys: Set<String> = []
         var isBankDown: Bool = false
     }
 
@@ -24,16 +26,29 @@ private struct Lease: DurableActor {
         let plan = Action<Plan, NoOutput> { turn, plan in
             turn.schedule(after: .minutes(plan.minutes), named: "rent", missed: .none) { $0.pay(plan.month) }
         }
+        let planSeries: Action<String, NoOutput> = Action { turn, month in
+            turn.schedule(after: .zero, named: "rent") { $0.payInSeries(month) }
+        }
         let setBankDown = Action<Bool, NoOutput> { turn, isDown in turn.state.isBankDown = isDown }
         let pay: AsyncAction<String, NoOutput> = AsyncAction { context, month in
-            try await context.turn { turn in
-                turn.state.began.append(month)
-                guard let minutes = Int(month), turn.state.began.count < 3 else { return }
-                turn.schedule(after: .minutes(minutes), named: "rent") { $0.pay(month) }
-            }
+            try await context.turn { $0.state.began.append(month) }
             if try await context.wait(within: .minutes(10), until: { $0.isBankDown }) {
                 throw ActorError("bank_down", "the bank is down")
             }
+            try await context.turn { $0.state.paid.append(month) }
+            return NoOutput()
+        }
+        /// Starts again after a crash. If `month` is a number, it schedules its successor after that many
+        /// minutes.
+        let payInSeries: AsyncAction<String, NoOutput> = AsyncAction(idempotent: true) { context, month in
+            let key: String = context.idempotencyKey
+            try await context.turn { turn in
+                guard turn.state.keys.insert(key).inserted else { return }
+                turn.state.began.append(month)
+                guard let minutes = Int(month), turn.state.began.count < 3 else { return }
+                turn.schedule(after: .minutes(minutes), named: "rent") { $0.payInSeries(month) }
+            }
+            _ = try await context.wait(within: .minutes(10), until: { $0.isBankDown })
             try await context.turn { $0.state.paid.append(month) }
             return NoOutput()
         }
@@ -44,7 +59,7 @@ private struct Lease: DurableActor {
     func onWake(_ turn: inout Turn<Self>) {
         guard let minutes = Int(turn.key.parts[0]), turn.state.paid.isEmpty else { return }
         let deposit: String = "deposit \(turn.state.began.count)"
-        turn.schedule(after: .minutes(minutes), named: "rent", missed: .all) { $0.pay(deposit) }
+        turn.schedule(after: .minutes(minutes), named: "rent", missed: .all) { $0.payInSeries(deposit) }
     }
 }
 
@@ -97,7 +112,7 @@ struct InstalmentTests {
 
     @Test("The successor that a firing sets waits for it", arguments: ["0", "5", "60"], [false, true])
     func successorWaits(delay: String, hasOutage: Bool) throws {
-        try plan(delay, in: 0)
+        try node.call("planSeries", #""\#(delay)""#, on: Self.path)
         try node.run(for: .minutes(2))
         if hasOutage { restart(after: .days(1)) }
         try node.run(for: .minutes(5))
