@@ -72,6 +72,8 @@ extension Shard {
         let command: ActorCommand = steering.actorCommand
         switch command {
         case .failStep, .completeStep: return try stored.runRecord()?.parking == nil
+        // Only the waiting code can repeat an operation in doubt.
+        case .recover where !steering.repeats.isEmpty: return try stored.runRecord()?.parking == nil
         case .redeliver: return try !steering.isPreview && stored.runRecord()?.parking == nil
         default: break
         }
