@@ -118,7 +118,7 @@ struct DestructionTests {
     enum Moment: CaseIterable { case idle, charging, inAttempt, inHandler, rollingBack, deferred }
 
     /// The code that destroys the sale.
-    enum Destroyer: CaseIterable { case action, otherActor }
+    enum Destroyer: CaseIterable { case action, asyncAction, otherActor }
 
     private static func sale(at moment: Moment) -> Sale.Script {
         { workflow, provider in
@@ -164,6 +164,7 @@ struct DestructionTests {
     private func destroy(_ shop: SagaShop, by destroyer: Destroyer) throws {
         switch destroyer {
         case .action: try shop.node.submit(.action("withdraw", input: .null), to: SagaShop.sale)
+        case .asyncAction: try shop.node.submit(.action("redeem", input: .null), to: SagaShop.sale)
         case .otherActor: try shop.node.submit(.getOrCreate(input: nil), to: "sale/other")
         }
     }
@@ -204,6 +205,17 @@ struct DestructionTests {
         }
         shop.provider.set([:])
         try shop.node.run(for: .minutes(3))
+        #expect(try paid(shop) == ["deposit"] && !exists(SagaShop.sale, on: shop.node))
+    }
+
+    @Test("W287: an asynchronous action that destroys the actor returns its answer before the refund")
+    func destroyingActionAnswers() throws {
+        let shop: SagaShop = try shop(at: .inAttempt)
+        shop.provider.set(["refund": .busy])
+        let reply: ActorReply = try shop.node.perform(.action("redeem", input: .null), on: SagaShop.sale)
+        #expect(reply == .output(Payload("100")) && paid(shop) == ["deposit", "lamp"])
+        shop.provider.set([:])
+        try shop.node.run(for: .minutes(1))
         #expect(try paid(shop) == ["deposit"] && !exists(SagaShop.sale, on: shop.node))
     }
 
@@ -332,7 +344,7 @@ struct DestructionTests {
         #expect(try shop.status() == "sleeping" && paid(shop) == ["deposit", "lamp"])
         shop.node.store.formatVersion = .current
         // A client repeats its rejected request.
-        if destroyer == .action { try destroy(shop, by: .action) }
+        if destroyer != .otherActor { try destroy(shop, by: destroyer) }
         try shop.node.run(for: .minutes(1))
         #expect(try paid(shop) == ["deposit"] && !exists(SagaShop.sale, on: shop.node))
     }

@@ -113,6 +113,10 @@ struct Sale: DurableActor {
             turn.state.paid += amount
         }
         let withdraw = Action<NoInput, NoOutput> { turn in turn.destroy() }
+        let redeem = AsyncAction<NoInput, Int> { context, _ in
+            try await context.turn { $0.destroy() }
+            return 100
+        }
     }
 
     static let task: RemoteTask<SagaProvider.Request, Int> = RemoteTask("card")
