@@ -84,12 +84,12 @@ struct RollbackTests {
                     try await make("winner", &branch)
                     return 2
                 })
-            _ = try await workflow.loop("ended", state: "x") { loop, text in
+            _ = try await workflow.loop("ended", state: "x", rollback: true) { loop, text in
                 try await make("ended \(text)", &loop)
                 text += "x"
                 return text.count == 4 ? .done(text) : .again
             }
-            _ = try await workflow.loop("open", state: 7) { loop, number -> LoopStep<Int> in
+            _ = try await workflow.loop("open", state: 7, rollback: true) { loop, number -> LoopStep<Int> in
                 try await make("open \(number)", &loop)
                 number += 1
                 if number == 9 { throw Oops("nine") }

@@ -215,7 +215,7 @@ struct DestructionTests {
         let reply: ActorReply = try shop.node.perform(.action("redeem", input: .null), on: SagaShop.sale)
         #expect(reply == .output(Payload("100")) && paid(shop) == ["deposit", "lamp"])
         shop.provider.set([:])
-        try shop.node.run(for: .minutes(1))
+        try shop.node.run(for: .minutes(21))
         #expect(try paid(shop) == ["deposit"] && !exists(SagaShop.sale, on: shop.node))
     }
 

@@ -82,7 +82,7 @@ enum LastingFailure: Codable {
     }
 
     private static func failAfterLongLoop(_ workflow: inout Workflow<Subject>) async throws {
-        try await workflow.loop("months", state: 0) { (month, count) -> LoopStep<NoOutput> in
+        try await workflow.loop("months", state: 0, rollback: true) { (month, count) -> LoopStep<NoOutput> in
             if count == 0 {
                 try await month.turn("charge") { _ in
                 } rollback: { _ in

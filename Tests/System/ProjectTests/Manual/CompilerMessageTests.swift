@@ -128,7 +128,7 @@ struct CompilerMessageTests {
             "missing return in closure"),
     ]
 
-    @Test("A changed capture is reported in every closure that a replay can skip, in loops as a warning")
+    @Test("A changed capture is an error in every closure that a replay can skip")
     func capturedVariablesAreReported() throws {
         let calls: [String] = [
             #"loop("a") { _ in sum += 1 }"#, #"loop("a") { _ in sum += 1; return .done }"#,
@@ -144,8 +144,7 @@ struct CompilerMessageTests {
         ]
         let output = try compile(calls.map { .inRun("var sum = 0; _ = try await workflow.\($0)", "") })
         for (line, call) in zip(2..., calls) {
-            let severity: String = call.hasPrefix("loop") ? "warning" : "error"
-            let pattern = try Regex("Mistakes.swift:\(line):[0-9]+: \(severity): mutation of captured var")
+            let pattern = try Regex("Mistakes.swift:\(line):[0-9]+: error: mutation of captured var")
             #expect(output.contains(pattern), "\(call)")
         }
     }
