@@ -361,7 +361,7 @@ struct CompensatedMessageTests {
 
     @Test("W288: skipping a message keeps the order that its handler has taken", arguments: Scope.allCases)
     func skipKeepsInnerOrder(scope: Scope) throws {
-        let shop = try SagaShop(["ship": .hangs]) { workflow, provider in
+        let shop = try SagaShop(["ship": .busy]) { workflow, provider in
             try await workflow.consume("jobs", from: \.jobs) { handler, _ in
                 try await Self.take(in: scope, &handler)
                 try await handler.use("ship", of: provider)

@@ -19,7 +19,8 @@ struct NestedSagaTests {
         let seeds: ClosedRange<Int> = Self.chosenSeeds ?? 1...TestTier.choose(quick: 50, system: 600)
         for seed in seeds {
             let saga = NestedSaga(seed: seed)
-            #expect(try NestedSagaTrial(saga, nil).run().violations == [], "seed \(seed): \(saga)")
+            let violations: [String] = try NestedSagaTrial(saga, nil).run().violations
+            #expect(violations.isEmpty, "seed \(seed): \(violations) in \(saga)")
         }
     }
 
@@ -57,7 +58,7 @@ struct NestedSagaTests {
         let hasOneResult: Bool = !saga.hasRace && saga.changedJoin == nil
         for disturbance in disturbances {
             let outcome: NestedSagaTrial.Outcome = try NestedSagaTrial(saga, disturbance).run()
-            try #require(outcome.violations.isEmpty, "\(disturbance) in \(saga)")
+            try #require(outcome.violations.isEmpty, "\(outcome.violations) after \(disturbance) in \(saga)")
             let isSame: Bool = outcome.shipped == expected.shipped
             try #require(isSame || !hasOneResult, "\(disturbance) changes the result of \(saga)")
         }

@@ -125,9 +125,10 @@ struct NestedSagaTrial {
         for operation in saga.operations where operation.kind == .message {
             if try send("order \(operation.index)", to: "orders") { sent.append("order \(operation.index)") }
         }
-        if saga.operations.contains(where: { $0.kind == .job }) {
-            for job in NestedSagaProgram.jobs.dropLast() where try send(job, to: "jobs") { sent.append(job) }
-            try send(NestedSagaProgram.jobs[2], to: "jobs")
+        let partCount: Int = saga.operations.count { $0.kind == .job }
+        for (index, job) in NestedSagaProgram.jobs.enumerated() where partCount > 0 {
+            // A job without a part only ends the consumer.
+            if try send(job, to: "jobs"), index < partCount { sent.append(job) }
         }
         try work()
         return sent
