@@ -51,7 +51,8 @@ struct RelayTests {
     func destinationEncodingIsStable() throws {
         let call = PeerCall(
             id: 5, body: .list(kind: nil, after: nil, limit: 7), destination: ClusterLab.node(2))
-        #expect(call.encoded() == [1, 5, 8, 2, 3, 0, 0, 7])
+        #expect(call.encoded() == [2, 5, 8, 2, 3, 0, 0, 7])
+        #expect(try PeerCall.decode([1, 5, 8, 2, 3, 0, 0, 7]).encoded() == call.encoded())
         #expect(try PeerCall.decode(call.encoded()).destination == call.destination)
     }
 }

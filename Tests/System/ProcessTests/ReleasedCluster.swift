@@ -52,7 +52,7 @@ struct ReleasedCluster: Decodable {
         var expected = wallets
         expected["later"] = Wallet(sent: [], received: waitingOrders.map { "\($0) new" })
         for (key, wallet) in expected { try await waitForWallet(key, wallet, at: url) }
-        let listed: RawJSON = try await Self.request("GET", "\(url)/v2/actors?limit=1000")
+        let listed: RawJSON = try await Self.request("GET", "\(url)/actors?limit=1000")
         let orderCount: Int = finishedOrders.count + callingOrders.count + waitingOrders.count
         #expect(listed["actors"]?.elements?.count == expected.count + orderCount)
         if !tokens.isEmpty { try await checkTokens(at: url) }
