@@ -92,8 +92,8 @@ extension Workflow {
 
     /// Calls another actor. Returns `nil` if `timeout` elapses first, although the action may still run.
     ///
-    /// `rollback` reverses the call even if it took effect after the timeout. The history then shows a race
-    /// between the call and a timer.
+    /// With `rollback`, the method awaits a late response and reverses the call before it returns `nil`. The
+    /// history then shows a race between the call and a timer.
     public mutating func call<R: Registry, Other: DurableActor, Output: Codable & Sendable>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...,
         within timeout: Duration,

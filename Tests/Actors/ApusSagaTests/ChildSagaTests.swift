@@ -14,7 +14,6 @@ struct ChildSagaTests {
         try await workflow.idle()
     }
 
-    /// A child whose rejected refund is owed without being retried.
     private static let owingChild: Sale.Script = { workflow, provider in
         let request = SagaProvider.Request(order: "lamp")
         try await workflow.reversible(provider.state.isDeployed ? "renamed" : "card", input: NoInput()) {
@@ -54,6 +53,7 @@ struct ChildSagaTests {
     func owedWorkIsNotRepeated(abandons: Bool) throws {
         let shop = try SagaShop(["refund": .rejecting], child: Self.owingChild, Self.parent)
         try shop.send(.cancel(rollback: true))
+        try shop.send(.failStep("card/#0"), to: Self.child)
         #expect(try shop.owed().map { $0["to"]?.string } == [Self.child])
         #expect(throws: ActorError.self) { try shop.send(.restart(input: nil)) }
         guard abandons else {

@@ -215,6 +215,7 @@ struct ClosedRunTests {
         }
         let shop = try SagaShop(
             ["screen": .rejecting, "refund": .rejecting], child: child, Family.endsWithParent.parent)
+        try shop.send(.failStep("hold/#0"), to: Self.child)
         #expect(try shop.problems(of: Self.child) == ["owedRollback"])
         shop.provider.set([:])
         try shop.send(.recover, to: Self.child)

@@ -300,7 +300,8 @@ struct ConsumerTests {
         #expect(node.logLines(with: "may have applied").isEmpty == usesCommit)
     }
 
-    @Test("W152: a rollback awaits a call that timed out, and keeps the reverse order", arguments: [3, 9])
+    @Test(
+        "W152: a call that has timed out is awaited and reversed before the run continues", arguments: [3, 9])
     func lateCallIsCompensated(amount: Int) throws {
         let node = try start { workflow, _ in
             _ = try await workflow.next("go", from: \.jobs)
@@ -322,11 +323,11 @@ struct ConsumerTests {
         try node.command(.park(reason: ""), on: "lab/bank")
         try node.send(#""go""#, to: "jobs", of: "lab/e")
         try node.run(for: .hours(1))
-        #expect(try node.json("state", "notes", of: "lab/e") == #"["turn 7"]"#)
+        #expect(try node.json("state", "notes", of: "lab/e") == "[]")
         node.restart()
         try node.command(.release, on: "lab/bank")
         try node.run(for: .minutes(1))
-        let expected = amount == 3 ? #"["turn 7","call 2","send"]"# : #"["turn 7","send"]"#
+        let expected = amount == 3 ? #"["call 2","turn 7","send"]"# : #"["turn 7","send"]"#
         #expect(try node.json("state", "notes", of: "lab/e") == expected)
         #expect(try node.status(of: "lab/e") == "failed")
     }

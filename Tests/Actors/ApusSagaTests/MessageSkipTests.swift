@@ -219,7 +219,7 @@ struct MessageSkipTests {
 
     @Test("W165: a skipped message's refund stays retryable behind a backlog", arguments: [false, true])
     func backlogKeepsRetries(waits: Bool) throws {
-        let options = ActorOptions(retainedIterations: 2, failedRollbacks: waits ? .retry : .owe)
+        let options = ActorOptions(retainedIterations: 2)
         let billing = try Billing(Billing.consumer, options: options) {
             $0.shipping = .busy
             $0.refunding = .rejecting
@@ -227,8 +227,9 @@ struct MessageSkipTests {
         for _ in 0..<5 { try billing.node.send(#""desk""#, to: "orders", of: Billing.payer) }
         billing.service.change { $0.shipping = .up }
         #expect(try billing.settle(Self.skip).contains("`recover` can retry"))
+        if !waits { try billing.failRejectedRefunds() }
         let error: String = try #require(try billing.owed.first?["error"]?["message"]?.string)
-        #expect(error.hasPrefix("rejected"))
+        #expect(error.contains("rejected"))
         #expect(error.contains("is being retried") == waits)
         #expect(try billing.node.json("run", "failure", of: Billing.payer) == nil)
         billing.repair()

@@ -74,32 +74,49 @@ struct ReversibleCommitTests {
         #expect(try shop.paid() == 0 && shop.provider.balance == 0)
     }
 
-    /// Until it ends, the `step(rollback:)` of release 0.11 has the history of a plain step.
-    @Test(
-        "An unfinished step keeps its key when it becomes reversible, and is then reversed",
-        arguments: [SagaProvider.Health.hangs, .losesResponses], [false, true])
-    func unfinishedStepBecomesReversible(health: SagaProvider.Health, finishes: Bool) throws {
+    /// Returns a shop whose unfinished step a deploy has made reversible. Until it ends, the
+    /// `step(rollback:)` of release 0.11 has the history of a plain step.
+    private func deployDuringStep(_ health: SagaProvider.Health) throws -> SagaShop {
         let shop = try SagaShop(["card": health]) { workflow, provider in
-            if provider.state.isDeployed {
-                try await Self.charge(&workflow, provider)
-            } else {
-                try await workflow.step("card", timeout: nil) { attempt in
-                    try await provider.perform("card", .init(order: "lamp"), key: attempt.idempotencyKey)
-                } commit: { turn, cents in
-                    turn.state.paid += cents
+            try await workflow.withDeadline("limit", in: .minutes(10)) { body in
+                if provider.state.isDeployed {
+                    try await Self.charge(&body, provider)
+                } else {
+                    try await body.step("card", timeout: nil) { attempt in
+                        try await provider.perform("card", .init(order: "lamp"), key: attempt.idempotencyKey)
+                    } commit: { turn, cents in
+                        turn.state.paid += cents
+                    }
                 }
+                try await body.idle()
             }
-            try await workflow.idle()
         }
         try shop.node.run(for: .minutes(5))
-        if finishes { shop.provider.set([:]) }
         shop.deploy()
+        return shop
+    }
+
+    @Test(
+        "An unfinished step keeps its key when it becomes reversible, and a deadline reverses it",
+        arguments: [SagaProvider.Health.hangs, .losesResponses], [false, true])
+    func unfinishedStepBecomesReversible(health: SagaProvider.Health, finishes: Bool) throws {
+        let shop: SagaShop = try deployDuringStep(health)
         if finishes {
-            try shop.node.run(for: .hours(1))
+            shop.provider.set([:])
+            try shop.send(.retry)
+            try shop.node.run(for: .minutes(1))
             #expect(try shop.paid() == 100)
         }
-        try shop.send(.cancel(rollback: true))
-        #expect(try shop.status() == "cancelled" && shop.paid() == 0)
+        try shop.node.run(for: .minutes(10))
+        #expect(try shop.status() == "failed" && shop.paid() == 0)
         #expect(shop.provider.state.effects.count == 1 && shop.provider.balance == 0)
+    }
+
+    @Test("A cancellation names the key of a step that the new code has not reached yet")
+    func unreachedStepIsNamed() throws {
+        let shop: SagaShop = try deployDuringStep(.losesResponses)
+        let key: String = try #require(shop.provider.open.first?.key)
+        let detail: String = try shop.send(.cancel(rollback: true))
+        #expect(detail.contains("outcome unknown") && detail.contains(key))
     }
 }

@@ -16,9 +16,12 @@ struct ReversibleTests {
         }
     }
 
-    @Test("W164: a fallback starts only after the unknown outcome is reversed", arguments: 0..<8)
+    @Test(
+        "W164: with `.retry`, a fallback starts only after the unknown outcome is reversed", arguments: 0..<8)
     func failureIsReversedBeforeItThrows(records: Int) throws {
-        let shop = try SagaShop(["card": .losesResponses, "refund": .rejecting], Self.fallback)
+        let shop = try SagaShop(
+            ["card": .losesResponses, "refund": .rejecting], options: ActorOptions(failedRollbacks: .retry),
+            Self.fallback)
         try shop.node.run(for: .minutes(5))
         #expect(shop.provider.state.effects.map(\.service) == ["card"])
         #expect(try shop.owed().map { $0["operation"]?.string } == ["card"])
