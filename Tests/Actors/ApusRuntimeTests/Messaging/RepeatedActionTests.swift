@@ -14,7 +14,7 @@ private struct Wallet: DurableActor {
         let payOut = AsyncAction<Ending, NoOutput> { context, ending in
             let log: EffectLog = context.definition.log
             log.record(context.idempotencyKey)
-            guard log.names.count == 1 else { return }
+            guard log.entries.count == 1 else { return }
             if ending != .timeout { try await context.turn { _ in } }
             if ending == .changeAndError { throw ActorError("closed", "the bank is closed") }
             _ = try await context.wait(within: .hours(1)) { _ in false }
@@ -57,7 +57,7 @@ private struct ScheduledWallet: DurableActor {
         let payOut = AsyncAction<Ending, NoOutput> { context, ending in
             let log: EffectLog = context.definition.log
             log.record(context.idempotencyKey)
-            guard log.names.count == 1 else { return }
+            guard log.entries.count == 1 else { return }
             if ending != .timeout { try await context.turn { _ in } }
             throw ending == .changeAndError ? ActorError("closed", "the bank is closed") : .internalError
         }
@@ -100,10 +100,10 @@ struct RepeatedActionTests {
             #expect(refusal?.message.contains("--repeat") == true)
             try node.run(for: .minutes(10))
         }
-        #expect(log.names.count == 1)
+        #expect(log.entries.count == 1)
         try node.perform(.steer(ending == .timeout ? plain : repeating), on: path)
         try node.run(for: .minutes(10))
-        #expect(log.names.count == 2 && Set(log.names).count == 1)
+        #expect(log.entries.count == 2 && log.names.count == 1)
     }
 
     private var repeatingRecovery: Steering {
@@ -150,13 +150,23 @@ struct RepeatedActionTests {
             after: try #require(Ending(rawValue: ending)))
     }
 
+    @Test("A11: a call in doubt that an operator has failed still needs --repeat")
+    func failedDoubtNeedsRepeat() throws {
+        try fail("payout/call", with: .changeAndTimeout)
+        try node.perform(.steer(.failStep("pay")), on: "payout/call")
+        #expect(try node.status(of: "payout/call") == "failed")
+        #expect(throws: ActorError.self) { try node.command(.recover, on: "payout/call") }
+        try node.perform(.steer(repeatingRecovery), on: "payout/call")
+        #expect(log.entries.count == 2 && log.names.count == 1)
+    }
+
     @Test("A11: a restart with a rollback does not repeat a rollback's call that failed after a change")
     func restartRepeatsNoChangedCall() throws {
         try fail("payout/rollback", with: .changeAndTimeout)
         _ = try? node.perform(
             .steer(Steering(.restart(input: nil), options: .rollback)), on: "payout/rollback")
         try node.run(for: .minutes(10))
-        #expect(log.names.count == 1)
+        #expect(log.entries.count == 1)
     }
 
     @Test("`resend` sends the other messages, and keeps a call that failed after a change")
@@ -167,7 +177,7 @@ struct RepeatedActionTests {
         #expect(document["detail"]?.string?.hasPrefix("1 message was sent again; calls that failed") == true)
         try node.run(for: .minutes(1))
         #expect(try node.json("undelivered", "count", of: "payout/mixed") == "2")
-        #expect(log.names.count == 1)
+        #expect(log.entries.count == 1)
     }
 
     @Test("The failure of a synchronous action needs no --repeat")
@@ -184,6 +194,6 @@ struct RepeatedActionTests {
         guard case .document(let document) = reply else { throw Oops("\(reply)") }
         var example = ProblemExample(try #require(ActorAddress(path: "payout/call")), status: .failed)
         example.advice = try JSONDecoder().decode(ReadAdvice.Output.self, from: Data(document.bytes))
-        #expect(example.remedies(for: .failed).first?.command == "apus runs recover payout call --repeat pay")
+        #expect(example.remedies(for: .failed).first?.command == "apus runs recover payout/call --repeat pay")
     }
 }

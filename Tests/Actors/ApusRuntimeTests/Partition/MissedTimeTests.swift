@@ -19,11 +19,13 @@ private struct Meter: DurableActor {
 
     struct Actions: Declarations {
         let wake = Action<NoInput, NoOutput> { _ in }
-        let bill = AsyncAction<NoInput, NoOutput> { context, _ in
+        let bill = AsyncAction<NoInput, NoOutput>(idempotent: true) { context, _ in
             let hour: Int = try await context.turn { turn in
                 let elapsed: Duration = (turn.scheduledAt ?? turn.now).since(turn.state.start ?? turn.now)
                 let hour = Int(elapsed.components.seconds / 3_600)
-                turn.state.began.append(hour)
+                let isRestart: Bool =
+                    turn.state.began.count { $0 == hour } > turn.state.ended.count { $0 == hour }
+                if !isRestart { turn.state.began.append(hour) }
                 turn.state.concurrency = max(
                     turn.state.concurrency, turn.state.began.count - turn.state.ended.count)
                 return hour

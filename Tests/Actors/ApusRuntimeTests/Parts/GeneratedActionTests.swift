@@ -5,6 +5,7 @@ import ApusProtocol
 import ApusRuntime
 import ApusTesting
 import Synchronization
+import TestTiers
 import Testing
 
 @testable import WorkflowTrials
@@ -200,11 +201,16 @@ struct GeneratedActionTests {
         return Work.allCases.map { [$0] + Work.allCases.shuffled(using: &generator).prefix(2) }
     }()
 
+    /// The quick tier takes each plan by one route.
+    private static func routes(ofPlan number: Int) -> [Route] {
+        TestTier.choose(quick: [Route.allCases[number % Route.allCases.count]], system: Route.allCases)
+    }
+
     @Test(
         "A11: with a crash after any record, a change happens at most once, or the caller is told",
         arguments: plans.indices)
     func crashAtEveryRecord(number: Int) throws {
-        for route in Route.allCases {
+        for route in Self.routes(ofPlan: number) {
             var outcomes: Set<String> = []
             for records in 1... {
                 let trial = try Trial(Self.plans[number], by: route)
@@ -223,7 +229,7 @@ struct GeneratedActionTests {
     @Test("A11: a timeout is an interruption exactly if it follows a change", arguments: plans.indices)
     func timeoutAtEveryPoint(number: Int) throws {
         let plan: [Work] = Self.plans[number]
-        for route in Route.allCases {
+        for route in Self.routes(ofPlan: number) {
             for position in 0...plan.count {
                 let trial = try Trial(plan, by: route, stallingAt: position)
                 try trial.run()

@@ -105,8 +105,8 @@ struct TombstoneTests {
 
     @Test("A13: an asynchronous action that has committed a turn and failed does not run in a new actor")
     func failedActionDoesNotRunInNewActor() async throws {
-        try await inAllModes(
-            expecting: ["actor.destroyed", "actor.destroyed", "0"] as [String?], Self.idleScript
+        try await withoutCrashes(
+            expecting: ["user.unlucky", "user.unlucky", "0"] as [String?], Self.idleScript
         ) {
             node in
             let slow = ActorRequest.Operation.action("slow", input: Payload("13"))

@@ -74,7 +74,8 @@ struct DoubtCommands {
             """
         if steering.isPreview { return .previewed(detail: detail) }
         guard let node = try waitingNodes(at: [path])?.first else { return repeatCommand() }
-        let error = ActorError("failed_by_operator", "an operator has failed the call \"\(path)\"")
+        var error = ActorError("failed_by_operator", "an operator has failed the call \"\(path)\"")
+        error.followsChange = true
         return try answer(node, with: .failure(error), detail: detail)
     }
 
