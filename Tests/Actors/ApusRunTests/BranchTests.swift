@@ -144,8 +144,9 @@ struct BranchTests {
                 "r",
                 Branch("slow") { branch in
                     let job = try await branch.next("take", from: \.jobs)
-                    try await branch.step("hang", timeout: nil) {
+                    try await branch.reversible("hang", input: NoInput(), timeout: nil) { _, _ -> Void in
                         while true { try await Task.sleep(for: .seconds(1_000)) }
+                    } rollback: { _, _ in
                     }
                     return job.body
                 },

@@ -111,6 +111,7 @@ struct CommandTableTests {
         switch state {
         case "Completed": [Scenario(script: Billing.saga, shipping: .busy)]
         case "In the current body of consume": [Scenario(script: Billing.consumer, shipping: .busy)]
+        case "In an unfinished attempt(rollback: true)": [Scenario(script: Billing.attempt, shipping: .busy)]
         case "Its scope is rolling back":
             [
                 Scenario(script: Self.attemptWithTwoRollbacks, shipping: .rejecting, refunding: .busy),
