@@ -239,9 +239,14 @@ struct Attempt: DurableActor {
 
     static var scenarios: [Scenario] {
         let open: [Move] = [.create, .expect("running | +order | ordered")]
+        // The release has not stored the attempt's `rollback:`, so the run must replay before the command.
         let cancelled = Scenario(
             "attempt", "cancelled", fill: open,
-            check: [.command("cancel", #"{"rollback":false}"#), .expect("cancelled | +order | ordered")])
+            check: [
+                .command("pause"), .command("resume"), .expect("running | +order | ordered"),
+                .command("cancel", #"{"rollback":false}"#),
+                .expect("cancelled | +order | ordered | owes order/order"),
+            ])
         return [cancelled]
             + [("kept", "+order"), ("reversed", "+order -order")].flatMap { name, ledger -> [Scenario] in
                 let finish: [Move] = [.go, .expect("running | \(ledger) | ordered shipped")]
