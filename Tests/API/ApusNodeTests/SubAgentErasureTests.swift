@@ -184,7 +184,8 @@ final class SubAgentErasureTests {
             try await apus("actors", "export", "--key", "ada/%", "\(directory)/live")
             #expect(try exportedKinds(in: "live") == ["assistant"])
             try await apus("actors", "delete", "--key", "ada/%", "--yes")
-            #expect(try await counts(client) == [0, 1, 0])
+            // The command skips the sub-agent, but the deleted chat destroys it.
+            try await wait { try await counts(client) == [0, 0, 0] }
         }
     }
 }
